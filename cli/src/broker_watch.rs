@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
+use highwater_client::question::without_error_number;
 use highwater_client::{Client, ClientBuilder, Error, Event, ProblemKind, Reason};
-use highwater_diagnosis::question::without_error_number;
 use highwater_terminal::Progress;
 
 use crate::context::{CommandContext, PATIENCE};
@@ -110,7 +110,7 @@ impl Broker {
         let known = match self.client.take() {
             Some(client) => {
                 let topics = std::slice::from_ref(&self.topic);
-                client.admin().raw().metadata(topics).await.map(|_| client)
+                client.admin().topology(topics).await.map(|_| client)
             }
             None => self.connect().await,
         };

@@ -3,7 +3,7 @@
 
 use clap_complete::ArgValueCandidates;
 use highwater_broker::topic::config_keys;
-use highwater_diagnosis::age::span;
+use highwater_client::age::span;
 use highwater_terminal::{Size, human_bytes};
 use jiff::SpanRelativeTo;
 

@@ -9,8 +9,7 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
-use highwater_client::protocol::ClusterMetadata;
-use highwater_client::{Admin, Client, ClientBuilder, Error, Reason};
+use highwater_client::{Admin, Client, ClientBuilder, Error, FindingReason, Reason, Topology};
 use highwater_formats::Format;
 use highwater_terminal::{Progress, visible};
 use serde::Serialize;
@@ -155,7 +154,7 @@ impl CommandContext {
             && let Some(full) = cluster
                 .findings
                 .iter()
-                .find(|found| found.reason == "DISK_FULL")
+                .find(|found| found.is(FindingReason::DiskFull))
         {
             self.note(&format!("warning: {}", full.message));
         }
@@ -227,15 +226,11 @@ impl CommandContext {
     /// Brokers and topics, in order to do `what`. Includes every acknowledged change or, if the
     /// controller has no leader, is one broker's view, with a warning. Inspecting an unhealthy
     /// cluster must not fail.
-    pub(crate) async fn overview(
-        &self,
-        admin: &Admin,
-        what: &str,
-    ) -> Result<ClusterMetadata, Failure> {
-        if let Ok(Some(metadata)) = self.newest(admin.raw().linearizable_metadata(&[])).await {
+    pub(crate) async fn overview(&self, admin: &Admin, what: &str) -> Result<Topology, Failure> {
+        if let Ok(Some(metadata)) = self.newest(admin.linearizable_topology(&[])).await {
             return Ok(metadata);
         }
-        let known = admin.raw().metadata(&[]).await;
+        let known = admin.topology(&[]).await;
         known.map_err(|error| explain(what, &error))
     }
 
@@ -325,11 +320,7 @@ pub(crate) async fn no_such_topic(
     name: &str,
     permission: &str,
 ) -> Failure {
-    let metadata = admin
-        .raw()
-        .metadata(&[name.to_owned()])
-        .await
-        .unwrap_or_default();
+    let metadata = admin.topology(&[name.to_owned()]).await.unwrap_or_default();
     if !metadata.unauthorized_topics.is_empty() {
         return Failure::new(
             what,
@@ -346,6 +337,6 @@ pub(crate) async fn no_such_topic(
 /// The names of all topics; empty if they cannot be listed, so that the original failure is still
 /// reported.
 pub(crate) async fn known_topics(admin: &Admin) -> Vec<String> {
-    let known = admin.raw().metadata(&[]).await.unwrap_or_default().topics;
+    let known = admin.topology(&[]).await.unwrap_or_default().topics;
     known.into_iter().map(|topic| topic.name).collect()
 }

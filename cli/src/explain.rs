@@ -1,14 +1,11 @@
 //! Explains client errors to the user: the cause in plain words, and what to do.
 
 use highwater_broker::controller::is_topic_name;
-use highwater_client::{ApiError, Error, Reason, TlsProblem};
-use highwater_diagnosis::question::without_error_number;
+use highwater_client::question::without_error_number;
+use highwater_client::{ApiError, Error, GROUPS_TOPIC, Reason, TlsProblem};
 use highwater_terminal::near_names;
 
 use crate::failure::Failure;
-
-/// The topic that holds the committed offsets of consumer groups.
-pub(crate) const GROUPS_TOPIC: &str = "__consumer_groups";
 
 /// The failure to do `what` because of `error`.
 pub(crate) fn explain(what: impl Into<String>, error: &Error) -> Failure {

@@ -8,7 +8,7 @@ use crate::completer;
 /// Completes arguments that name a group.
 pub(crate) fn completer() -> ArgValueCompleter {
     completer::of(|client| async move {
-        let groups = client.admin().raw().list_groups().await?;
-        Ok(groups.into_iter().map(|group| group.group_id).collect())
+        let groups = client.admin().groups().await?;
+        Ok(groups.into_iter().map(|group| group.id).collect())
     })
 }

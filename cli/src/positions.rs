@@ -1,8 +1,7 @@
 //! Where reading or trimming begins in each partition of a topic.
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use highwater_client::protocol::ClusterMetadata;
-use highwater_client::{Admin, Error, Offset, StartOffset};
+use highwater_client::{Admin, Error, Offset, StartOffset, Topology};
 use tokio::time::timeout;
 
 use crate::context::{PATIENCE, explain_topic, no_such_topic};
@@ -61,16 +60,16 @@ pub(crate) async fn partitions(
     permission: &str,
 ) -> Result<Vec<u32>, Failure> {
     let names = [topic.to_owned()];
-    let select_from = |metadata: ClusterMetadata| {
-        let partitions = metadata.topics.first()?.partitions.iter();
+    let select_from = |topology: Topology| {
+        let partitions = topology.topics.first()?.partitions.iter();
         let existing: Vec<u32> = partitions.map(|partition| partition.partition).collect();
         Some(select(&existing, wanted))
     };
-    let known = admin.raw().metadata(&names).await;
+    let known = admin.topology(&names).await;
     let mut selected = select_from(known.map_err(|error| explain(what, &error))?);
     // They may have been created a moment ago, through another broker.
     if !matches!(selected, Some(Ok(_)))
-        && let Ok(Ok(newest)) = timeout(PATIENCE, admin.raw().linearizable_metadata(&names)).await
+        && let Ok(Ok(newest)) = timeout(PATIENCE, admin.linearizable_topology(&names)).await
     {
         selected = select_from(newest);
     }

@@ -1,9 +1,9 @@
 //! Estimates the records lost by lowering retention, to warn beforehand as for a trim.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_client::Admin;
-use highwater_client::protocol::{DescribeTopicResponse, PartitionDescription};
+use highwater_client::{Admin, PartitionDescription, TopicDescription};
 use highwater_diagnosis::now_ms;
 use tokio::time::timeout;
 
@@ -19,6 +19,9 @@ const POLICY: (&str, &str) = ("cleanup.policy", "delete");
 
 /// How long a topic is asked about. Without leaders it would take long and bring nothing.
 const PATIENCE: Duration = Duration::from_secs(4);
+
+/// The values of a topic's configs by name.
+type Configs = BTreeMap<String, String>;
 
 /// A config and its new value; `None`: the default.
 pub(crate) type Change<'a> = (&'a str, Option<&'a str>);
@@ -38,7 +41,7 @@ pub(crate) async fn records_lost<'a>(
             continue;
         }
         let of_topic = async {
-            let topic = admin.raw().describe_topic(name).await.ok()?;
+            let topic = admin.topic(name).await.ok()?;
             records_lost_of(admin, &topic, &changes).await.ok()
         };
         lost += timeout(PATIENCE, of_topic)
@@ -52,15 +55,15 @@ pub(crate) async fn records_lost<'a>(
 
 async fn records_lost_of(
     admin: &Admin,
-    topic: &DescribeTopicResponse,
+    topic: &TopicDescription,
     changes: &[Change<'_>],
 ) -> Result<u64, Failure> {
     let mut older: Vec<Position> = Vec::new();
-    if let Some(keep_ms) = lowered(topic, changes, RETENTION_MS) {
+    if let Some(keep_ms) = lowered(&topic.configs, changes, RETENTION_MS) {
         let since = OffsetSpec::Time(now_ms().saturating_sub(keep_ms));
         older = positions::find(admin, "cannot find what goes", &topic.name, &[], since).await?;
     }
-    let keep_bytes = lowered(topic, changes, RETENTION_BYTES);
+    let keep_bytes = lowered(&topic.configs, changes, RETENTION_BYTES);
     let lost = topic.partitions.iter().map(|partition| {
         let mut older = older.iter();
         let older = older.find(|position| position.partition == partition.partition);
@@ -72,24 +75,20 @@ async fn records_lost_of(
 }
 
 /// The limit in force after the changes, if it is lower than the one in force now.
-fn lowered(
-    topic: &DescribeTopicResponse,
-    changes: &[Change<'_>],
-    limit: (&str, i64),
-) -> Option<i64> {
-    let new = in_force(topic, changes, limit)?;
-    (new < in_force(topic, &[], limit)?).then_some(new)
+fn lowered(configs: &Configs, changes: &[Change<'_>], limit: (&str, i64)) -> Option<i64> {
+    let new = in_force(configs, changes, limit)?;
+    (new < in_force(configs, &[], limit)?).then_some(new)
 }
 
 /// A limit after the changes, `i64::MAX` for none. `None` if it is no number.
 fn in_force(
-    topic: &DescribeTopicResponse,
+    configs: &Configs,
     changes: &[Change<'_>],
     (name, default): (&str, i64),
 ) -> Option<i64> {
     let value_of = |name: &str| match changes.iter().rfind(|(changed, _)| *changed == name) {
         Some((_, new)) => *new,
-        None => Some(&*topic.configs.iter().find(|one| one.name == name)?.value),
+        None => configs.get(name).map(String::as_str),
     };
     let limit = value_of(name).map_or(Some(default), |value| value.trim().parse().ok())?;
     let deletes = value_of(POLICY.0).is_none_or(|policy| policy.contains(POLICY.1));
@@ -103,8 +102,7 @@ fn in_force(
 /// How many records of a partition are beyond `keep_bytes`, if all are of one size.
 fn surplus(partition: &PartitionDescription, keep_bytes: i64) -> u64 {
     let keep_bytes = u64::try_from(keep_bytes).unwrap_or(0);
-    let records =
-        partition.high_watermark - partition.log_start_offset.min(partition.high_watermark);
+    let records = partition.records();
     let surplus_bytes = partition.log_bytes.saturating_sub(keep_bytes);
     let surplus = u128::from(records) * u128::from(surplus_bytes);
     let surplus = surplus.div_ceil(u128::from(partition.log_bytes.max(1)));
@@ -113,19 +111,12 @@ fn surplus(partition: &PartitionDescription, keep_bytes: i64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use highwater_client::protocol::TopicConfig;
+    use highwater_client::protocol;
 
     use super::*;
 
-    fn topic(retention_ms: &str) -> DescribeTopicResponse {
-        DescribeTopicResponse {
-            configs: vec![TopicConfig {
-                name: "retention.ms".to_owned(),
-                value: retention_ms.to_owned(),
-                ..TopicConfig::default()
-            }],
-            ..DescribeTopicResponse::default()
-        }
+    fn topic(retention_ms: &str) -> Configs {
+        [("retention.ms".to_owned(), retention_ms.to_owned())].into()
     }
 
     #[test]
@@ -149,11 +140,7 @@ mod tests {
     #[test]
     fn a_limit_holds_only_while_the_policy_deletes() {
         let mut table = topic("1000");
-        table.configs.push(TopicConfig {
-            name: "cleanup.policy".to_owned(),
-            value: "compact".to_owned(),
-            ..TopicConfig::default()
-        });
+        table.insert("cleanup.policy".to_owned(), "compact".to_owned());
         for (change, new) in [
             (("cleanup.policy", None), Some(1000)),
             (("cleanup.policy", Some("compact,delete")), Some(1000)),
@@ -166,15 +153,18 @@ mod tests {
 
     #[test]
     fn records_beyond_a_size_are_counted_by_their_share() {
-        let partition = PartitionDescription {
+        let partition = PartitionDescription::from(protocol::PartitionDescription {
             log_start_offset: 10,
             high_watermark: 110,
             log_bytes: 1_000,
-            ..PartitionDescription::default()
-        };
+            ..Default::default()
+        });
         for (keep_bytes, records) in [(0, 100), (500, 50), (999, 1), (1_000, 0), (9_000, 0)] {
             assert_eq!(surplus(&partition, keep_bytes), records);
         }
-        assert_eq!(surplus(&PartitionDescription::default(), 0), 0);
+        assert_eq!(
+            surplus(&protocol::PartitionDescription::default().into(), 0),
+            0
+        );
     }
 }

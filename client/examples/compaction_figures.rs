@@ -123,8 +123,7 @@ async fn clean<T>(
     let (mut meanwhile, mut cleaning) = (Vec::new(), Duration::ZERO);
     let partition = async || {
         admin
-            .raw()
-            .describe_topic(topic)
+            .topic(topic)
             .await?
             .partitions
             .pop()
@@ -145,7 +144,7 @@ async fn clean<T>(
             .and_then(|replica| replica.compaction)
             .unwrap_or_default();
         match status.code.as_str() {
-            _ if status.clean_offset >= records => break,
+            _ if status.clean_offset.0 >= records => break,
             "CLEANING" => {
                 cleaning += began.elapsed();
                 meanwhile.push(result);

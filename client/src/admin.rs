@@ -41,7 +41,8 @@ use crate::{Error, Isolation};
 /// - Replicas: [`topology`](Self::topology), [`reassign`](Self::reassign),
 ///   [`reassignments`](Self::reassignments), [`cancel_reassignments`](Self::cancel_reassignments),
 ///   [`transfer_leader`](Self::transfer_leader).
-/// - Brokers: [`cluster`](Self::cluster), [`broker_status`](Self::broker_status),
+/// - Brokers: [`health`](Self::health), [`cluster`](Self::cluster),
+///   [`broker_status`](Self::broker_status),
 ///   [`recommission_broker`](Self::recommission_broker), [`replace_broker`](Self::replace_broker),
 ///   [`trust_clock`](Self::trust_clock).
 /// - Recovery: [`lost_partitions`](Self::lost_partitions),
@@ -86,7 +87,10 @@ mod cluster;
 mod connections;
 mod deprecated;
 mod group;
+mod health;
+mod leadership;
 mod moves;
+pub mod question;
 mod raw;
 mod reassignment;
 mod records;
@@ -99,15 +103,26 @@ mod topology;
 mod transactions;
 
 pub use access::NewUser;
-pub use cluster::{BrokerDescription, BrokerStatus, ClusterDescription, Finding};
+pub use cluster::{
+    BrokerDescription, BrokerState, BrokerStatus, ClusterDescription, Finding, HealthState,
+    MissingBroker,
+};
 pub use connections::ClientConnection;
-pub use group::{GroupDescription, GroupState, GroupSummary, MemberDescription};
+pub use group::{
+    CommittedOffset, CoordinatedGroups, FencedMember, GroupCommits, GroupDescription, GroupState,
+    GroupSummary, MemberDescription, MemberState,
+};
+pub use health::{BrokerReport, ClusterHealth, GROUPS_TOPIC};
+use leadership::prevailing_view;
 pub use moves::Moves;
 pub use raw::RawAdmin;
 pub use reassignment::{CopyProgress, OngoingMove, PlannedMove, Reassignment};
 pub use scrub::{DamagedRange, ScrubReport};
 pub use slow_log::SlowOperation;
-pub use topic::{PartitionDescription, TopicDescription, TopicSummary};
+pub use topic::{
+    CompactionStatus, ConfigDetails, PartitionDescription, ReplicaDescription, ReplicaState,
+    TopicDescription, TopicSummary,
+};
 pub use topic_changes::{ConfigChanges, CreatedTopic, NewTopic};
 pub use topology::{PartitionPlacement, TopicPlacement, Topology};
 pub use transactions::{TransactionDescription, TransactionState};

@@ -48,6 +48,8 @@
 pub mod access;
 mod address;
 mod admin;
+#[doc(hidden)] // For our own tools.
+pub mod age;
 mod attempt;
 mod client;
 mod cluster;
@@ -81,13 +83,19 @@ mod watch;
 
 #[doc(hidden)]
 pub use admin::RawAdmin;
+pub use admin::question::Silence;
 pub use admin::{
-    Admin, BrokerDescription, BrokerStatus, ClientConnection, ClusterDescription, ConfigChanges,
-    CopyProgress, CreatedTopic, DamagedRange, Finding, GroupDescription, GroupState, GroupSummary,
-    MemberDescription, Moves, NewTopic, OngoingMove, PartitionDescription, PartitionPlacement,
-    PlannedMove, Reassignment, ScrubReport, SlowOperation, TopicDescription, TopicPlacement,
-    TopicSummary, Topology, TransactionDescription, TransactionState,
+    Admin, BrokerDescription, BrokerReport, BrokerState, BrokerStatus, ClientConnection,
+    ClusterDescription, ClusterHealth, CommittedOffset, CompactionStatus, ConfigChanges,
+    ConfigDetails, CoordinatedGroups, CopyProgress, CreatedTopic, DamagedRange, FencedMember,
+    Finding, GroupCommits, GroupDescription, GroupState, GroupSummary, HealthState,
+    MemberDescription, MemberState, MissingBroker, Moves, NewTopic, OngoingMove,
+    PartitionDescription, PartitionPlacement, PlannedMove, Reassignment, ReplicaDescription,
+    ReplicaState, ScrubReport, SlowOperation, TopicDescription, TopicPlacement, TopicSummary,
+    Topology, TransactionDescription, TransactionState,
 };
+#[doc(hidden)] // For our own tools.
+pub use admin::{GROUPS_TOPIC, question};
 pub use client::{Client, ClientBuilder};
 pub use consumer::{
     Assignment, BatchConsumer, BatchEvent, ByKey, ConsumedRecord, Consumer, ConsumerBuilder,
@@ -101,9 +109,9 @@ pub use group::{
 };
 pub use health::{Event, Health, Problem, ProblemKind, Statistics};
 pub use highwater_proto::batch::{BatchBuilder, Compression, Header, Headers, NewRecord};
-pub use highwater_proto::{ApiError, Offset, Reason, TopicId, TopicPartition};
+pub use highwater_proto::{ApiError, FindingReason, Offset, Reason, TopicId, TopicPartition};
 #[doc(hidden)] // For our own tools.
-pub use highwater_proto::{election, whole_name_pattern};
+pub use highwater_proto::{election, lag, whole_name_pattern};
 pub use identity::Identity;
 pub use named_producer::NamedProducer;
 pub use offsets::{FoundOffset, StartOffset};
@@ -112,8 +120,6 @@ pub use producer::{
 };
 #[doc(hidden)]
 pub use raw::RawClient;
-#[doc(hidden)] // For our own tools.
-pub use recovery::elections;
 pub use recovery::{
     InterruptedTransaction, OfflinePartition, RemainingReplica, SilentBroker, TransactionFate,
 };

@@ -54,6 +54,8 @@ pub(crate) struct Metadata {
     addresses: HashMap<BrokerId, String>,
     /// Racks of the brokers that are up and have one.
     racks: HashMap<BrokerId, String>,
+    /// The brokers that are down.
+    pub(crate) down: HashSet<BrokerId>,
     topics: HashMap<String, Arc<Topic>>,
     /// The names in the last answers that this client may not describe.
     unauthorized: HashSet<String>,
@@ -193,6 +195,8 @@ impl Metadata {
             self.former_clusters
                 .extend(Some(former).filter(|id| !id.is_empty()));
         }
+        let down = answer.brokers.iter().filter(|broker| !broker.alive);
+        self.down = down.map(|broker| BrokerId(broker.broker_id)).collect();
         let up = answer.brokers.iter().filter(|broker| broker.alive);
         self.racks = up
             .filter(|broker| !broker.rack.is_empty())
@@ -252,7 +256,7 @@ impl Metadata {
 }
 
 /// A cluster id as text.
-fn name_of(cluster_id: &[u8]) -> String {
+pub(crate) fn name_of(cluster_id: &[u8]) -> String {
     Uuid::from_slice(cluster_id).map_or_else(|_| format!("{cluster_id:?}"), |id| id.to_string())
 }
 

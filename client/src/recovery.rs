@@ -129,8 +129,7 @@ pub(crate) type Answer = (u32, v1::DescribeLeaderlessResponse);
 type Report<'a> = (u32, &'a v1::LeaderlessPartition);
 
 /// What the responses of all brokers that are up say of the partitions without a leader.
-#[must_use]
-pub fn elections(
+pub(crate) fn elections(
     answers: &[(u32, v1::DescribeLeaderlessResponse)],
 ) -> BTreeMap<TopicPartition, Election> {
     let partitions = leaderless(answers).into_iter();

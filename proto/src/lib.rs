@@ -57,6 +57,9 @@ pub use ids::{
 pub use re2::whole_name_pattern;
 pub use reason::{Reason, UnknownReason};
 
+/// The feature level of a new cluster, which every version of the broker understands.
+pub const FIRST_FEATURE_LEVEL: u32 = 1;
+
 /// How many batches of an idempotent producer each partition remembers, so that it recognises one
 /// that is sent again. A producer has at most that many of a partition on their way.
 pub const REMEMBERED_BATCHES: usize = 16;

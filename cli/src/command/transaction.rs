@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Subcommand;
+use highwater_client::age::span;
 use highwater_client::{Admin, Reason, TransactionDescription, TransactionOwner, TransactionState};
-use highwater_diagnosis::age::span;
 use highwater_terminal::{Summary, Table};
 use serde::Serialize;
 

@@ -1,6 +1,8 @@
 //! Descriptions of the cluster, independent of the protocol's messages.
 
-use highwater_proto::v1;
+use std::time::Duration;
+
+use highwater_proto::{FIRST_FEATURE_LEVEL, FindingReason, v1};
 
 use super::Admin;
 use crate::{Error, metadata};
@@ -18,8 +20,8 @@ pub struct ClusterDescription {
     pub version: String,
     /// Feature level of the cluster, which decides what brokers of different versions use.
     pub feature_level: u32,
-    /// What needs attention, as far as the broker that answered knows. Empty if the cluster is
-    /// healthy.
+    /// What needs attention, as far as the broker that answered knows. [`Admin::health`] asks
+    /// all brokers, and also finds missing leaders and brokers.
     pub findings: Vec<Finding>,
 }
 
@@ -35,6 +37,26 @@ pub struct BrokerDescription {
     pub rack: Option<String>,
     /// Whether the other brokers receive its heartbeats.
     pub is_up: bool,
+    /// The host of `address`, without the brackets of an IPv6 address.
+    pub host: String,
+    /// The port of `address`.
+    pub port: u32,
+    /// Whether it stays in the cluster.
+    pub state: BrokerState,
+}
+
+/// Whether a broker stays in the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum BrokerState {
+    /// It stays.
+    Active,
+    /// It is being decommissioned.
+    Draining,
+    /// An empty data directory may take its place.
+    Replaceable,
+    /// The broker named a state that this version of the client does not know.
+    Unknown,
 }
 
 /// What one broker reports about itself, from [`Admin::broker_status`].
@@ -53,18 +75,111 @@ pub struct BrokerStatus {
     pub request_memory_limit_bytes: u64,
     /// The cluster as this broker sees it, with the broker's version and findings.
     pub cluster: ClusterDescription,
+    /// The brokers that are down, as this one sees it. Older brokers leave it empty.
+    pub missing: Vec<MissingBroker>,
+}
+
+/// A broker that another one counts as down.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MissingBroker {
+    /// Id of the broker.
+    pub id: u32,
+    /// Time since its last heartbeat arrived.
+    pub unheard_for: Duration,
+    /// Why it counts as down, for people.
+    pub cause: String,
 }
 
 /// A health problem that needs attention.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Finding {
     /// Whether something does not work. Otherwise it is a warning.
     pub is_critical: bool,
-    /// Stable name, such as `DISK_FULL` or `CLOCK_SKEW`.
+    /// Stable name, such as `DISK_FULL` or `CLOCK_SKEW`. [`Finding::is`] compares it.
     pub reason: String,
     /// What is wrong, where, and what to do, for people.
     pub message: String,
+    /// When the broker first found it, in milliseconds since the Unix epoch, if it tracks that.
+    pub since_ms: Option<i64>,
+    /// Id of the broker concerned; `None` if it is about the cluster or names no broker.
+    pub broker: Option<u32>,
+}
+
+/// How much attention something needs. Worse states compare as greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum HealthState {
+    /// Nothing needs attention.
+    Ok,
+    /// It works, but needs attention.
+    Warning,
+    /// Something does not work.
+    Critical,
+}
+
+impl HealthState {
+    /// The state of the worst finding.
+    #[must_use]
+    pub fn of(findings: &[Finding]) -> Self {
+        let states = findings.iter().map(Finding::state);
+        states.max().unwrap_or(Self::Ok)
+    }
+
+    /// `ok`, `warning` or `critical`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+}
+
+impl Finding {
+    /// Whether it has this reason.
+    #[must_use]
+    pub fn is(&self, reason: FindingReason) -> bool {
+        self.reason == reason.name()
+    }
+
+    /// Its reason; `None` for one that only newer brokers know.
+    #[must_use]
+    pub fn known_reason(&self) -> Option<FindingReason> {
+        FindingReason::from_name(&self.reason)
+    }
+
+    /// Whether it is a warning or critical.
+    #[must_use]
+    pub fn state(&self) -> HealthState {
+        match self.is_critical {
+            true => HealthState::Critical,
+            false => HealthState::Warning,
+        }
+    }
+}
+
+impl BrokerState {
+    /// Its name in lower case.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Active => "active",
+            Self::Draining => "draining",
+            Self::Replaceable => "replaceable",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+impl ClusterDescription {
+    /// Whether brokers can go back to any earlier version.
+    #[must_use]
+    pub fn can_downgrade(&self) -> bool {
+        self.feature_level == FIRST_FEATURE_LEVEL
+    }
 }
 
 impl Admin {
@@ -86,8 +201,14 @@ impl Admin {
 }
 
 impl From<v1::DescribeClusterResponse> for BrokerStatus {
-    fn from(answer: v1::DescribeClusterResponse) -> Self {
+    fn from(mut answer: v1::DescribeClusterResponse) -> Self {
+        let missing = answer.missing.drain(..).map(|missing| MissingBroker {
+            id: missing.broker_id,
+            unheard_for: Duration::from_millis(missing.unheard_ms),
+            cause: missing.cause,
+        });
         Self {
+            missing: missing.collect(),
             id: answer.broker_id,
             log_bytes: answer.log_bytes,
             free_bytes: answer.free_bytes,
@@ -100,12 +221,16 @@ impl From<v1::DescribeClusterResponse> for BrokerStatus {
 
 impl From<v1::DescribeClusterResponse> for ClusterDescription {
     fn from(cluster: v1::DescribeClusterResponse) -> Self {
+        let findings = cluster.findings.into_iter().map(|finding| Finding {
+            broker: Some(cluster.broker_id),
+            ..finding.into()
+        });
         Self {
             brokers: cluster.brokers.into_iter().map(Into::into).collect(),
             controller: cluster.controller_broker_id,
             version: cluster.version,
             feature_level: cluster.feature_level,
-            findings: cluster.findings.into_iter().map(Into::into).collect(),
+            findings: findings.collect(),
         }
     }
 }
@@ -115,6 +240,14 @@ impl From<v1::Broker> for BrokerDescription {
         Self {
             id: broker.broker_id,
             address: metadata::address_of(&broker),
+            state: match broker.state() {
+                v1::BrokerState::Active => BrokerState::Active,
+                v1::BrokerState::Draining => BrokerState::Draining,
+                v1::BrokerState::Replaceable => BrokerState::Replaceable,
+                v1::BrokerState::Unspecified => BrokerState::Unknown,
+            },
+            host: broker.host,
+            port: broker.port,
             rack: Some(broker.rack).filter(|rack| !rack.is_empty()),
             is_up: broker.alive,
         }
@@ -127,6 +260,8 @@ impl From<v1::HealthFinding> for Finding {
             is_critical: finding.state() == v1::HealthState::Critical,
             reason: finding.reason,
             message: finding.message,
+            since_ms: finding.since_ms,
+            broker: None,
         }
     }
 }

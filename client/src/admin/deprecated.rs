@@ -1,9 +1,10 @@
 //! Released methods that return the protocol's messages, as calls of their successors.
 
+use futures::future::join_all;
 use highwater_proto::v1;
 
 use super::{Admin, Moves, PlannedMove, Reassignment};
-use crate::Error;
+use crate::{Error, metadata};
 
 impl Admin {
     /// Describes a topic.
@@ -73,7 +74,11 @@ impl Admin {
         &self,
         brokers: Vec<v1::Broker>,
     ) -> Vec<(v1::Broker, Result<v1::DescribeClusterResponse, Error>)> {
-        self.raw().describe_brokers(brokers).await
+        let asked = brokers.into_iter().map(|broker| async move {
+            let address = metadata::address_of(&broker);
+            (broker, self.raw().describe_broker(&address).await)
+        });
+        join_all(asked).await
     }
 
     /// Lists all consumer groups.

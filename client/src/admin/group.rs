@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_proto::{Offset, v1};
 
-use super::Admin;
-use crate::groups::of_partition;
+use super::{Admin, BrokerDescription};
+use crate::groups::{client, of_partition};
 use crate::{Error, GroupPartition};
 
 /// A consumer group in a list, from [`Admin::groups`].
@@ -19,6 +20,20 @@ pub struct GroupSummary {
     pub state: GroupState,
     /// Number of members.
     pub members: u32,
+    /// Number of partitions with a committed offset.
+    pub committed_partitions: u32,
+    /// As [`GroupDescription::classic_protocol_type`].
+    pub classic_protocol_type: Option<String>,
+}
+
+/// The groups that one broker coordinates, from [`Admin::groups_on`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CoordinatedGroups {
+    /// The groups by id.
+    pub groups: Vec<GroupSummary>,
+    /// Numbers of the coordinators that the broker does not lead. Their groups are left out.
+    pub other_coordinators: BTreeSet<u32>,
 }
 
 /// A consumer group in detail, from [`Admin::group`].
@@ -35,10 +50,19 @@ pub struct GroupDescription {
     pub coordinator: u32,
     /// The members by id.
     pub members: Vec<MemberDescription>,
+    /// Grows with each change of members, subscriptions or topics.
+    pub epoch: i64,
+    /// For a group of Kafka's classic protocol, its protocol type, such as `consumer`. `epoch` is
+    /// then its generation, and `assignor` the protocol that its members chose.
+    pub classic_protocol_type: Option<String>,
+    /// When it became empty, in milliseconds since the Unix epoch. `None` while it has members.
+    pub empty_since_ms: Option<i64>,
+    /// The members that its current coordinator has removed recently, the last one first.
+    pub fenced: Vec<FencedMember>,
 }
 
 /// A member of a consumer group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberDescription {
     /// Id of the member, new for each [`GroupConsumer`](crate::GroupConsumer).
@@ -51,6 +75,99 @@ pub struct MemberDescription {
     pub client_id: String,
     /// The partitions that the member owns.
     pub partitions: BTreeSet<GroupPartition>,
+    /// The partitions that it has yet to give up.
+    pub revoking: BTreeSet<GroupPartition>,
+    /// The partitions that it owns once the group is stable.
+    pub target: BTreeSet<GroupPartition>,
+    /// The partitions that it has paused, each with how long the coordinator has known that.
+    pub paused: BTreeMap<GroupPartition, Option<Duration>>,
+    /// Whether it has its partitions.
+    pub state: MemberState,
+    /// The epoch of the group that it has reached.
+    pub epoch: i64,
+    /// The topics that it subscribes to by name.
+    pub topics: BTreeSet<String>,
+    /// The expression by which it subscribes to topics.
+    pub topic_regex: Option<String>,
+    /// Whether several connections use its id. Each of them reads all of its partitions.
+    pub id_is_shared: bool,
+    /// How long it may send no heartbeat.
+    pub session_timeout: Duration,
+    /// How long it may take to give up partitions.
+    pub rebalance_timeout: Duration,
+    /// Time since its last heartbeat. `None` if the coordinator has only just been elected.
+    pub unheard_for: Option<Duration>,
+    /// Time until it is removed unless it sends a heartbeat. `None` in the same case.
+    pub session_ends_in: Option<Duration>,
+    /// While it must give up partitions, the time until it is removed unless it does.
+    pub revoke_ends_in: Option<Duration>,
+}
+
+/// Whether a member has its partitions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MemberState {
+    /// It owns what it is assigned.
+    #[default]
+    Stable,
+    /// It must give up partitions and has not confirmed that yet.
+    Revoking,
+    /// It waits for partitions that other members have not given up yet.
+    Waiting,
+    /// It is a static member that left and may be back.
+    Away,
+    /// The broker named a state that this version of the client does not know.
+    Unknown,
+}
+
+/// A member that the coordinator has removed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FencedMember {
+    /// Id of the member.
+    pub id: String,
+    /// The instance id of a static member.
+    pub instance_id: Option<String>,
+    /// The name that the program gave itself.
+    pub client_id: String,
+    /// Whether it exceeded its rebalance timeout. Otherwise it was its session timeout.
+    pub was_slow_to_revoke: bool,
+    /// When it was removed, in milliseconds since the Unix epoch.
+    pub fenced_at_ms: i64,
+    /// The partitions that it had then.
+    pub partitions: BTreeSet<GroupPartition>,
+}
+
+/// What a group has committed, from [`Admin::commits`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupCommits {
+    /// The last commit in each partition that has one.
+    pub offsets: BTreeMap<GroupPartition, CommittedOffset>,
+    /// Number of further offsets, whose topics are deleted.
+    pub of_deleted_topics: usize,
+    /// The partitions for which a transaction has staged a newer offset and does not end at once.
+    pub unstable: BTreeSet<GroupPartition>,
+}
+
+/// A group's last commit in a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CommittedOffset {
+    /// Offset of the next record to read.
+    pub offset: Offset,
+    /// The text that was committed with it.
+    pub metadata: String,
+    /// When it was committed, in milliseconds since the Unix epoch.
+    pub committed_at_ms: i64,
+}
+
+impl GroupCommits {
+    /// Number of offsets that the group keeps, including those of deleted topics.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.offsets.len() + self.of_deleted_topics
+    }
 }
 
 /// Whether the members of a group have their partitions.
@@ -78,6 +195,21 @@ impl Admin {
         Ok(groups.into_iter().map(GroupSummary::from).collect())
     }
 
+    /// Lists the groups that one broker coordinates. It works while other coordinators have no
+    /// leader.
+    ///
+    /// # Errors
+    /// The broker cannot be reached.
+    pub async fn groups_on(&self, broker: &BrokerDescription) -> Result<CoordinatedGroups, Error> {
+        let channel = self.cluster.channel(&broker.address)?;
+        let request = self.cluster.request(v1::ListGroupsRequest {});
+        let answer = client(channel).list_groups(request).await?.into_inner();
+        Ok(CoordinatedGroups {
+            groups: answer.groups.into_iter().map(Into::into).collect(),
+            other_coordinators: answer.elsewhere.iter().map(|one| one.coordinator).collect(),
+        })
+    }
+
     /// Describes a consumer group: its state, its members and their partitions.
     ///
     /// # Errors
@@ -95,18 +227,37 @@ impl Admin {
         &self,
         group: &str,
     ) -> Result<BTreeMap<GroupPartition, Offset>, Error> {
-        let mut committed = BTreeMap::new();
-        for found in self.raw().group_offsets(group).await? {
+        let offsets = self.commits(group).await?.offsets.into_iter();
+        Ok(offsets.map(|(at, commit)| (at, commit.offset)).collect())
+    }
+
+    /// As [`Admin::committed_offsets`], with the metadata and time of each commit.
+    ///
+    /// # Errors
+    /// The group's coordinator cannot be reached.
+    pub async fn commits(&self, group: &str) -> Result<GroupCommits, Error> {
+        let answer = self.raw().fetch_all_offsets(group).await?;
+        let mut commits = GroupCommits {
+            unstable: places(answer.unstable),
+            ..GroupCommits::default()
+        };
+        for found in answer.offsets {
             of_partition(found.partition.as_ref(), found.error)?;
-            if let (Some(named), Some(offset)) = (found.partition, found.offset) {
-                let partition = GroupPartition {
-                    topic: Arc::from(named.topic),
-                    partition: named.partition,
-                };
-                committed.insert(partition, Offset(offset));
+            let (Some(named), Some(offset)) = (found.partition, found.offset) else {
+                continue;
+            };
+            if named.topic.is_empty() {
+                commits.of_deleted_topics += 1;
+                continue;
             }
+            let commit = CommittedOffset {
+                offset: Offset(offset),
+                metadata: found.metadata,
+                committed_at_ms: found.committed_at_ms,
+            };
+            commits.offsets.insert(place(named), commit);
         }
-        Ok(committed)
+        Ok(commits)
     }
 }
 
@@ -127,6 +278,8 @@ impl From<v1::ListedGroup> for GroupSummary {
             state: group.state().into(),
             id: group.group_id,
             members: group.members,
+            committed_partitions: group.committed_partitions,
+            classic_protocol_type: group.classic_protocol_type,
         }
     }
 }
@@ -139,25 +292,84 @@ impl From<v1::DescribedGroup> for GroupDescription {
             assignor: group.assignor,
             coordinator: group.coordinator_broker_id,
             members: group.members.into_iter().map(Into::into).collect(),
+            epoch: group.epoch,
+            classic_protocol_type: group.classic_protocol_type,
+            empty_since_ms: group.empty_since_ms,
+            fenced: group.fenced.into_iter().map(fenced).collect(),
         }
     }
 }
 
 impl From<v1::GroupMember> for MemberDescription {
     fn from(member: v1::GroupMember) -> Self {
-        let partitions = member.assigned.into_iter().flat_map(|assigned| {
-            let topic: Arc<str> = assigned.topic.into();
-            let partitions = assigned.partitions.into_iter();
-            partitions.map(move |partition| GroupPartition {
-                topic: Arc::clone(&topic),
-                partition,
-            })
-        });
+        let state = match member.state() {
+            v1::MemberState::Stable => MemberState::Stable,
+            v1::MemberState::Revoking => MemberState::Revoking,
+            v1::MemberState::Waiting => MemberState::Waiting,
+            v1::MemberState::Away => MemberState::Away,
+            v1::MemberState::Unspecified => MemberState::Unknown,
+        };
+        let (clock, time) = (member.clock, Duration::from_millis);
+        // Older brokers name the partitions without times.
+        let untimed = places(member.paused).into_iter().map(|at| (at, None));
+        let timed = member.paused_for.into_iter();
+        let timed =
+            timed.filter_map(|one| Some((place(one.partition?), Some(time(one.told_ms_ago)))));
+        let mut paused: BTreeMap<_, _> = untimed.collect();
+        paused.extend(timed);
+        let subscription = member.subscription.unwrap_or_default();
         Self {
-            partitions: partitions.collect(),
             id: member.member_id,
-            instance_id: Some(member.instance_id).filter(|id| !id.is_empty()),
+            instance_id: non_empty(member.instance_id),
             client_id: member.client_id,
+            partitions: places(member.assigned),
+            revoking: places(member.revoking),
+            target: places(member.target),
+            paused,
+            state,
+            epoch: member.member_epoch,
+            topics: subscription.topics.into_iter().collect(),
+            topic_regex: non_empty(subscription.topic_regex),
+            id_is_shared: member.id_is_shared,
+            session_timeout: time(member.session_timeout_ms.into()),
+            rebalance_timeout: time(member.rebalance_timeout_ms.into()),
+            unheard_for: clock.map(|clock| time(clock.heard_ms_ago)),
+            session_ends_in: clock.map(|clock| time(clock.session_ends_in_ms)),
+            revoke_ends_in: clock.and_then(|clock| clock.revoke_ends_in_ms).map(time),
         }
     }
+}
+
+fn fenced(member: v1::FencedMember) -> FencedMember {
+    FencedMember {
+        was_slow_to_revoke: member.reason() == v1::RemovalReason::Rebalance,
+        id: member.member_id,
+        instance_id: non_empty(member.instance_id),
+        client_id: member.client_id,
+        fenced_at_ms: member.fenced_at_ms,
+        partitions: places(member.had),
+    }
+}
+
+fn non_empty(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
+fn place(named: v1::TopicPartition) -> GroupPartition {
+    GroupPartition {
+        topic: named.topic.into(),
+        partition: named.partition,
+    }
+}
+
+fn places(topics: Vec<v1::TopicPartitions>) -> BTreeSet<GroupPartition> {
+    let places = topics.into_iter().flat_map(|named| {
+        let topic: Arc<str> = named.topic.into();
+        let partitions = named.partitions.into_iter();
+        partitions.map(move |partition| GroupPartition {
+            topic: Arc::clone(&topic),
+            partition,
+        })
+    });
+    places.collect()
 }

@@ -3,7 +3,7 @@
 use highwater_proto::v1;
 use v1::placement_service_client::PlacementServiceClient;
 
-use super::{Admin, Moves};
+use super::{Admin, BrokerDescription, Moves};
 use crate::Error;
 use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
 
@@ -155,6 +155,27 @@ impl Admin {
     /// The broker cannot be reached; `UNKNOWN_TOPIC_OR_PARTITION`.
     pub async fn reassignments(&self, topic: Option<&str>) -> Result<Vec<OngoingMove>, Error> {
         self.raw().moves(topic).await.map(convert)
+    }
+
+    /// Lists the moves as one broker knows them, of one topic or of all. It needs no controller.
+    /// Only the moves of partitions that this broker leads have a progress.
+    ///
+    /// # Errors
+    /// The broker cannot be reached; `UNKNOWN_TOPIC_OR_PARTITION`.
+    pub async fn reassignments_on(
+        &self,
+        broker: &BrokerDescription,
+        topic: Option<&str>,
+    ) -> Result<Vec<OngoingMove>, Error> {
+        let request = self.cluster.short_request(v1::ListMovesRequest {
+            topic: topic.unwrap_or_default().to_owned(),
+            as_known_here: true,
+        });
+        let mut client = PlacementServiceClient::new(self.cluster.channel(&broker.address)?)
+            .max_decoding_message_size(MAX_RESPONSE_BYTES);
+        Ok(convert(
+            client.list_moves(request).await?.into_inner().moves,
+        ))
     }
 
     /// Cancels moves and restores the previous replicas: of one partition, of a topic, or all. A

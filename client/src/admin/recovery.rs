@@ -25,7 +25,8 @@ impl Admin {
                 topics: topics.to_vec(),
                 with_transactions: true,
             };
-            let answer = self.raw().leaderless_on(&broker, request).await?;
+            let address = metadata::address_of(&broker);
+            let answer = self.raw().leaderless_on(&address, request).await?;
             Ok::<_, Error>((broker.broker_id, answer))
         });
         let answers = join_all(asked).await;

@@ -1,10 +1,11 @@
 //! Descriptions of topics, independent of the protocol's messages.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use highwater_proto::{ApiError, Offset, Reason, TopicId, v1};
 
-use super::{Admin, BrokerDescription};
+use super::{Admin, BrokerDescription, Finding, prevailing_view};
 use crate::Error;
 
 /// A topic in a list, from [`Admin::topics`].
@@ -33,6 +34,18 @@ pub struct TopicDescription {
     pub configs: BTreeMap<String, String>,
     /// The partitions by number.
     pub partitions: Vec<PartitionDescription>,
+    /// The origin and meaning of each of `configs`.
+    pub config_details: BTreeMap<String, ConfigDetails>,
+}
+
+/// The origin and meaning of a topic's config.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConfigDetails {
+    /// Whether it is set on the topic. Otherwise it has its default.
+    pub is_override: bool,
+    /// What it means, with its unit.
+    pub documentation: String,
 }
 
 /// A partition in detail.
@@ -55,6 +68,110 @@ pub struct PartitionDescription {
     pub end: Offset,
     /// Size of the partition's log in bytes, on one broker.
     pub log_bytes: u64,
+    /// Grows with each election of a leader.
+    pub leader_epoch: u64,
+    /// Why its log cannot be used, or why the offsets may not be those of the partition.
+    pub error: Option<ApiError>,
+    /// The replica on the broker that described the partition, if it has one.
+    pub replica: Option<ReplicaDescription>,
+}
+
+/// A replica, as its broker sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReplicaDescription {
+    /// Whether it leads, follows or has failed.
+    pub state: ReplicaState,
+    /// What is wrong with it, and the repair that is under way or possible.
+    pub finding: Option<Finding>,
+    /// The largest timestamp of its records, in milliseconds since the Unix epoch.
+    pub newest_timestamp_ms: Option<i64>,
+    /// Time since it last knew a leader. `None` if it knows one, or has failed.
+    pub leaderless_for: Option<Duration>,
+    /// `None` if the topic is not compacted, or the cleaner has not looked at the replica yet.
+    pub compaction: Option<CompactionStatus>,
+}
+
+/// The part that a replica has in its partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReplicaState {
+    /// It is assigned to its broker and has not started yet.
+    Starting,
+    /// It knows no leader: it looks for one, or has not needed one yet.
+    Leaderless,
+    /// It follows a leader.
+    Following,
+    /// It was elected and is about to serve.
+    Opening,
+    /// It leads and serves.
+    Leading,
+    /// It failed or is damaged: it takes no records and does not vote.
+    Failed,
+    /// The broker named a state that this version of the client does not know.
+    Unknown,
+}
+
+/// How far a replica is compacted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CompactionStatus {
+    /// What the cleaner does or waits for, such as `CLEAN`, `CLEANING` or `FAILED`.
+    pub code: String,
+    /// The same for people, with advice.
+    pub message: String,
+    /// Below this offset no key occurs twice.
+    pub clean_offset: Offset,
+    /// Estimated bytes from that offset on.
+    pub dirty_bytes: u64,
+}
+
+impl TopicDescription {
+    /// Joins what brokers say in [`Admin::topic_on`], given with their ids, by the rule of
+    /// [`Admin::topic`]. `is_up` tells whether the cluster hears from a broker that did not answer.
+    /// `None` without an answer.
+    #[must_use]
+    pub fn merge(answers: &[(u32, &Self)], is_up: impl Fn(u32) -> bool) -> Option<Self> {
+        let topics = answers.iter().map(|(_, topic)| *topic);
+        let mut merged = topics.max_by_key(|topic| topic.partitions.len())?.clone();
+        let id = merged.id;
+        for (number, partition) in merged.partitions.iter_mut().enumerate() {
+            let views = answers.iter().filter(|(_, topic)| topic.id == id);
+            let views = views
+                .filter_map(|(broker, topic)| Some((Some(*broker), topic.partitions.get(number)?)));
+            *partition = prevailing_view(views, &is_up)?;
+        }
+        Some(merged)
+    }
+
+    /// Number of records that the partitions hold together. It is a difference of offsets, so
+    /// records that were aborted or compacted count too.
+    #[must_use]
+    pub fn records(&self) -> u64 {
+        let partitions = self.partitions.iter();
+        partitions.map(PartitionDescription::records).sum()
+    }
+
+    /// Whether a config is set on the topic.
+    #[must_use]
+    pub fn overrides(&self, config: &str) -> bool {
+        let details = self.config_details.get(config);
+        details.is_some_and(|details| details.is_override)
+    }
+}
+
+impl PartitionDescription {
+    /// Number of records that it holds, as in [`TopicDescription::records`].
+    #[must_use]
+    pub fn records(&self) -> u64 {
+        self.end.0.saturating_sub(self.start.0)
+    }
+
+    /// The compaction of the replica that described it.
+    #[must_use]
+    pub fn compaction(&self) -> Option<&CompactionStatus> {
+        self.replica.as_ref()?.compaction.as_ref()
+    }
 }
 
 impl Admin {
@@ -75,6 +192,23 @@ impl Admin {
     /// `UNKNOWN_TOPIC_OR_PARTITION`.
     pub async fn topic(&self, name: &str) -> Result<TopicDescription, Error> {
         self.raw().describe_topic(name).await?.try_into()
+    }
+
+    /// As [`Admin::topic`], which leaves out the configs for a user who may not read them.
+    ///
+    /// # Errors
+    /// `UNKNOWN_TOPIC_OR_PARTITION`; `TOPIC_AUTHORIZATION_FAILED` for such a user.
+    pub async fn topic_with_configs(&self, name: &str) -> Result<TopicDescription, Error> {
+        let topic = self.raw().describe_with_leaders(name, true).await?;
+        // Older brokers leave the configs out.
+        if topic.configs.is_empty() {
+            let message = format!(
+                "this user may not read the configs of topic {name}. To allow it: `highwater \
+                 grant USER describe-configs topic {name}`"
+            );
+            return Err(ApiError::new(Reason::TopicAuthorizationFailed, message).into());
+        }
+        topic.try_into()
     }
 
     /// Describes a topic from the view of one broker. Answers or fails quickly, even while
@@ -110,12 +244,21 @@ impl TryFrom<v1::DescribeTopicResponse> for TopicDescription {
     type Error = Error;
 
     fn try_from(topic: v1::DescribeTopicResponse) -> Result<Self, Error> {
-        let configs = topic.configs.into_iter();
+        let (mut configs, mut config_details) = (BTreeMap::new(), BTreeMap::new());
+        for config in topic.configs {
+            let details = ConfigDetails {
+                is_override: config.source() == v1::ConfigSource::Topic,
+                documentation: config.documentation,
+            };
+            config_details.insert(config.name.clone(), details);
+            configs.insert(config.name, config.value);
+        }
         Ok(Self {
             id: id(&topic.topic_id)?,
             name: topic.name,
             replication_factor: topic.replication_factor,
-            configs: configs.map(|config| (config.name, config.value)).collect(),
+            configs,
+            config_details,
             partitions: topic.partitions.into_iter().map(Into::into).collect(),
         })
     }
@@ -131,7 +274,33 @@ impl From<v1::PartitionDescription> for PartitionDescription {
             start: Offset(partition.log_start_offset),
             end: Offset(partition.high_watermark),
             log_bytes: partition.log_bytes,
+            leader_epoch: partition.leader_epoch,
+            error: partition.error.map(Into::into),
+            replica: partition.replica.map(replica),
         }
+    }
+}
+
+fn replica(replica: v1::ReplicaDescription) -> ReplicaDescription {
+    ReplicaDescription {
+        state: match replica.standing() {
+            v1::ReplicaStanding::Starting => ReplicaState::Starting,
+            v1::ReplicaStanding::Leaderless => ReplicaState::Leaderless,
+            v1::ReplicaStanding::Following => ReplicaState::Following,
+            v1::ReplicaStanding::Opening => ReplicaState::Opening,
+            v1::ReplicaStanding::Leading => ReplicaState::Leading,
+            v1::ReplicaStanding::Failed => ReplicaState::Failed,
+            v1::ReplicaStanding::Unspecified => ReplicaState::Unknown,
+        },
+        finding: replica.finding.map(Into::into),
+        newest_timestamp_ms: replica.newest_timestamp_ms,
+        leaderless_for: replica.leaderless_ms.map(Duration::from_millis),
+        compaction: replica.compaction.map(|status| CompactionStatus {
+            code: status.code,
+            message: status.message,
+            clean_offset: Offset(status.clean_offset),
+            dirty_bytes: status.dirty_bytes,
+        }),
     }
 }
 

@@ -2,8 +2,8 @@
 
 use highwater_proto::{TopicId, v1};
 
-use super::{Admin, BrokerDescription, topic};
-use crate::Error;
+use super::{Admin, BrokerDescription, PartitionDescription, topic};
+use crate::{Error, metadata};
 
 /// The brokers of a cluster and where its partitions are, from [`Admin::topology`].
 ///
@@ -16,7 +16,7 @@ use crate::Error;
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Topology {
     /// The brokers by id.
@@ -25,6 +25,10 @@ pub struct Topology {
     pub controller: Option<u32>,
     /// The requested topics that exist, by name.
     pub topics: Vec<TopicPlacement>,
+    /// The requested topics that this user may not describe, whether they exist or not.
+    pub unauthorized_topics: Vec<String>,
+    /// UUID of the cluster, as text.
+    pub cluster_id: String,
 }
 
 /// Where the partitions of a topic are.
@@ -37,6 +41,8 @@ pub struct TopicPlacement {
     pub id: TopicId,
     /// The partitions by number.
     pub partitions: Vec<PartitionPlacement>,
+    /// Size of the largest batch that it takes (`max.message.bytes`). Older brokers leave it out.
+    pub max_message_bytes: Option<u64>,
 }
 
 /// Where the replicas of a partition are.
@@ -51,6 +57,14 @@ pub struct PartitionPlacement {
     pub leader_epoch: u64,
     /// Ids of the brokers with a replica.
     pub replicas: Vec<u32>,
+}
+
+impl Topology {
+    /// Whether the cluster has this broker, and it is up.
+    #[must_use]
+    pub fn is_up(&self, broker: u32) -> bool {
+        self.brokers.iter().any(|one| one.id == broker && one.is_up)
+    }
 }
 
 impl Admin {
@@ -81,6 +95,8 @@ impl TryFrom<v1::ClusterMetadata> for Topology {
             brokers: metadata.brokers.into_iter().map(Into::into).collect(),
             controller: metadata.controller_broker_id,
             topics: topics.collect::<Result<_, _>>()?,
+            unauthorized_topics: metadata.unauthorized_topics,
+            cluster_id: metadata::name_of(&metadata.cluster_id),
         })
     }
 }
@@ -93,6 +109,7 @@ impl TryFrom<v1::TopicMetadata> for TopicPlacement {
             id: topic::id(&topic.topic_id)?,
             name: topic.name,
             partitions: topic.partitions.into_iter().map(Into::into).collect(),
+            max_message_bytes: topic.max_message_bytes,
         })
     }
 }
@@ -104,6 +121,19 @@ impl From<v1::PartitionMetadata> for PartitionPlacement {
             leader: partition.leader_broker_id,
             leader_epoch: partition.leader_epoch,
             replicas: partition.replica_broker_ids,
+        }
+    }
+}
+
+/// A partition of which only the placement is known: its offsets and size are 0.
+impl From<PartitionPlacement> for PartitionDescription {
+    fn from(placed: PartitionPlacement) -> Self {
+        Self {
+            partition: placed.partition,
+            leader: placed.leader,
+            leader_epoch: placed.leader_epoch,
+            replicas: placed.replicas,
+            ..v1::PartitionDescription::default().into()
         }
     }
 }

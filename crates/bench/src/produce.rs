@@ -179,7 +179,7 @@ async fn check_batch_size(
     topic: &Topic,
 ) -> Result<(), Error> {
     let names = [topic.name.clone()];
-    let found = client.admin().raw().metadata(&names).await;
+    let found = client.admin().topology(&names).await;
     let found = found.map_err(|error| Error::broker("cannot measure", error))?;
     let limit = found.topics.first().and_then(|one| one.max_message_bytes);
     match limit.filter(|limit| records.batch_size.0 > *limit) {

@@ -83,20 +83,19 @@ pub(crate) async fn start(
 
 /// The addresses of leaders, with the partitions that each leads.
 async fn leaders(client: &Client, topic: &str) -> Result<BTreeMap<String, Vec<u32>>, Error> {
-    let metadata = client
+    let topology = client
         .admin()
-        .raw()
-        .metadata(&[topic.to_owned()])
+        .topology(&[topic.to_owned()])
         .await
         .map_err(|error| Error::broker(CANNOT_START, error))?;
-    let addresses: BTreeMap<u32, String> = metadata
+    let addresses: BTreeMap<u32, String> = topology
         .brokers
         .iter()
-        .map(|broker| (broker.broker_id, format!("{}:{}", broker.host, broker.port)))
+        .map(|broker| (broker.id, broker.address.clone()))
         .collect();
     let mut leaders: BTreeMap<String, Vec<u32>> = BTreeMap::new();
-    for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
-        let leader = partition.leader_broker_id.and_then(|id| addresses.get(&id));
+    for partition in topology.topics.iter().flat_map(|topic| &topic.partitions) {
+        let leader = partition.leader.and_then(|id| addresses.get(&id));
         let Some(address) = leader else {
             let why = format!("partition {} has no leader", partition.partition);
             return Err(Error::new(CANNOT_START, why));

@@ -78,10 +78,10 @@ impl SlowLogs {
 
     /// Reads each log that can be read, and returns the first failure.
     async fn read(&mut self, admin: &Admin) -> Result<(), highwater_client::Error> {
-        let brokers = admin.raw().metadata(&[]).await?.brokers;
+        let brokers = admin.topology(&[]).await?.brokers;
         let mut outcome = Ok(());
-        for broker in brokers.iter().filter(|broker| broker.alive) {
-            outcome = outcome.and(self.read_broker(admin, broker.broker_id).await);
+        for broker in brokers.iter().filter(|broker| broker.is_up) {
+            outcome = outcome.and(self.read_broker(admin, broker.id).await);
         }
         outcome
     }

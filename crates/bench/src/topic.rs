@@ -87,7 +87,7 @@ impl Topic {
             options.partitions
         } else {
             let what = format!("cannot describe topic \"{name}\"");
-            let found = admin.raw().describe_topic(&name).await;
+            let found = admin.topic(&name).await;
             let found = found.map_err(|error| Error::broker(what, error))?;
             u32::try_from(found.partitions.len()).unwrap_or(u32::MAX)
         };

@@ -10,10 +10,9 @@
 
 use std::fmt;
 
+pub use highwater_proto::FIRST_FEATURE_LEVEL;
 use highwater_topic::config_keys::{OWNER, Overrides, suits_first_feature_level};
 
-/// The level of a new cluster, which every version understands.
-pub const FIRST_FEATURE_LEVEL: u32 = 1;
 /// The highest level that this program understands.
 pub const LATEST_FEATURE_LEVEL: u32 = 3;
 

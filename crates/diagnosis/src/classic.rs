@@ -3,9 +3,10 @@
 
 use highwater_client::TopicPartition;
 
-use crate::age::span;
+use crate::age::span_of;
 use crate::cause::{Cause, Verdict};
 use crate::facts::GroupFacts;
+use crate::group::name;
 
 /// The verdict that holds for the whole group, if there is one.
 pub(crate) fn explain_group(group: &GroupFacts) -> Option<Verdict> {
@@ -27,7 +28,7 @@ pub(crate) fn explain_unassigned(group: &GroupFacts, place: &TopicPartition) -> 
     group.classic_protocol_type.as_ref()?;
     let members = &group.members;
     let is_wanted = members.iter().any(|one| one.topics.contains(&*place.topic));
-    let is_assigned = members.iter().any(|one| one.assigned.contains(place));
+    let is_assigned = members.iter().any(|one| one.partitions.contains(place));
     let why = "the member that leads the group has assigned it to no member: it is moving between \
                members, or it is new and the leader has not refreshed its metadata yet";
     (is_wanted && !is_assigned).then(|| Verdict::new(Cause::Unassigned, why))
@@ -35,8 +36,8 @@ pub(crate) fn explain_unassigned(group: &GroupFacts, place: &TopicPartition) -> 
 
 fn explain_rebalance(group: &GroupFacts) -> Verdict {
     let members = group.members.iter();
-    let mut missing = members.filter_map(|member| Some((member, member.revoke_ends_in_ms?)));
-    let Some((first, left_ms)) = missing.next() else {
+    let mut missing = members.filter_map(|member| Some((member, member.revoke_ends_in?)));
+    let Some((first, left)) = missing.next() else {
         let why = "the group is rebalancing: all members have joined and wait for the assignment";
         return Verdict::new(Cause::Rebalancing, why);
     };
@@ -47,8 +48,8 @@ fn explain_rebalance(group: &GroupFacts) -> Verdict {
     let why = format!(
         "the group is rebalancing and waits up to {} for {}{others} to join again; if it takes \
          long, find out what keeps that process from polling",
-        span(left_ms),
-        first.name(),
+        span_of(left),
+        name(first),
     );
     Verdict::new(Cause::Rebalancing, why)
 }

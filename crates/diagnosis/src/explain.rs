@@ -6,6 +6,7 @@ use std::time::Duration;
 use highwater_client::{Admin, Error, Reason};
 use regex::Regex;
 
+use crate::age::millis;
 use crate::cause::{Cause, Verdict};
 use crate::facts::GroupFacts;
 use crate::gather::{Brokers, now_ms};
@@ -43,8 +44,8 @@ pub async fn explain_group(
     commit_within: Duration,
 ) -> Result<Vec<Line>, Error> {
     let asked = async {
-        let described = admin.raw().describe_group(group).await?;
-        let offsets = admin.raw().fetch_all_offsets(group).await?;
+        let described = admin.group(group).await?;
+        let offsets = admin.commits(group).await?;
         Ok((described, offsets))
     };
     let (described, offsets) = match tokio::time::timeout(COORDINATOR_PATIENCE, asked).await {
@@ -56,9 +57,9 @@ pub async fn explain_group(
             return Ok(vec![Line::of_group(no_coordinator(&silence))]);
         }
     };
-    let commit_within_ms = u64::try_from(commit_within.as_millis()).unwrap_or(u64::MAX);
-    let (mut facts, deleted) = GroupFacts::new(described, offsets, now_ms(), commit_within_ms);
-    let existing = admin.raw().metadata(&[]).await?.topics;
+    let deleted = offsets.of_deleted_topics;
+    let mut facts = GroupFacts::new(described, offsets, now_ms(), millis(commit_within));
+    let existing = admin.topology(&[]).await?.topics;
     let existing: BTreeSet<String> = existing.into_iter().map(|topic| topic.name).collect();
     let mut topics = facts.topics();
     topics.extend(existing.iter().filter(|_| wanted.is_some()).cloned());

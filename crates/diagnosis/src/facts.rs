@@ -2,21 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_client::TopicPartition;
 use highwater_client::election::Election;
-
-/// What is wrong, by the broker's own name for it.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Finding {
-    /// Name, such as `LOG_DAMAGED`.
-    pub(crate) reason: String,
-    /// What, where, and what to do.
-    pub(crate) message: String,
-    /// When the broker first found it, in milliseconds since the Unix epoch.
-    pub(crate) since_ms: Option<i64>,
-    /// Whether it needs an operator now.
-    pub(crate) is_critical: bool,
-}
+use highwater_client::{FencedMember, Finding, MemberDescription, TopicPartition};
 
 /// A replica, as its broker sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -107,42 +94,6 @@ pub(crate) struct PartitionFacts {
     pub(crate) compaction: Option<(u64, String)>,
 }
 
-/// A member of a group. Times are in milliseconds.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct MemberFacts {
-    pub(crate) id: String,
-    pub(crate) instance: Option<String>,
-    pub(crate) client: String,
-    pub(crate) topics: BTreeSet<String>,
-    pub(crate) regex: Option<String>,
-    /// It left and may be back.
-    pub(crate) is_away: bool,
-    /// Several connections use its id.
-    pub(crate) id_is_shared: bool,
-    pub(crate) assigned: BTreeSet<TopicPartition>,
-    pub(crate) revoking: BTreeSet<TopicPartition>,
-    pub(crate) target: BTreeSet<TopicPartition>,
-    /// Each with how long the coordinator has known of the pause, if it reports that.
-    pub(crate) paused: BTreeMap<TopicPartition, Option<u64>>,
-    pub(crate) session_timeout_ms: u64,
-    pub(crate) rebalance_timeout_ms: u64,
-    pub(crate) heard_ms_ago: Option<u64>,
-    pub(crate) session_ends_in_ms: Option<u64>,
-    pub(crate) revoke_ends_in_ms: Option<u64>,
-}
-
-/// A member that the coordinator fenced.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct FencedFacts {
-    pub(crate) id: String,
-    pub(crate) instance: Option<String>,
-    pub(crate) client: String,
-    /// It was slow to let partitions go; otherwise it was silent.
-    pub(crate) was_slow: bool,
-    pub(crate) at_ms: i64,
-    pub(crate) had: BTreeSet<TopicPartition>,
-}
-
 /// A committed offset.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct CommittedFacts {
@@ -163,10 +114,10 @@ pub(crate) struct GroupFacts {
     /// Present if it uses Kafka's classic protocol.
     pub(crate) classic_protocol_type: Option<String>,
     pub(crate) is_rebalancing: bool,
-    pub(crate) members: Vec<MemberFacts>,
+    pub(crate) members: Vec<MemberDescription>,
     pub(crate) empty_since_ms: Option<i64>,
     /// The last one first.
-    pub(crate) fenced: Vec<FencedFacts>,
+    pub(crate) fenced: Vec<FencedMember>,
     pub(crate) committed: BTreeMap<TopicPartition, CommittedFacts>,
     /// Partitions for which a transaction has staged an offset and does not end at once.
     pub(crate) unstable: BTreeSet<TopicPartition>,

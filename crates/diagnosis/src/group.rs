@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use highwater_client::TopicPartition;
+use highwater_client::{FencedMember, MemberDescription, MemberState, TopicPartition, lag};
 
-use crate::age::{since, span};
+use crate::age::{since, span, span_of};
 use crate::cause::{Cause, Verdict};
-use crate::facts::{CommittedFacts, FencedFacts, GroupFacts, MemberFacts, PartitionFacts};
+use crate::facts::{CommittedFacts, GroupFacts, PartitionFacts};
 use crate::{classic, partition};
 
 /// A member sends at least three heartbeats per session, so silence for more than half a session
 /// indicates a problem.
-const SILENT_PART_OF_SESSION: u64 = 2;
+const SILENT_PART_OF_SESSION: u32 = 2;
 
 /// The verdict for the group in a partition.
 pub(crate) fn explain_partition(group: &GroupFacts, partition: &PartitionFacts) -> Verdict {
@@ -45,7 +45,7 @@ pub(crate) fn explain_unknown_topic(group: &GroupFacts, topic: &str) -> Verdict 
         .members
         .iter()
         .filter(|one| one.topics.contains(topic));
-    let wants: Vec<_> = wants.map(MemberFacts::name).collect();
+    let wants: Vec<_> = wants.map(name).collect();
     let who = match &wants[..] {
         [] => "there is no such topic".to_owned(),
         [one] => format!("{one} subscribes to it and there is no such topic"),
@@ -84,16 +84,16 @@ pub(crate) fn explain_idle(group: &str) -> Verdict {
 /// The verdict, if any, for a member without partitions.
 pub(crate) fn explain_member(
     group: &GroupFacts,
-    member: &MemberFacts,
+    member: &MemberDescription,
     existing: &BTreeSet<String>,
 ) -> Option<Verdict> {
     let has_something =
-        !(member.assigned.is_empty() && member.target.is_empty() && member.revoking.is_empty());
+        !(member.partitions.is_empty() && member.target.is_empty() && member.revoking.is_empty());
     if has_something {
         return None;
     }
-    let name = member.name();
-    let reads = |topic: &String| member.topics.contains(topic) || member.matches(topic);
+    let name = name(member);
+    let reads = |topic: &String| member.topics.contains(topic) || matches(member, topic);
     if existing.iter().any(reads) {
         let count = group.members.len();
         let why = format!(
@@ -102,7 +102,10 @@ pub(crate) fn explain_member(
         );
         return Some(Verdict::new(Cause::SpareMember, why));
     }
-    let regex = member.regex.as_ref().filter(|_| member.topics.is_empty())?;
+    let regex = member
+        .topic_regex
+        .as_ref()
+        .filter(|_| member.topics.is_empty())?;
     let why = format!(
         "{name} has nothing to read, because no topic matches its expression \"{regex}\" as a \
          whole; topics that are created later count when they match"
@@ -110,35 +113,28 @@ pub(crate) fn explain_member(
     Some(Verdict::new(Cause::RegexMatchesNothing, why))
 }
 
-impl MemberFacts {
-    /// How it is called in sentences.
-    pub(crate) fn name(&self) -> String {
-        named(&self.id, self.instance.as_deref(), &self.client)
-    }
-
-    /// Whether its regular expression matches a topic.
-    fn matches(&self, topic: &str) -> bool {
-        let pattern = (self.regex.as_deref()).map(highwater_client::whole_name_pattern);
-        let regex = pattern.and_then(|pattern| regex::Regex::new(&pattern).ok());
-        regex.is_some_and(|regex| regex.is_match(topic))
-    }
-
-    fn holds(&self, place: &TopicPartition) -> bool {
-        self.assigned.contains(place) || self.revoking.contains(place)
-    }
+/// How a member is called in sentences.
+pub(crate) fn name(member: &MemberDescription) -> String {
+    named(&member.id, member.instance_id.as_deref(), &member.client_id)
 }
 
-impl FencedFacts {
-    fn told(&self, now_ms: i64) -> String {
-        let name = named(&self.id, self.instance.as_deref(), &self.client);
-        let ago = span(since(self.at_ms, now_ms));
-        let why = if self.was_slow {
-            "did not give up its revoked partitions within its rebalance timeout"
-        } else {
-            "sent no heartbeat within its session timeout"
-        };
-        format!("{name} was removed {ago} ago because it {why}")
-    }
+/// Whether a member's regular expression matches a topic.
+fn matches(member: &MemberDescription, topic: &str) -> bool {
+    let pattern = (member.topic_regex.as_deref()).map(highwater_client::whole_name_pattern);
+    let regex = pattern.and_then(|pattern| regex::Regex::new(&pattern).ok());
+    regex.is_some_and(|regex| regex.is_match(topic))
+}
+
+/// When and why a member was removed.
+fn removal(fenced: &FencedMember, now_ms: i64) -> String {
+    let name = named(&fenced.id, fenced.instance_id.as_deref(), &fenced.client_id);
+    let ago = span(since(fenced.fenced_at_ms, now_ms));
+    let why = if fenced.was_slow_to_revoke {
+        "did not give up its revoked partitions within its rebalance timeout"
+    } else {
+        "sent no heartbeat within its session timeout"
+    };
+    format!("{name} was removed {ago} ago because it {why}")
 }
 
 fn named(id: &str, instance: Option<&str>, client: &str) -> String {
@@ -158,13 +154,15 @@ struct Case<'a> {
 
 impl<'a> Case<'a> {
     /// The member that owns the partition, or the reason why none does.
-    fn owner_or_why_none(&self) -> Result<&'a MemberFacts, Verdict> {
+    fn owner_or_why_none(&self) -> Result<&'a MemberDescription, Verdict> {
         let members = &self.group.members;
         if members.is_empty() {
             return Err(self.explain_empty());
         }
         let target = members.iter().find(|one| one.target.contains(&self.place));
-        let holder = members.iter().find(|one| one.holds(&self.place));
+        let holder = members
+            .iter()
+            .find(|one| one.partitions.contains(&self.place) || one.revoking.contains(&self.place));
         match (holder, target) {
             (Some(holder), Some(target)) if holder.id != target.id => {
                 Err(self.explain_revocation(holder, target))
@@ -197,19 +195,19 @@ impl<'a> Case<'a> {
         });
         // Ignore a member that was removed earlier: others took over its partitions, and have left
         // voluntarily since.
-        let emptied = |fenced: &&FencedFacts| {
+        let emptied = |fenced: &&FencedMember| {
             group
                 .empty_since_ms
-                .is_none_or(|then_ms| fenced.at_ms >= then_ms)
+                .is_none_or(|then_ms| fenced.fenced_at_ms >= then_ms)
         };
-        let had = |fenced: &&FencedFacts| fenced.had.contains(&self.place);
+        let had = |fenced: &&FencedMember| fenced.partitions.contains(&self.place);
         let mut last = group.fenced.iter().filter(emptied);
         match last.clone().find(had).or(last.next()) {
             Some(fenced) => {
                 let why = format!(
                     "the group has no members{since_when}: {}; {lag}; find out why that process \
                      stopped or stalled, and start it again",
-                    fenced.told(group.now_ms)
+                    removal(fenced, group.now_ms)
                 );
                 Verdict::new(Cause::MemberFenced, why)
             }
@@ -239,93 +237,97 @@ impl<'a> Case<'a> {
         })
     }
 
-    fn explain_revocation(&self, holder: &MemberFacts, target: &MemberFacts) -> Verdict {
-        let timeout = holder.rebalance_timeout_ms;
-        let times = match holder.revoke_ends_in_ms {
+    fn explain_revocation(
+        &self,
+        holder: &MemberDescription,
+        target: &MemberDescription,
+    ) -> Verdict {
+        let timeout = holder.rebalance_timeout;
+        let times = match holder.revoke_ends_in {
             Some(left) => format!(
                 "was asked to {} ago and is removed in {} unless it does",
-                span(timeout.saturating_sub(left)),
-                span(left)
+                span_of(timeout.saturating_sub(left)),
+                span_of(left)
             ),
             None => "will be asked to with its next heartbeat".to_owned(),
         };
         let why = format!(
             "{} will read it once {} gives it up; that member {times}; if it takes long, find out \
              what keeps that process from receiving",
-            target.name(),
-            holder.name(),
+            name(target),
+            name(holder),
         );
         Verdict::new(Cause::WaitingForRevocation, why)
     }
 
-    fn explain_not_taken(&self, target: &MemberFacts) -> Verdict {
-        if target.is_away {
+    fn explain_not_taken(&self, target: &MemberDescription) -> Verdict {
+        if target.state == MemberState::Away {
             return self.explain_away(target);
         }
-        let heard = target.heard_ms_ago.map_or(String::new(), |ago| {
-            format!("; the last one came {} ago", span(ago))
+        let heard = target.unheard_for.map_or(String::new(), |ago| {
+            format!("; the last one came {} ago", span_of(ago))
         });
         let fenced = self.group.fenced.iter();
         let before = fenced
-            .filter(|fenced| fenced.had.contains(&self.place))
-            .map(|fenced| format!("; before, {}", fenced.told(self.group.now_ms)))
+            .filter(|fenced| fenced.partitions.contains(&self.place))
+            .map(|fenced| format!("; before, {}", removal(fenced, self.group.now_ms)))
             .next();
         let why = format!(
             "{} gets it with its next heartbeat{heard}{}; no action is needed",
-            target.name(),
+            name(target),
             before.unwrap_or_default(),
         );
         Verdict::new(Cause::WaitingForMember, why)
     }
 
-    fn explain_away(&self, owner: &MemberFacts) -> Verdict {
-        let left = owner.session_ends_in_ms.map_or_else(
+    fn explain_away(&self, owner: &MemberDescription) -> Verdict {
+        let left = owner.session_ends_in.map_or_else(
             || "until its session ends".to_owned(),
-            |left| format!("for another {}", span(left)),
+            |left| format!("for another {}", span_of(left)),
         );
         let why = format!(
             "{} left temporarily: the partition is kept for that instance {left}, then others get \
              it; {}; start it again with the same instance id",
-            owner.name(),
+            name(owner),
             self.lag_text()
         );
         Verdict::new(Cause::StaticMemberAway, why)
     }
 
     /// The verdict for a partition that `owner` owns.
-    fn explain_owned(&self, owner: &MemberFacts, of_partition: Verdict) -> Verdict {
-        if owner.is_away {
+    fn explain_owned(&self, owner: &MemberDescription, of_partition: Verdict) -> Verdict {
+        if owner.state == MemberState::Away {
             return self.explain_away(owner);
         }
         if owner.id_is_shared {
             let why = format!(
                 "{} owns it, and several connections use that member id, so each of them \
                  processes every record; draw a random UUID as the member id of each process",
-                owner.name()
+                name(owner)
             );
             return Verdict::new(Cause::MemberIdShared, why);
         }
-        let silent_ms = owner.heard_ms_ago.unwrap_or(0);
-        if silent_ms > owner.session_timeout_ms / SILENT_PART_OF_SESSION {
-            let left = owner.session_ends_in_ms.unwrap_or(0);
+        let silent = owner.unheard_for.unwrap_or_default();
+        if silent > owner.session_timeout / SILENT_PART_OF_SESSION {
+            let left = owner.session_ends_in.unwrap_or_default();
             let why = format!(
                 "{} owns it and has sent no heartbeat for {}: without one it is removed in {}, and \
                  another member gets the partition; {}",
-                owner.name(),
-                span(silent_ms),
-                span(left),
+                name(owner),
+                span_of(silent),
+                span_of(left),
                 self.lag_text()
             );
             return Verdict::new(Cause::MemberSilent, why);
         }
-        if let Some(told_ms_ago) = owner.paused.get(&self.place) {
-            let known_for = told_ms_ago.map_or(String::new(), |ago| {
-                format!(", as the coordinator has known for {}", span(ago))
+        if let Some(told) = owner.paused.get(&self.place) {
+            let known_for = told.map_or(String::new(), |ago| {
+                format!(", as the coordinator has known for {}", span_of(ago))
             });
             let why = format!(
                 "{} owns it and has paused it{known_for}; {}; reading continues when the program \
                  resumes it",
-                owner.name(),
+                name(owner),
                 self.lag_text()
             );
             return Verdict::new(Cause::Paused, why);
@@ -343,7 +345,7 @@ impl<'a> Case<'a> {
                  member that starts to read it waits for that; see `highwater transaction list`. \
                  If no coordinator knows the transaction, the offset is dropped within seconds, \
                  provided that all coordinators have a leader",
-                owner.name()
+                name(owner)
             );
             return Verdict::new(Cause::UnstableOffset, why);
         }
@@ -354,7 +356,7 @@ impl<'a> Case<'a> {
             .unwrap_or_else(|| self.explain_lag(owner, committed, of_partition))
     }
 
-    fn explain_uncommitted(&self, owner: &MemberFacts, of_partition: Verdict) -> Verdict {
+    fn explain_uncommitted(&self, owner: &MemberDescription, of_partition: Verdict) -> Verdict {
         let (start, end) = (self.partition.start, self.partition.end);
         if start == end {
             return self.explain_end(owner, of_partition);
@@ -363,7 +365,7 @@ impl<'a> Case<'a> {
             "{} owns it and nothing was ever committed: it starts where `offset_reset` says, and \
              the partition has {} records from offset {start}; if this persists, the program does \
              not receive or does not commit",
-            owner.name(),
+            name(owner),
             end - start,
         );
         Verdict::new(Cause::NeverCommitted, why)
@@ -397,7 +399,7 @@ impl<'a> Case<'a> {
 
     fn explain_lag(
         &self,
-        owner: &MemberFacts,
+        owner: &MemberDescription,
         committed: &CommittedFacts,
         of_partition: Verdict,
     ) -> Verdict {
@@ -409,7 +411,7 @@ impl<'a> Case<'a> {
         // If the record's time is unknown, use that of the newest record. It is at least that old.
         let waiting_since_ms = committed.next_record_ms.or(self.partition.newest_ms);
         let waits = waiting_since_ms.map_or(committed_ago, |then_ms| since(then_ms, now_ms));
-        let (name, lag) = (owner.name(), self.lag_text());
+        let (name, lag) = (name(owner), self.lag_text());
         if waits.min(committed_ago) > self.group.commits_within_ms {
             let why = format!(
                 "{name} owns it and has committed nothing for {}; {lag}; its heartbeats arrive, so \
@@ -426,9 +428,9 @@ impl<'a> Case<'a> {
     }
 
     /// Everything is read: what matters is whether more can come.
-    fn explain_end(&self, owner: &MemberFacts, of_partition: Verdict) -> Verdict {
+    fn explain_end(&self, owner: &MemberDescription, of_partition: Verdict) -> Verdict {
         let end = self.partition.end;
-        let read = format!("{} has read everything up to offset {end}", owner.name());
+        let read = format!("{} has read everything up to offset {end}", name(owner));
         if of_partition.cause.stops_writers_only() {
             let why = format!(
                 "{read}, and nothing more comes: {}",
@@ -445,13 +447,13 @@ impl<'a> Case<'a> {
         let Some(committed) = self.committed else {
             return format!(
                 "nothing is committed, and the partition has {} records",
-                end - start.min(end)
+                lag::records(None, start..end)
             );
         };
         if committed.offset > end {
             return format!("it committed {}, beyond the end at {end}", committed.offset);
         }
-        let left = match end.saturating_sub(committed.offset.max(start)) {
+        let left = match lag::records(Some(committed.offset), start..end) {
             0 => "nothing is left to read".to_owned(),
             lag => {
                 let age = committed.next_record_ms.map_or(String::new(), |then_ms| {

@@ -1,10 +1,11 @@
-//! Why a partition does or does not move.
+//! How a cluster looks, and why a partition does or does not move.
 //!
-//! [`Brokers::explain_topic`] and [`explain_group`] are the entry points. `gather` queries brokers
-//! and the coordinator for `facts`; `partition` and `group` are pure rules that derive a verdict.
+//! [`view`] and [`top`] make the documents of `docs/reference/json.md` from the client's answers.
+//!
+//! [`Brokers::explain_topic`] and [`explain_group`] say why. `gather` queries brokers and the
+//! coordinator for `facts`; `partition` and `group` are pure rules that derive a verdict.
 //! Facts gathered at different times may conflict; the first rule that applies then decides.
 
-pub mod age;
 mod cause;
 mod classic;
 mod explain;
@@ -13,12 +14,14 @@ mod gather;
 mod group;
 mod line;
 mod partition;
-pub mod question;
+pub mod top;
 mod transaction;
+pub mod view;
 
 pub use cause::Progress;
 pub use explain::explain_group;
 pub use gather::{Brokers, now_ms};
+use highwater_client::age;
 pub use line::Line;
 
 #[cfg(test)]

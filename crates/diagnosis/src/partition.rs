@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use highwater_client::election::{Election, Outlook, Standing};
+use highwater_client::{Finding, FindingReason};
 
 use crate::age::{since, span};
 use crate::cause::{Cause, Verdict};
-use crate::facts::{Finding, Leaderless, PartitionFacts, ReplicaFacts, ReplicaHealth};
+use crate::facts::{Leaderless, PartitionFacts, ReplicaFacts, ReplicaHealth};
 
 /// The verdict for a partition at `now_ms`.
 pub(crate) fn explain(facts: &PartitionFacts, now_ms: i64) -> Verdict {
@@ -179,10 +180,10 @@ fn failed(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
     let ReplicaHealth::Failed(finding) = &leading.health else {
         return None;
     };
-    let of_directory = facts.finding("DIRECTORY_FAILED");
-    let (cause, finding) = match (of_directory, finding.reason.as_str()) {
+    let of_directory = facts.finding(FindingReason::DirectoryFailed);
+    let (cause, finding) = match (of_directory, finding.known_reason()) {
         (Some(directory), _) => (Cause::DirectoryFailed, directory),
-        (None, "LOG_FAILED") => (Cause::LogFailed, finding),
+        (None, Some(FindingReason::LogFailed)) => (Cause::LogFailed, finding),
         (None, _) => (Cause::Quarantined, finding),
     };
     let broker = leading.broker;
@@ -190,8 +191,8 @@ fn failed(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         cause,
         format!(
             "its replica on broker {broker} {}: {}",
-            finding.since("takes no records", "has taken no records", now_ms),
-            finding.text()
+            lasting(finding, "takes no records", "has taken no records", now_ms),
+            text(finding)
         ),
     ))
 }
@@ -199,19 +200,24 @@ fn failed(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
 /// The leader takes no records, for reasons of its broker or of the topic.
 fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
     let leader = facts.leader?;
-    if let Some(finding) = facts.finding("DIRECTORY_FAILED") {
+    if let Some(finding) = facts.finding(FindingReason::DirectoryFailed) {
         let why = format!(
             "broker {leader}, which leads it, {}: {}",
-            finding.since("cannot write", "has not been able to write", now_ms),
-            finding.text()
+            lasting(
+                finding,
+                "cannot write",
+                "has not been able to write",
+                now_ms
+            ),
+            text(finding)
         );
         return Some(Verdict::new(Cause::DirectoryFailed, why));
     }
-    if let Some(finding) = facts.finding("DISK_FULL") {
+    if let Some(finding) = facts.finding(FindingReason::DiskFull) {
         let why = format!(
             "broker {leader}, which leads it, {}: {}",
-            finding.since("refuses records", "has refused records", now_ms),
-            finding.text()
+            lasting(finding, "refuses records", "has refused records", now_ms),
+            text(finding)
         );
         return Some(Verdict::new(Cause::DiskFloor, why));
     }
@@ -251,10 +257,10 @@ fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
 /// The leader cannot serve some old records, and no replica in reach gives them back.
 fn damaged(facts: &PartitionFacts) -> Option<Verdict> {
     let (leader, finding) = (facts.leader?, facts.leading_replica_finding.as_ref()?);
-    (finding.reason == "SEGMENT_DAMAGED" && finding.is_critical).then(|| {
+    (finding.is(FindingReason::SegmentDamaged) && finding.is_critical).then(|| {
         let why = format!(
             "broker {leader} leads it and cannot serve all of its records: {}",
-            finding.text()
+            text(finding)
         );
         Verdict::new(Cause::SegmentDamaged, why)
     })
@@ -263,10 +269,10 @@ fn damaged(facts: &PartitionFacts) -> Option<Verdict> {
 /// The leader takes records only from the producers that it knows.
 fn refusing_producers(facts: &PartitionFacts) -> Option<Verdict> {
     let (leader, finding) = (facts.leader?, facts.leading_replica_finding.as_ref()?);
-    (finding.reason == "TOO_MANY_PRODUCERS").then(|| {
+    finding.is(FindingReason::TooManyProducers).then(|| {
         let why = format!(
             "broker {leader} leads it and refuses new producers as THROTTLED: {}",
-            finding.text()
+            text(finding)
         );
         Verdict::new(Cause::TooManyProducers, why)
     })
@@ -275,19 +281,18 @@ fn refusing_producers(facts: &PartitionFacts) -> Option<Verdict> {
 /// Writes wait for the leader's disk, or for those of so many followers that no majority is left.
 fn waiting_for_disks(facts: &PartitionFacts, leader: u32) -> Option<Verdict> {
     let waits = [
-        ("DISK_STALLED", Cause::DiskStalled),
-        ("JOURNAL_FULL", Cause::JournalFull),
+        (FindingReason::DiskStalled, Cause::DiskStalled),
+        (FindingReason::JournalFull, Cause::JournalFull),
     ];
     let of_leader = waits.iter().find_map(|(reason, cause)| {
-        let finding = facts.finding(reason)?;
-        let why = format!("on broker {leader}, which leads it, {}", finding.text());
+        let finding = facts.finding(*reason)?;
+        let why = format!("on broker {leader}, which leads it, {}", text(finding));
         Some(Verdict::new(*cause, why))
     });
     let wait_on = |follower: u32| {
         waits.iter().find_map(|(reason, cause)| {
             let mut findings = facts.follower_findings.iter();
-            let (_, finding) =
-                findings.find(|(of, one)| *of == follower && one.reason == *reason)?;
+            let (_, finding) = findings.find(|(of, one)| *of == follower && one.is(*reason))?;
             Some((follower, *cause, finding))
         })
     };
@@ -300,7 +305,7 @@ fn waiting_for_disks(facts: &PartitionFacts, leader: u32) -> Option<Verdict> {
         let (follower, cause, finding) = waiting.first().filter(|_| writing < needed)?;
         let why = format!(
             "it needs broker {follower} to store records, and there {}",
-            finding.text()
+            text(finding)
         );
         Some(Verdict::new(*cause, why))
     })
@@ -359,8 +364,8 @@ fn serving(facts: &PartitionFacts, now_ms: i64) -> Verdict {
 }
 
 impl PartitionFacts {
-    fn finding(&self, reason: &str) -> Option<&Finding> {
-        self.leader_findings.iter().find(|one| one.reason == reason)
+    fn finding(&self, reason: FindingReason) -> Option<&Finding> {
+        self.leader_findings.iter().find(|one| one.is(reason))
     }
 
     /// Which replicas do not keep up and, if known, why; followed by "do" or "does".
@@ -374,21 +379,19 @@ impl PartitionFacts {
     }
 }
 
-impl Finding {
-    /// The consequence, and how long it has lasted if that is known.
-    fn since(&self, now: &str, for_some_time: &str, now_ms: i64) -> String {
-        match self.since_ms {
-            None => now.to_owned(),
-            Some(since_ms) => format!("{for_some_time} for {}", span(since(since_ms, now_ms))),
-        }
+/// The consequence of a finding, and how long it has lasted if that is known.
+fn lasting(finding: &Finding, now: &str, for_some_time: &str, now_ms: i64) -> String {
+    match finding.since_ms {
+        None => now.to_owned(),
+        Some(since_ms) => format!("{for_some_time} for {}", span(since(since_ms, now_ms))),
     }
+}
 
-    /// Its message as a part of a sentence.
-    fn text(&self) -> &str {
-        match self.message.as_str() {
-            "" => "see: highwater cluster health",
-            message => message.trim_end_matches('.'),
-        }
+/// Its message as a part of a sentence.
+fn text(finding: &Finding) -> &str {
+    match finding.message.as_str() {
+        "" => "see: highwater cluster health",
+        message => message.trim_end_matches('.'),
     }
 }
 
@@ -405,7 +408,7 @@ fn told(replica: &ReplicaFacts, standing: Standing, now_ms: i64) -> Option<Strin
             });
             Some(format!(
                 "the replica on broker {broker} failed{ago} ({})",
-                finding.text()
+                text(finding)
             ))
         }
         _ => None,

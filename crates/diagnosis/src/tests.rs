@@ -1,14 +1,15 @@
 //! Facts, and what follows from them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use highwater_client::TopicPartition;
 use highwater_client::election::{Election, Standing};
+use highwater_client::{FencedMember, Finding, FindingReason, MemberDescription, TopicPartition};
 
 use crate::cause::{Cause, Verdict};
 use crate::facts::{
-    CommittedFacts, FencedFacts, Finding, GroupFacts, Leaderless, MemberFacts, Moving,
-    PartitionFacts, ReplicaFacts, ReplicaHealth, RequestMemory,
+    CommittedFacts, GroupFacts, Leaderless, Moving, PartitionFacts, ReplicaFacts, ReplicaHealth,
+    RequestMemory,
 };
 use crate::group::explain_partition;
 use crate::partition;
@@ -56,47 +57,41 @@ fn sole(health: ReplicaHealth) -> PartitionFacts {
     }
 }
 
-fn finding(reason: &str, message: &str) -> Finding {
-    Finding {
-        reason: reason.to_owned(),
-        message: message.to_owned(),
-        ..Finding::default()
-    }
+fn finding(reason: FindingReason, message: &str) -> Finding {
+    let mut finding = Finding::default();
+    (finding.reason, finding.message) = (reason.to_string(), message.to_owned());
+    finding
 }
 
 /// The same, found five minutes ago.
-fn old_finding(reason: &str, message: &str) -> Finding {
-    Finding {
-        since_ms: Some(NOW_MS - 300_000),
-        ..finding(reason, message)
-    }
+fn old_finding(reason: FindingReason, message: &str) -> Finding {
+    let mut finding = finding(reason, message);
+    finding.since_ms = Some(NOW_MS - 300_000);
+    finding
 }
 
-fn member(id: &str) -> MemberFacts {
-    MemberFacts {
-        id: id.to_owned(),
-        client: "program".to_owned(),
-        topics: BTreeSet::from(["t".to_owned()]),
-        session_timeout_ms: 30_000,
-        rebalance_timeout_ms: 60_000,
-        heard_ms_ago: Some(1_000),
-        session_ends_in_ms: Some(29_000),
-        ..MemberFacts::default()
-    }
+fn member(id: &str) -> MemberDescription {
+    let mut member = MemberDescription::default();
+    (member.id, member.client_id) = (id.to_owned(), "program".to_owned());
+    member.topics.insert("t".to_owned());
+    member.session_timeout = Duration::from_secs(30);
+    member.rebalance_timeout = Duration::from_secs(60);
+    member.unheard_for = Some(Duration::from_secs(1));
+    member.session_ends_in = Some(Duration::from_secs(29));
+    member
 }
 
 /// One that has the partition and is to keep it.
-fn owner() -> MemberFacts {
-    MemberFacts {
-        assigned: BTreeSet::from([place()]),
-        target: BTreeSet::from([place()]),
-        ..member("m")
-    }
+fn owner() -> MemberDescription {
+    let mut owner = member("m");
+    owner.partitions.insert(place());
+    owner.target.insert(place());
+    owner
 }
 
 /// A group with this member that committed `offset` so long ago, when its next record was waiting
 /// for as long.
-fn group(member: MemberFacts, offset: u64, ago_ms: i64) -> GroupFacts {
+fn group(member: MemberDescription, offset: u64, ago_ms: i64) -> GroupFacts {
     let committed = CommittedFacts {
         offset,
         at_ms: NOW_MS - ago_ms,
@@ -145,7 +140,8 @@ fn a_majority_that_is_missing_is_told_by_replica() {
     let mut facts = replicated();
     facts.leader = None;
     facts.replicas[0].health = ReplicaHealth::Down;
-    facts.replicas[1].health = ReplicaHealth::Failed(old_finding("LOG_DAMAGED", "a hole."));
+    facts.replicas[1].health =
+        ReplicaHealth::Failed(old_finding(FindingReason::LogDamaged, "a hole."));
     facts.leaderless = Some(Leaderless {
         broker: 3,
         for_ms: 5_000,
@@ -203,7 +199,7 @@ fn replicas_that_are_there_elect_a_leader() {
 fn a_replica_that_is_being_rebuilt_elects_nobody() {
     // The broker of the rebuilt replica still names the failed one as the leader.
     let mut facts = replicated();
-    facts.replicas[0].health = ReplicaHealth::Failed(finding("LOG_DAMAGED", "a hole"));
+    facts.replicas[0].health = ReplicaHealth::Failed(finding(FindingReason::LogDamaged, "a hole"));
     let standings = [Standing::Failed, Standing::Votes, Standing::Rebuilding];
     facts.election = Some(Election {
         replicas: vec![1, 2, 3],
@@ -261,8 +257,8 @@ fn a_leader_that_refuses_to_be_asked_has_no_memory() {
 #[test]
 fn the_only_replica_that_failed_says_how() {
     for (reason, cause) in [
-        ("LOG_DAMAGED", Cause::Quarantined),
-        ("LOG_FAILED", Cause::LogFailed),
+        (FindingReason::LogDamaged, Cause::Quarantined),
+        (FindingReason::LogFailed, Cause::LogFailed),
     ] {
         let facts = sole(ReplicaHealth::Failed(finding(reason, "log 7 is bad")));
         let words = ["its replica on broker 1 takes no records: log 7 is bad"];
@@ -274,13 +270,16 @@ fn the_only_replica_that_failed_says_how() {
         assert_said(&of_topic(&leaderless), cause, &words);
     }
     let facts = sole(ReplicaHealth::Failed(old_finding(
-        "LOG_FAILED",
+        FindingReason::LogFailed,
         "log 7 is bad",
     )));
     let words = ["its replica on broker 1 has taken no records for 5 min: log 7 is bad"];
     assert_said(&of_topic(&facts), Cause::LogFailed, &words);
-    let mut facts = sole(ReplicaHealth::Failed(finding("LOG_FAILED", "of all")));
-    facts.leader_findings = vec![finding("DIRECTORY_FAILED", "the disk is gone.")];
+    let mut facts = sole(ReplicaHealth::Failed(finding(
+        FindingReason::LogFailed,
+        "of all",
+    )));
+    facts.leader_findings = vec![finding(FindingReason::DirectoryFailed, "the disk is gone.")];
     assert_said(
         &of_topic(&facts),
         Cause::DirectoryFailed,
@@ -290,7 +289,12 @@ fn the_only_replica_that_failed_says_how() {
 
 #[test]
 fn a_follower_with_a_full_journal_is_named_when_writes_need_it() {
-    let full = |broker| (broker, finding("JOURNAL_FULL", "the journal is full"));
+    let full = |broker| {
+        (
+            broker,
+            finding(FindingReason::JournalFull, "the journal is full"),
+        )
+    };
     let mut facts = replicated();
     facts.follower_findings = vec![full(3)];
     assert_said(&of_topic(&facts), Cause::Serving, &["takes records"]);
@@ -304,7 +308,7 @@ fn a_follower_with_a_full_journal_is_named_when_writes_need_it() {
 
 #[test]
 fn only_the_partition_that_refuses_new_producers_says_so() {
-    let full = finding("TOO_MANY_PRODUCERS", "none can make room");
+    let full = finding(FindingReason::TooManyProducers, "none can make room");
     let mut facts = replicated();
     facts.leader_findings = vec![full.clone()];
     assert_said(&of_topic(&facts), Cause::Serving, &["takes records"]);
@@ -315,7 +319,7 @@ fn only_the_partition_that_refuses_new_producers_says_so() {
 
 #[test]
 fn damage_that_is_not_repaired_by_itself_is_stuck() {
-    let mut damage = finding("SEGMENT_DAMAGED", "start brokers 3");
+    let mut damage = finding(FindingReason::SegmentDamaged, "start brokers 3");
     let mut facts = replicated();
     facts.leading_replica_finding = Some(damage.clone());
     assert_said(&of_topic(&facts), Cause::Serving, &["takes records"]);
@@ -328,28 +332,28 @@ fn damage_that_is_not_repaired_by_itself_is_stuck() {
 #[test]
 fn a_leader_that_takes_no_records_says_why() {
     let mut facts = replicated();
-    facts.leader_findings = vec![finding("DISK_FULL", "5 bytes are free.")];
+    facts.leader_findings = vec![finding(FindingReason::DiskFull, "5 bytes are free.")];
     assert_said(
         &of_topic(&facts),
         Cause::DiskFloor,
         &["refuses records: 5 bytes are free"],
     );
-    facts.leader_findings = vec![old_finding("DISK_FULL", "full")];
+    facts.leader_findings = vec![old_finding(FindingReason::DiskFull, "full")];
     let words = ["broker 1, which leads it, has refused records for 5 min: full"];
     assert_said(&of_topic(&facts), Cause::DiskFloor, &words);
-    facts.leader_findings = vec![finding("JOURNAL_FULL", "the journal is full")];
+    facts.leader_findings = vec![finding(FindingReason::JournalFull, "the journal is full")];
     let words = ["on broker 1, which leads it, the journal is full"];
     assert_said(&of_topic(&facts), Cause::JournalFull, &words);
-    (facts.leader_findings).push(finding("DISK_STALLED", "a sync runs"));
+    (facts.leader_findings).push(finding(FindingReason::DiskStalled, "a sync runs"));
     assert_said(&of_topic(&facts), Cause::DiskStalled, &["a sync runs"]);
     let mut facts = replicated();
-    facts.leader_findings = vec![finding("DIRECTORY_FAILED", "sync failed")];
+    facts.leader_findings = vec![finding(FindingReason::DirectoryFailed, "sync failed")];
     assert_said(
         &of_topic(&facts),
         Cause::DirectoryFailed,
         &["cannot write: sync failed"],
     );
-    facts.leader_findings = vec![old_finding("DIRECTORY_FAILED", "sync failed")];
+    facts.leader_findings = vec![old_finding(FindingReason::DirectoryFailed, "sync failed")];
     let words = ["has not been able to write for 5 min: sync failed"];
     assert_said(&of_topic(&facts), Cause::DirectoryFailed, &words);
     let mut facts = replicated();
@@ -432,7 +436,7 @@ fn who_has_read_everything_is_told_why_nothing_more_comes() {
         Cause::CaughtUp
     );
     let mut full = replicated();
-    full.leader_findings = vec![finding("DISK_FULL", "full")];
+    full.leader_findings = vec![finding(FindingReason::DiskFull, "full")];
     let words = ["up to offset 20, and nothing more comes: broker 1"];
     assert_said(&explain_partition(&at_end, &full), Cause::DiskFloor, &words);
     // As long as there is something to read, that does not matter.
@@ -457,16 +461,12 @@ fn what_cannot_be_read_comes_first() {
 
 #[test]
 fn who_must_let_go_is_named_with_the_time_it_has() {
-    let holder = MemberFacts {
-        revoking: BTreeSet::from([place()]),
-        revoke_ends_in_ms: Some(20_000),
-        ..member("old")
-    };
+    let (mut holder, mut target) = (member("old"), member("new"));
+    holder.revoking.insert(place());
+    holder.revoke_ends_in = Some(Duration::from_secs(20));
+    target.target.insert(place());
     let mut facts = group(holder, 15, 0);
-    facts.members.push(MemberFacts {
-        target: BTreeSet::from([place()]),
-        ..member("new")
-    });
+    facts.members.push(target);
     let words = [
         "member new (program) will read it once member old (program)",
         "40 s ago and is removed in 20 s",
@@ -485,7 +485,7 @@ fn a_classic_group_names_the_member_that_holds_up_its_rebalance() {
     assert_said(&verdict(&facts), Cause::Unassigned, &[]);
     facts.is_rebalancing = true;
     assert_said(&verdict(&facts), Cause::Rebalancing, &["have joined"]);
-    facts.members[1].revoke_ends_in_ms = Some(20_000);
+    facts.members[1].revoke_ends_in = Some(Duration::from_secs(20));
     let words = ["up to 20 s for member slow (program) to join again"];
     assert_said(&verdict(&facts), Cause::Rebalancing, &words);
     facts.is_rebalancing = false;
@@ -502,10 +502,10 @@ fn what_is_paused_is_told_with_how_long_the_coordinator_has_known() {
         ),
         (None, "has paused it; 5 records are left to read"),
     ] {
-        let paused = MemberFacts {
-            paused: BTreeMap::from([(place(), known_ms)]),
-            ..owner()
-        };
+        let mut paused = owner();
+        paused
+            .paused
+            .insert(place(), known_ms.map(Duration::from_millis));
         let verdict = explain_partition(&group(paused, 15, 0), &replicated());
         assert_said(&verdict, Cause::Paused, &[words]);
     }
@@ -513,21 +513,17 @@ fn what_is_paused_is_told_with_how_long_the_coordinator_has_known() {
 
 #[test]
 fn a_member_id_that_several_connections_use_is_told() {
-    let shared = MemberFacts {
-        id_is_shared: true,
-        ..owner()
-    };
+    let mut shared = owner();
+    shared.id_is_shared = true;
     let verdict = explain_partition(&group(shared, 15, 0), &replicated());
     assert_said(&verdict, Cause::MemberIdShared, &["random UUID"]);
 }
 
 #[test]
 fn members_that_are_not_there_are_told() {
-    let silent = MemberFacts {
-        heard_ms_ago: Some(16_000),
-        session_ends_in_ms: Some(14_000),
-        ..owner()
-    };
+    let mut silent = owner();
+    silent.unheard_for = Some(Duration::from_secs(16));
+    silent.session_ends_in = Some(Duration::from_secs(14));
     let words = ["sent no heartbeat for 16 s: without one it is removed in 14 s"];
     let verdict = explain_partition(&group(silent, 15, 0), &replicated());
     assert_said(&verdict, Cause::MemberSilent, &words);
@@ -537,14 +533,11 @@ fn members_that_are_not_there_are_told() {
     facts.empty_since_ms = Some(NOW_MS - 7_000);
     let verdict = explain_partition(&facts, &replicated());
     assert_said(&verdict, Cause::NoMember, &["since 7 s ago"]);
-    facts.fenced = vec![FencedFacts {
-        id: "m".to_owned(),
-        client: "program".to_owned(),
-        was_slow: true,
-        at_ms: NOW_MS - 7_000,
-        had: BTreeSet::from([place()]),
-        ..FencedFacts::default()
-    }];
+    let mut fenced = FencedMember::default();
+    (fenced.id, fenced.client_id) = ("m".to_owned(), "program".to_owned());
+    (fenced.was_slow_to_revoke, fenced.fenced_at_ms) = (true, NOW_MS - 7_000);
+    fenced.partitions.insert(place());
+    facts.fenced = vec![fenced];
     let words = ["was removed 7 s ago because it did not give up its revoked"];
     assert_said(
         &explain_partition(&facts, &replicated()),

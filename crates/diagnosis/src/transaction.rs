@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use highwater_client::{TransactionDescription, TransactionState};
 
-use crate::age::span;
+use crate::age::span_of;
 use crate::cause::{Cause, Verdict};
 use crate::facts::PartitionFacts;
 
@@ -29,12 +29,11 @@ pub(crate) fn oldest_in(
 /// Names the transaction that holds back the partition, if there is one.
 pub(crate) fn explain(facts: &PartitionFacts) -> Option<Verdict> {
     let transaction = facts.open_transaction.as_ref()?;
-    let text = |time: Duration| span(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
     let age = transaction.age?;
     let outlook = match transaction.state {
         TransactionState::Open => format!(
             "it times out in {}; `highwater transaction abort` ends it sooner",
-            text(transaction.timeout.saturating_sub(age))
+            span_of(transaction.timeout.saturating_sub(age))
         ),
         state => format!("it is {state}, which needs a leader for each of its partitions"),
     };
@@ -42,7 +41,7 @@ pub(crate) fn explain(facts: &PartitionFacts) -> Option<Verdict> {
         "readers of committed records wait for the transaction of {:?}, which began {} ago: \
          {outlook}",
         transaction.owner.to_string(),
-        text(age)
+        span_of(age)
     );
     Some(Verdict::new(Cause::OpenTransaction, why))
 }

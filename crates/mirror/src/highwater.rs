@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use highwater_client::{Admin, Client, RawClient, StartOffset, TopicSummary};
-use highwater_proto::{ApiError, Offset, ProducerEpoch, ProducerId, Reason, TopicPartition, v1};
+use highwater_client::{Admin, Client, RawClient, StartOffset};
+use highwater_proto::{Offset, ProducerEpoch, ProducerId, Reason, v1};
 
 use crate::{
     Bounds, Cluster, Commit, Commits, Config, Error, ErrorKind, Fetched, NewTopic, Partition,
@@ -36,33 +36,19 @@ impl Cluster for HighwaterCluster {
     }
 
     async fn topic(&self, name: &str) -> Result<Option<Topic>> {
-        let mut metadata = self
-            .admin
-            .raw()
-            .linearizable_metadata(&[name.into()])
-            .await?;
-        let Some(found) = metadata.topics.pop() else {
-            return Ok(None);
-        };
-        let TopicSummary { id, partitions, .. } = found.try_into()?;
-        Ok(Some(Topic {
+        let mut topology = self.admin.linearizable_topology(&[name.into()]).await?;
+        Ok(topology.topics.pop().map(|found| Topic {
             name: name.into(),
-            id,
-            partitions,
+            id: found.id,
+            partitions: u32::try_from(found.partitions.len()).unwrap_or(u32::MAX),
         }))
     }
 
     async fn configs(&self, name: &str) -> Result<BTreeMap<String, Config>> {
-        let configs = self
-            .admin
-            .raw()
-            .describe_topic_with_configs(name)
-            .await?
-            .configs;
-        let configs = configs.into_iter().map(|config| {
-            let is_override = config.source() == v1::ConfigSource::Topic;
-            let value = config.value;
-            (config.name, Config { value, is_override })
+        let topic = self.admin.topic_with_configs(name).await?;
+        let configs = topic.configs.iter().map(|(name, value)| {
+            let (value, is_override) = (value.clone(), topic.overrides(name));
+            (name.clone(), Config { value, is_override })
         });
         Ok(configs.collect())
     }
@@ -139,21 +125,12 @@ impl Cluster for HighwaterCluster {
     }
 
     async fn commits(&self, group: &str) -> Result<Commits> {
-        let mut commits = Commits::new();
-        for found in self.admin.raw().group_offsets(group).await? {
-            if let Some(error) = found.error {
-                return Err(highwater_client::Error::from(ApiError::from(error)).into());
-            }
-            if let (Some(named), Some(offset)) = (found.partition, found.offset) {
-                let name = TopicPartition {
-                    topic: named.topic.into(),
-                    partition: named.partition,
-                };
-                let metadata = found.metadata;
-                commits.insert(name, Commit { offset, metadata });
-            }
-        }
-        Ok(commits)
+        let commits = self.admin.commits(group).await?.offsets.into_iter();
+        let commits = commits.map(|(name, commit)| {
+            let (offset, metadata) = (commit.offset.0, commit.metadata);
+            (name, Commit { offset, metadata })
+        });
+        Ok(commits.collect())
     }
 
     async fn commit(&self, group: &str, commits: &Commits) -> Result<()> {

@@ -239,9 +239,5 @@ fn limits(configs: &BTreeMap<String, String>) -> Limits {
 
 /// Fails if the user may not see the topic's configs, which say what the app can write there.
 async fn describe(admin: &Admin, topic: &str) -> Result<TopicDescription> {
-    Ok(admin
-        .raw()
-        .describe_topic_with_configs(topic)
-        .await?
-        .try_into()?)
+    Ok(admin.topic_with_configs(topic).await?)
 }

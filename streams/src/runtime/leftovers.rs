@@ -1,6 +1,6 @@
 //! Checks what earlier runs left on the brokers, so that a start loses and repeats nothing.
 
-use highwater_client::{BatchEvent, Reason, StartOffset, protocol};
+use highwater_client::{BatchEvent, GroupCommits, Reason, StartOffset};
 use highwater_proto::batch::Record;
 use highwater_streams_plan as stored;
 
@@ -60,21 +60,20 @@ async fn has_state_without_offsets(
     partitions: u32,
 ) -> Result<bool> {
     Ok(instance.settings.delivery == Delivery::ExactlyOnce
-        && offsets(instance).await?.is_empty()
+        && commits(instance).await?.count() == 0
         && has_unread(instance, log, partitions, |_| true).await?
-        && offsets(instance).await?.is_empty())
+        && commits(instance).await?.count() == 0)
 }
 
-async fn offsets(instance: &Instance) -> Result<Vec<protocol::CommittedOffset>> {
+async fn commits(instance: &Instance) -> Result<GroupCommits> {
     match instance
         .client
         .admin()
-        .raw()
-        .group_offsets(&instance.settings.name)
+        .commits(&instance.settings.name)
         .await
     {
-        Err(error) if error.reason() == Reason::GroupIdNotFound => Ok(Vec::new()),
-        offsets => Ok(offsets?),
+        Err(error) if error.reason() == Reason::GroupIdNotFound => Ok(GroupCommits::default()),
+        commits => Ok(commits?),
     }
 }
 
@@ -85,16 +84,12 @@ async fn has_unread(
     partitions: u32,
     counts: fn(&Record) -> bool,
 ) -> Result<bool> {
-    let offsets = offsets(instance).await?;
+    let offsets = commits(instance).await?.offsets;
     for partition in 0..partitions {
-        let is_this =
-            |of: &protocol::TopicPartition| of.topic == topic && of.partition == partition;
-        let committed = offsets
-            .iter()
-            .find(|offset| offset.partition.as_ref().is_some_and(is_this));
-        let start = committed
-            .and_then(|committed| committed.offset)
-            .map_or(StartOffset::Earliest, StartOffset::at);
+        let committed = offsets.iter().find(|(at, _)| at.is(topic, partition));
+        let start = committed.map_or(StartOffset::Earliest, |(_, at)| {
+            StartOffset::at(at.offset.0)
+        });
         let mut consumer = instance
             .client
             .consumer()

@@ -193,6 +193,25 @@ fn lines_stay_short() {
     assert!(wrong.is_empty(), "wrap them: {wrong:?}");
 }
 
+/// What a tool needs, users' programs need too: it belongs into the client's public types.
+#[test]
+fn only_the_client_and_tests_ask_for_the_messages_of_the_protocol() {
+    let is_test = |name: &str| name.starts_with("tests/") || name.contains("/tests/");
+    let is_raw = |line: &str| line.contains(".raw()") || line.contains("Admin::raw");
+    let mut files = sources();
+    collect(&root().join("examples"), &mut files);
+    let wrong: Vec<_> = files
+        .into_iter()
+        .filter(|(name, _)| !name.starts_with("client/src/") && !is_test(name))
+        .filter(|(_, text)| before_tests(text).any(|(_, line)| is_raw(line)))
+        .map(|(name, _)| name)
+        .collect();
+    assert!(
+        wrong.is_empty(),
+        "use or extend a public query of `Admin`: {wrong:?}"
+    );
+}
+
 /// Stdout belongs to the program. The command line writes it through its context, which copes with
 /// a closed pipe.
 #[test]

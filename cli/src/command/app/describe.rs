@@ -1,7 +1,7 @@
 //! `highwater app describe`
 
 use clap::Args;
-use highwater_diagnosis::age::{since, span};
+use highwater_client::age::{since, span};
 use highwater_diagnosis::now_ms;
 use highwater_streams_plan::{Stage, TaskStatus};
 use highwater_terminal::{Summary, Table, human_bytes};

@@ -26,19 +26,17 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) async fn read(admin: &Admin, app: &StoredApp) -> Result<Self, Error> {
         let (group, dead) = (app.replay_group(), topics::dead(&app.name));
-        for committed in or_no_group(admin.raw().group_offsets(&group).await)? {
-            if let (Some(place), Some(next)) = (committed.partition, committed.offset)
-                && (&place.topic, place.partition) == (&dead, 0)
-            {
-                // `group seek` and the replay of 0.1.1 commit no metadata.
-                let noted = serde_json::from_str(&committed.metadata).unwrap_or(Self {
-                    has_copies: next > 0,
-                    ..Self::default()
-                });
-                return Ok(Self { next, ..noted });
-            }
-        }
-        Ok(Self::default())
+        let commits = or_no_group(admin.commits(&group).await)?.offsets;
+        let Some((_, commit)) = commits.iter().find(|(at, _)| at.is(&dead, 0)) else {
+            return Ok(Self::default());
+        };
+        let next = commit.offset.0;
+        // `group seek` and the replay of 0.1.1 commit no metadata.
+        let noted = serde_json::from_str(&commit.metadata).unwrap_or(Self {
+            has_copies: next > 0,
+            ..Self::default()
+        });
+        Ok(Self { next, ..noted })
     }
 
     /// Forgets the records before `start`, which the dead topic no longer has.

@@ -121,11 +121,7 @@ async fn owned_topics(admin: &Admin, app: &str) -> Result<Vec<TopicDescription>,
     let mut owned = Vec::new();
     for listed in admin.topics().await? {
         if listed.name.starts_with(&prefix) {
-            let topic = admin
-                .raw()
-                .describe_topic_with_configs(&listed.name)
-                .await?;
-            let topic = TopicDescription::try_from(topic)?;
+            let topic = admin.topic_with_configs(&listed.name).await?;
             if topic.configs.get("owner").is_some_and(|owner| owner == app) {
                 owned.push(topic);
             }

@@ -143,9 +143,9 @@ pub(super) fn is_moved(app: &str, plan: &Plan, topic: &str) -> bool {
 }
 
 async fn describe(admin: &Admin, topic: &str) -> Result<Option<TopicDescription>, Error> {
-    match admin.raw().describe_topic_with_configs(topic).await {
+    match admin.topic_with_configs(topic).await {
         Err(error) if error.reason() == Reason::UnknownTopicOrPartition => Ok(None),
-        described => TopicDescription::try_from(described?).map(Some),
+        described => described.map(Some),
     }
 }
 

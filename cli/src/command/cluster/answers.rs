@@ -1,7 +1,6 @@
 //! Lists that are put together from the answers of all brokers.
 
-use highwater_client::protocol::Broker;
-use highwater_diagnosis::question::Silence;
+use highwater_client::{BrokerDescription, Silence};
 
 use crate::context::CommandContext;
 use crate::failure::Failure;
@@ -11,14 +10,14 @@ use crate::failure::Failure;
 pub(super) fn join<T>(
     context: &CommandContext,
     what: &str,
-    brokers: &[Broker],
+    brokers: &[BrokerDescription],
     answers: Vec<Result<Vec<T>, Silence>>,
 ) -> Result<Vec<T>, Failure> {
     let (mut all, mut silent) = (Vec::new(), Vec::new());
     for (broker, answer) in brokers.iter().zip(answers) {
         match answer {
             Ok(found) => all.extend(found),
-            Err(silence) => silent.push(format!("broker {} {silence}", broker.broker_id)),
+            Err(silence) => silent.push(format!("broker {} {silence}", broker.id)),
         }
     }
     if !silent.is_empty() && silent.len() == brokers.len() {

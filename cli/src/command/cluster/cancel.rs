@@ -1,10 +1,11 @@
 //! `highwater cluster cancel`
 
 use clap::Args;
+use highwater_client::question::stuck;
 use highwater_terminal::parse_partition;
 
 use super::moves::{Planned, planned_table, wait};
-use super::survey::{elections, stuck};
+use super::survey::elections;
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;

@@ -5,9 +5,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_client::protocol::Broker;
-use highwater_client::{Admin, ClientConnection};
-use highwater_diagnosis::question::{self, Silence};
+use highwater_client::{Admin, BrokerDescription, ClientConnection, Silence, question};
 use highwater_terminal::{Table, human_bytes};
 use serde::Serialize;
 
@@ -43,8 +41,8 @@ pub(crate) async fn run(context: &CommandContext) -> Result<(), Failure> {
     context.answer(|| text(&clients), || &clients)
 }
 
-async fn measure(admin: &Admin, broker: &Broker) -> Result<Vec<Client>, Silence> {
-    let look = || question::ask(broker, admin.connections(broker.broker_id));
+async fn measure(admin: &Admin, broker: &BrokerDescription) -> Result<Vec<Client>, Silence> {
+    let look = || question::ask(broker, admin.connections(broker.id));
     let first: HashMap<_, _> = look().await?.into_iter().map(|one| (one.id, one)).collect();
     tokio::time::sleep(INTERVAL).await;
     let client = |now: ClientConnection| {
@@ -59,7 +57,7 @@ async fn measure(admin: &Admin, broker: &Broker) -> Result<Vec<Client>, Silence>
             u64::try_from(u128::from(bytes) * 1000 / elapsed.as_millis()).unwrap_or(bytes)
         };
         Client {
-            broker: broker.broker_id,
+            broker: broker.id,
             age_ms: now.age.as_millis(),
             bytes_in_per_second: rate(now.bytes_in.saturating_sub(bytes_in)),
             bytes_out_per_second: rate(now.bytes_out.saturating_sub(bytes_out)),

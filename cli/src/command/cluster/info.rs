@@ -1,66 +1,17 @@
 //! `highwater cluster info`
 
-use std::collections::BTreeSet;
-
-use highwater_broker::controller::FIRST_FEATURE_LEVEL;
+use highwater_diagnosis::view::cluster::Info;
 use highwater_terminal::{Summary, human_bytes};
-use serde::Serialize;
-use uuid::Uuid;
 
-use super::{Cluster, health};
+use super::survey;
 use crate::context::CommandContext;
 use crate::failure::Failure;
 
-/// The cluster, as JSON.
-#[derive(Debug, Serialize)]
-struct Info {
-    cluster_id: String,
-    version: String,
-    feature_level: u32,
-    can_downgrade: bool,
-    health: &'static str,
-    controller: Option<u32>,
-    brokers: usize,
-    brokers_up: usize,
-    topics: usize,
-    partitions: usize,
-    log_bytes: u64,
-    least_free_bytes: u64,
-}
-
 /// Shows the cluster as its brokers see it.
 pub(crate) async fn run(context: &CommandContext) -> Result<(), Failure> {
-    let cluster = Cluster::describe(context, "cannot describe the cluster").await?;
-    let metadata = &cluster.metadata;
-    let versions: BTreeSet<&str> = cluster.answers().map(|one| one.version.as_str()).collect();
-    let partitions = metadata.topics.iter().map(|topic| topic.partitions.len());
-    let levels = cluster.answers().map(|one| one.feature_level);
-    let feature_level = levels.max().unwrap_or(0);
-    let info = Info {
-        cluster_id: Uuid::from_slice(&metadata.cluster_id)
-            .unwrap_or_default()
-            .to_string(),
-        version: versions.into_iter().collect::<Vec<_>>().join(", "),
-        feature_level,
-        can_downgrade: feature_level == FIRST_FEATURE_LEVEL,
-        health: health::state_name(health::state(&cluster)),
-        controller: cluster.controller(),
-        brokers: cluster.brokers.len(),
-        brokers_up: metadata
-            .brokers
-            .iter()
-            .filter(|broker| broker.alive)
-            .count(),
-        topics: metadata.topics.len(),
-        partitions: partitions.sum(),
-        log_bytes: cluster.answers().map(|one| one.log_bytes).sum(),
-        least_free_bytes: cluster
-            .answers()
-            .map(|one| one.free_bytes)
-            .min()
-            .unwrap_or(0),
-    };
-    cluster.note_silent(context);
+    let cluster = survey::health(context, "cannot describe the cluster").await?;
+    survey::note_silent(context, &cluster);
+    let info = Info::from(&cluster);
     context.answer(|| text(&info), || &info)
 }
 
@@ -72,7 +23,7 @@ fn text(info: &Info) -> String {
     };
     let downgrade = match info.feature_level {
         0 => "unknown: no broker answered".to_owned(),
-        FIRST_FEATURE_LEVEL => "possible, to any earlier version".to_owned(),
+        _ if info.can_downgrade => "possible, to any earlier version".to_owned(),
         level => format!("not to a version without feature level {level}"),
     };
     summary

@@ -22,7 +22,6 @@ use clap::Subcommand;
 
 use crate::context::CommandContext;
 use crate::failure::Failure;
-use survey::Cluster;
 
 /// The commands about the cluster.
 #[derive(Debug, Subcommand)]

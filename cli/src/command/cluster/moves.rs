@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use highwater_client::protocol::Move;
 use highwater_client::{Admin, Moves, OngoingMove, PlannedMove};
+use highwater_diagnosis::view::topic::Moving;
 use highwater_terminal::{Progress, Table, parse_partition};
 use serde::Serialize;
 
@@ -154,37 +154,6 @@ pub(super) fn summary(moves: &[OngoingMove]) -> String {
         count => format!("{count} partitions"),
     };
     format!("{partitions} moving, {copied} of {entries} entries copied")
-}
-
-/// A move that is under way, as JSON.
-#[derive(Debug, Serialize)]
-pub(crate) struct Moving {
-    topic: String,
-    partition: u32,
-    from: Vec<u32>,
-    to: Vec<u32>,
-    adding: Vec<u32>,
-    removing: Vec<u32>,
-    cancelled: bool,
-    entries_copied: Option<u64>,
-    entries: Option<u64>,
-}
-
-impl From<Move> for Moving {
-    fn from(moving: Move) -> Self {
-        let progress = moving.progress;
-        Self {
-            topic: moving.topic,
-            partition: moving.partition,
-            from: moving.from_broker_ids,
-            to: moving.to_broker_ids,
-            adding: moving.adding_broker_ids,
-            removing: moving.removing_broker_ids,
-            cancelled: moving.is_cancelled,
-            entries_copied: progress.map(|progress| progress.entries_copied),
-            entries: progress.map(|progress| progress.entries),
-        }
-    }
 }
 
 /// Lists the moves in progress.

@@ -8,16 +8,17 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use highwater_client::election::Outlook;
-use highwater_client::{Admin, Moves, OfflinePartition, Reason, SilentBroker};
+use highwater_client::question::stuck;
+use highwater_client::{Admin, GROUPS_TOPIC, Moves, OfflinePartition, Reason, SilentBroker};
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
 use self::survivors::Survivors;
 use self::transactions::{TransactionRow, interrupted};
-use super::survey::{elections, stuck};
+use super::survey::elections;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
-use crate::explain::{GROUPS_TOPIC, explain};
+use crate::explain::explain;
 use crate::failure::Failure;
 
 /// The error prefix if the whole command fails.

@@ -1,8 +1,8 @@
 //! `highwater cluster replace`
 
 use clap::Args;
+use highwater_client::BrokerState;
 use highwater_client::election::{Election, Outlook, Remedy, Standing};
-use highwater_client::protocol::BrokerState;
 use highwater_terminal::counted;
 use serde::Serialize;
 
@@ -57,10 +57,10 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let admin = context.connect(&what).await?.admin();
     let checked = admin.replace_broker(broker, true).await;
     checked.map_err(|error| explain(&what, &error))?;
-    let metadata = admin.raw().metadata(&[]).await.unwrap_or_default();
-    let brokers = metadata.brokers.iter();
-    let given_up = brokers.filter(|other| other.state() == BrokerState::Replaceable);
-    let given_up: Vec<_> = given_up.map(|other| other.broker_id).collect();
+    let topology = admin.topology(&[]).await.unwrap_or_default();
+    let brokers = topology.brokers.iter();
+    let given_up = brokers.filter(|other| other.state == BrokerState::Replaceable);
+    let given_up: Vec<_> = given_up.map(|other| other.id).collect();
     let leaderless = elections(&admin).await.into_iter();
     let stranded = leaderless.filter_map(|(place, election)| {
         Some(Stranded {

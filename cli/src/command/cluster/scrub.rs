@@ -61,7 +61,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         Some(broker) => vec![broker],
         None => {
             let brokers = context.overview(&admin, what).await?.brokers;
-            brokers.iter().map(|broker| broker.broker_id).collect()
+            brokers.iter().map(|broker| broker.id).collect()
         }
     };
     let topic = options.topic.as_deref();

@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures::future::join_all;
-use highwater_client::protocol::Broker;
-use highwater_client::{Admin, SlowOperation};
-use highwater_diagnosis::question::{self, Silence};
+use highwater_client::{Admin, BrokerDescription, Silence, SlowOperation, question};
 use highwater_terminal::{Table, Time};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -65,8 +63,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 
 /// A sentence on the longest recent stall of any broker that answers, if there was one.
 pub(crate) async fn recent_stall(admin: &Admin) -> Option<String> {
-    let brokers = admin.raw().metadata(&[]).await.ok()?.brokers;
-    let alive = brokers.iter().filter(|broker| broker.alive);
+    let brokers = admin.topology(&[]).await.ok()?.brokers;
+    let alive = brokers.iter().filter(|broker| broker.is_up);
     let answers = join_all(alive.map(|broker| ask(admin, broker, RECENT))).await;
     let is_stall = |entry: &Entry| STALLS.contains(&&*entry.kind);
     let entries = answers.into_iter().flatten().flatten();
@@ -81,14 +79,18 @@ pub(crate) async fn recent_stall(admin: &Admin) -> Option<String> {
     })
 }
 
-async fn ask(admin: &Admin, broker: &Broker, last: Duration) -> Result<Vec<Entry>, Silence> {
-    let mut found = question::ask(broker, admin.slow_operations(broker.broker_id, 0)).await?;
+async fn ask(
+    admin: &Admin,
+    broker: &BrokerDescription,
+    last: Duration,
+) -> Result<Vec<Entry>, Silence> {
+    let mut found = question::ask(broker, admin.slow_operations(broker.id, 0)).await?;
     found.retain(|operation| {
         let ended = operation.started + operation.duration;
         ended.elapsed().unwrap_or_default() <= last
     });
     let entry = |operation: SlowOperation| Entry {
-        broker: broker.broker_id,
+        broker: broker.id,
         started: format!(
             "{:.3}",
             Timestamp::try_from(operation.started).unwrap_or_default()

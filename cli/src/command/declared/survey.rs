@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use highwater_client::protocol::{ConfigSource, DescribeTopicResponse};
-use highwater_client::{Admin, Error, TopicId};
+use highwater_client::{Admin, Error, TopicDescription};
 
 use super::file::Declared;
 use super::plan::{Existing, Plan, Setting, plan};
@@ -52,31 +51,29 @@ pub(super) async fn find_plan(
 /// The declared topics that there are, or all.
 async fn look(admin: &Admin, declared: &[Declared], all: bool) -> Result<Vec<Existing>, Error> {
     let declared: BTreeSet<&str> = declared.iter().map(|topic| topic.name.as_str()).collect();
-    let topics = admin.raw().list_topics().await?;
+    let topics = admin.topics().await?;
     let names = topics.into_iter().map(|topic| topic.name);
     let names = names.filter(|name| all || declared.contains(name.as_str()));
     let asked = names.map(|name| async move {
-        let described = admin.raw().describe_topic_with_configs(&name).await?;
+        let described = admin.topic_with_configs(&name).await?;
         Ok(Existing::from(described))
     });
     let asked = stream::iter(asked).buffered(ASKED_AT_ONCE);
     asked.try_collect().await
 }
 
-impl From<DescribeTopicResponse> for Existing {
-    fn from(topic: DescribeTopicResponse) -> Self {
-        let records = crate::command::topic::held_records(&topic);
-        let configs = topic.configs.into_iter().map(|config| {
-            let is_set = config.source() == ConfigSource::Topic;
-            let value = config.value;
-            (config.name, Setting { value, is_set })
+impl From<TopicDescription> for Existing {
+    fn from(topic: TopicDescription) -> Self {
+        let configs = topic.configs.iter().map(|(name, value)| {
+            let (value, is_set) = (value.clone(), topic.overrides(name));
+            (name.clone(), Setting { value, is_set })
         });
         Self {
-            id: TopicId::from_slice(&topic.topic_id),
+            id: Some(topic.id),
             // A topic has far fewer than 2^32.
             partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
             replicas: topic.replication_factor,
-            records,
+            records: topic.records(),
             configs: configs.collect(),
             name: topic.name,
         }

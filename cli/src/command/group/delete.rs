@@ -76,9 +76,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 }
 
 async fn look_up(admin: &Admin, group: &str) -> Result<Deleted, highwater_client::Error> {
-    admin.raw().describe_group(group).await?;
+    admin.group(group).await?;
     Ok(Deleted {
-        committed_partitions: admin.raw().group_offsets(group).await?.len(),
+        committed_partitions: admin.commits(group).await?.count(),
         group: group.to_owned(),
     })
 }

@@ -1,19 +1,15 @@
 //! `highwater group list`
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
 use futures::future::join_all;
-use highwater_client::Admin;
-use highwater_client::protocol::{ListGroupsResponse, ListedGroup};
-use highwater_diagnosis::question;
+use highwater_client::{Admin, CoordinatedGroups, GroupSummary, question};
+use highwater_diagnosis::view::group::Listed;
 use highwater_terminal::{Table, counted, near_names};
-use serde::Serialize;
 use tokio::time::timeout;
 
 use super::selection::OptionalSelection;
-use super::state_text;
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -31,43 +27,19 @@ pub(crate) struct Options {
     selection: OptionalSelection,
 }
 
-/// A group, as JSON.
-#[derive(Debug, Serialize)]
-struct Listed {
-    group: String,
-    state: &'static str,
-    /// Only for a group of Kafka's classic protocol.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    classic_protocol_type: Option<String>,
-    members: u32,
-    committed_partitions: u32,
-}
-
-impl From<ListedGroup> for Listed {
-    fn from(group: ListedGroup) -> Self {
-        Self {
-            state: state_text(group.state()),
-            group: group.group_id,
-            classic_protocol_type: group.classic_protocol_type,
-            members: group.members,
-            committed_partitions: group.committed_partitions,
-        }
-    }
-}
-
 /// Lists all groups, or the selected ones.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     const WHAT: &str = "cannot list groups";
     let admin = context.connect(WHAT).await?.admin();
     let mut groups = groups(&admin, WHAT, context).await?;
     if let Some(selection) = options.selection.into_selection() {
-        let known: Vec<&str> = groups.iter().map(|group| group.group_id.as_str()).collect();
+        let known: Vec<&str> = groups.iter().map(|group| group.id.as_str()).collect();
         for id in selection.unknown(&known) {
             context.report(&unknown_group(id, &known));
         }
         let selected = selection.select(known)?;
         let selected: Vec<String> = selected.into_iter().map(str::to_owned).collect();
-        groups.retain(|group| selected.contains(&group.group_id));
+        groups.retain(|group| selected.contains(&group.id));
     }
     let listed: Vec<Listed> = groups.into_iter().map(Listed::from).collect();
     context.answer(|| text(&listed), || &listed)
@@ -79,19 +51,19 @@ async fn groups(
     admin: &Admin,
     what: &str,
     context: &CommandContext,
-) -> Result<Vec<ListedGroup>, Failure> {
-    match timeout(COORDINATOR_PATIENCE, admin.raw().list_groups()).await {
+) -> Result<Vec<GroupSummary>, Failure> {
+    match timeout(COORDINATOR_PATIENCE, admin.groups()).await {
         Ok(Ok(groups)) => return Ok(groups),
         Ok(Err(error)) if !error.is_retriable() => {
             return Err(explain(what, &error));
         }
         Ok(Err(_)) | Err(_) => {}
     }
-    let brokers = admin.raw().metadata(&[]).await;
+    let brokers = admin.topology(&[]).await;
     let brokers = brokers.map_err(|error| explain(what, &error))?.brokers;
     let asked = brokers
         .iter()
-        .map(|broker| question::ask_within(ANSWER_PATIENCE, broker, admin.raw().groups_on(broker)));
+        .map(|broker| question::ask_within(ANSWER_PATIENCE, broker, admin.groups_on(broker)));
     let answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
     let (groups, missing) = combined(answers);
     let why = match missing {
@@ -111,20 +83,17 @@ async fn groups(
 
 /// The groups that the brokers coordinate, and the number of coordinators that none of them leads;
 /// `None` if no broker answered.
-fn combined(answers: Vec<ListGroupsResponse>) -> (Vec<ListedGroup>, Option<usize>) {
-    let shares = answers.iter().map(|answer| {
-        let elsewhere = answer.elsewhere.iter();
-        elsewhere
-            .map(|share| share.coordinator)
-            .collect::<BTreeSet<_>>()
-    });
-    let missing = shares.reduce(|one, other| one.intersection(&other).copied().collect());
+fn combined(answers: Vec<CoordinatedGroups>) -> (Vec<GroupSummary>, Option<usize>) {
+    let shares = answers
+        .iter()
+        .map(|answer| answer.other_coordinators.clone());
+    let missing = shares.reduce(|one, other| &one & &other);
     let mut groups: Vec<_> = answers
         .into_iter()
         .flat_map(|answer| answer.groups)
         .collect();
-    groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-    groups.dedup_by(|a, b| a.group_id == b.group_id);
+    groups.sort_by(|a, b| a.id.cmp(&b.id));
+    groups.dedup_by(|a, b| a.id == b.id);
     (groups, missing.map(|missing| missing.len()))
 }
 
@@ -156,31 +125,26 @@ fn text(listed: &[Listed]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use highwater_client::protocol::ElsewhereCoordinated;
+    use highwater_client::protocol::ListedGroup;
 
     use super::*;
 
-    fn answer(groups: &[&str], elsewhere: &[u32]) -> ListGroupsResponse {
+    fn answer(groups: &[&str], elsewhere: &[u32]) -> CoordinatedGroups {
         let groups = groups.iter().map(|id| ListedGroup {
             group_id: (*id).to_owned(),
             ..ListedGroup::default()
         });
-        let elsewhere = elsewhere.iter().map(|coordinator| ElsewhereCoordinated {
-            coordinator: *coordinator,
-            ..ElsewhereCoordinated::default()
-        });
-        ListGroupsResponse {
-            groups: groups.collect(),
-            elsewhere: elsewhere.collect(),
-            ..ListGroupsResponse::default()
-        }
+        let mut answer = CoordinatedGroups::default();
+        answer.groups.extend(groups.map(GroupSummary::from));
+        answer.other_coordinators.extend(elsewhere);
+        answer
     }
 
     #[test]
     fn what_no_broker_coordinates_is_missing() {
         let answers = vec![answer(&["b"], &[1, 2, 3]), answer(&["c", "a"], &[0, 2])];
         let (groups, missing) = combined(answers);
-        let ids: Vec<_> = groups.into_iter().map(|group| group.group_id).collect();
+        let ids: Vec<_> = groups.into_iter().map(|group| group.id).collect();
         assert_eq!(
             (ids, missing),
             (vec!["a".into(), "b".into(), "c".into()], Some(1))

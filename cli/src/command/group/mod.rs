@@ -10,7 +10,6 @@ mod seek;
 mod selection;
 
 use clap::Subcommand;
-use highwater_client::protocol::GroupState;
 
 use crate::context::CommandContext;
 use crate::failure::Failure;
@@ -42,15 +41,5 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
         Command::Seek(options) => seek::run(options, context).await,
         Command::OffsetDelete(options) => offset_delete::run(options, context).await,
         Command::Delete(options) => delete::run(options, context).await,
-    }
-}
-
-/// A group's state as one word.
-pub(crate) fn state_text(state: GroupState) -> &'static str {
-    match state {
-        GroupState::Empty => "empty",
-        GroupState::Reconciling => "reconciling",
-        GroupState::Stable => "stable",
-        GroupState::Unspecified => "unknown",
     }
 }

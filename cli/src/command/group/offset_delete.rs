@@ -46,20 +46,17 @@ struct Forgotten {
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot forget offsets of group \"{}\"", options.group);
     let admin = context.connect(&what).await?.admin();
-    let committed = admin.raw().group_offsets(&options.group).await;
+    let committed = admin.committed_offsets(&options.group).await;
     let committed = committed.map_err(|error| explain(&what, &error))?;
     let is_meant =
         |partition: u32| options.partitions.is_empty() || options.partitions.contains(&partition);
     let forgotten: Vec<Forgotten> = committed
         .into_iter()
-        .filter_map(|offset| {
-            let named = offset.partition?;
-            let is_wanted = named.topic == options.topic && is_meant(named.partition);
-            is_wanted.then_some(Forgotten {
-                topic: named.topic,
-                partition: named.partition,
-                offset: offset.offset?,
-            })
+        .filter(|(at, _)| *at.topic == options.topic && is_meant(at.partition))
+        .map(|(at, offset)| Forgotten {
+            topic: options.topic.clone(),
+            partition: at.partition,
+            offset: offset.0,
         })
         .collect();
     if forgotten.is_empty() {

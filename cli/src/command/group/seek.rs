@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use highwater_client::protocol::CommittedOffset;
 use highwater_client::{Admin, Isolation, Offset, TopicPartition};
 use highwater_terminal::Table;
 use jiff::Timestamp;
@@ -77,8 +76,8 @@ struct Sought {
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot seek group \"{}\"", options.group);
     let admin = context.connect(&what).await?.admin();
-    let committed = admin.raw().group_offsets(&options.group).await;
-    let committed = by_place(committed.map_err(|error| explain(&what, &error))?);
+    let committed = admin.committed_offsets(&options.group).await;
+    let committed = committed.map_err(|error| explain(&what, &error))?;
     let mut plan = match (options.to, &options.to_file) {
         (Some(to), _) => plan(&admin, &what, &options, to, &committed).await?,
         (None, Some(file)) => plan_by_file(&admin, &what, &options, file, context).await?,
@@ -96,7 +95,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             topic: sought.topic.as_str().into(),
             partition: sought.partition,
         };
-        sought.from = committed.get(&place).copied();
+        sought.from = committed.get(&place).map(|offset| offset.0);
     }
     if options.dry_run {
         note_target(&options, context);
@@ -121,25 +120,13 @@ fn note_target(options: &Options, context: &CommandContext) {
     context.note(&format!("at {cluster}: group \"{group}\" resumes {place}"));
 }
 
-fn by_place(offsets: Vec<CommittedOffset>) -> BTreeMap<TopicPartition, u64> {
-    let entry = |offset: CommittedOffset| {
-        let named = offset.partition.filter(|named| !named.topic.is_empty())?;
-        let place = TopicPartition {
-            topic: named.topic.into(),
-            partition: named.partition,
-        };
-        Some((place, offset.offset?))
-    };
-    offsets.into_iter().filter_map(entry).collect()
-}
-
 /// Plans offsets for all partitions of the topics.
 async fn plan(
     admin: &Admin,
     what: &str,
     options: &Options,
     to: OffsetSpec,
-    committed: &BTreeMap<TopicPartition, u64>,
+    committed: &BTreeMap<TopicPartition, Offset>,
 ) -> Result<Vec<Sought>, Failure> {
     let topics: BTreeSet<&str> = if options.topics.is_empty() {
         committed.keys().map(|place| &*place.topic).collect()

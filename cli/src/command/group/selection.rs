@@ -50,8 +50,8 @@ impl Selection {
             regex: self.regex,
         };
         let known = async {
-            let groups = admin.raw().list_groups().await?;
-            Ok(groups.into_iter().map(|group| group.group_id).collect())
+            let groups = admin.groups().await?;
+            Ok(groups.into_iter().map(|group| group.id).collect())
         };
         selection.resolve(known).await
     }

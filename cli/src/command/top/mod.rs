@@ -1,19 +1,17 @@
 //! `highwater top`
 //!
-//! [`survey`] asks the cluster for a [`sample`] every now and then; [`view`] makes rates of two of
-//! them and [`page`] lines of that, both without input or output; [`screen`] is the terminal.
+//! It takes a [`Sample`] every now and then. [`page`] makes lines of the [`View`] of two of them,
+//! without input or output; [`screen`] is the terminal.
 
 mod page;
-mod sample;
 mod screen;
-mod survey;
-mod view;
 
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use highwater_client::{Admin, Error};
+use highwater_diagnosis::top::{Sample, View, compare, sample};
 use highwater_formats::Format;
 use highwater_terminal::{Time, parse_count};
 
@@ -22,9 +20,7 @@ use crate::explain::explain;
 use crate::failure::Failure;
 use crate::interrupts::Interrupts;
 use crate::output_pipe::reader_gone;
-use sample::Sample;
 use screen::{Screen, quit_typed};
-use view::{View, compare};
 
 /// The error prefix.
 const WHAT: &str = "cannot watch the cluster";
@@ -173,7 +169,7 @@ struct Watch {
 impl Watch {
     /// The cluster since the previous sample and, if its groups are unknown, the reason.
     async fn look(&mut self, admin: &Admin) -> Result<(View, Option<Error>), Error> {
-        let (sample, problem) = survey::sample(admin).await?;
+        let (sample, problem) = sample(admin).await?;
         let now = Instant::now();
         let view = match &self.last {
             Some((before, at)) => compare(before, &sample, now.saturating_duration_since(*at)),

@@ -3,9 +3,8 @@
 use std::cmp::Reverse;
 use std::fmt::Display;
 
+use highwater_diagnosis::top::View;
 use highwater_terminal::{Table, human_bytes};
-
-use super::view::View;
 
 /// A screen size, in characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,7 +139,8 @@ fn cut(text: &str, room: Room) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::view::{BrokerView, GroupView, TopicView};
+    use highwater_diagnosis::top::{BrokerView, GroupView, TopicView};
+
     use super::*;
 
     fn view() -> View {

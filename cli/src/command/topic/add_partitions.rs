@@ -61,7 +61,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 
 async fn extend(admin: &Admin, name: &str, options: &Options) -> Result<Extended, Failure> {
     let what = format!("cannot add partitions to topic \"{name}\"");
-    let topic = match admin.raw().describe_topic(name).await {
+    let topic = match admin.topic(name).await {
         Ok(topic) => topic,
         Err(error) => return Err(explain_topic(admin, what, name, &error).await),
     };

@@ -1,8 +1,7 @@
 //! `highwater topic alter`
 
 use clap::Args;
-use highwater_client::protocol::DescribeTopicResponse;
-use highwater_client::{Admin, ConfigChanges, Reassignment};
+use highwater_client::{Admin, ConfigChanges, Reassignment, TopicDescription};
 use highwater_terminal::{Table, counted, parse_at_least_one};
 use serde::Serialize;
 
@@ -144,7 +143,7 @@ struct Changes {
 
 async fn alter(admin: &Admin, name: &str, options: &Changes) -> Result<Vec<Changed>, Failure> {
     let what = format!("cannot alter topic \"{name}\"");
-    let before = match admin.raw().describe_topic(name).await {
+    let before = match admin.topic(name).await {
         Ok(topic) => topic,
         Err(error) => return Err(explain_topic(admin, what, name, &error).await),
     };
@@ -186,7 +185,7 @@ impl Changes {
         changes
     }
 
-    fn compared_with(&self, before: &DescribeTopicResponse) -> Vec<Changed> {
+    fn compared_with(&self, before: &TopicDescription) -> Vec<Changed> {
         let set = self.configs.iter().map(|(name, value)| (name, Some(value)));
         let unset = self.unset.iter().map(|name| (name, None));
         let replicas = self.replicas.map(|to| Changed {
@@ -199,11 +198,7 @@ impl Changes {
             .map(|(config, to)| Changed {
                 topic: before.name.clone(),
                 config: config.clone(),
-                from: before
-                    .configs
-                    .iter()
-                    .find(|known| known.name == *config)
-                    .map(|known| known.value.clone()),
+                from: before.configs.get(config).cloned(),
                 to: to.cloned(),
             })
             .chain(replicas)

@@ -5,8 +5,8 @@ use highwater_client::{Admin, TopicId};
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
+use super::report_failures;
 use super::selection::Selection;
-use super::{held_records, id_text, report_failures};
 use crate::bulk;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
@@ -65,13 +65,13 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 /// What is to be deleted, as it is now. Topics that do not exist are reported.
 async fn look_up(admin: &Admin, names: &[String], context: &CommandContext) -> Vec<Deleted> {
     let look_up = async |name: &String| {
-        let topic = admin.raw().describe_topic(name).await?;
+        let topic = admin.topic(name).await?;
         Ok(Deleted {
             topic: name.clone(),
-            topic_id: id_text(&topic.topic_id),
+            topic_id: topic.id.to_string(),
             partitions: topic.partitions.len(),
-            records: held_records(&topic),
-            id: TopicId::from_slice(&topic.topic_id),
+            records: topic.records(),
+            id: Some(topic.id),
         })
     };
     let answers = bulk::ask(names, "topics found", look_up).await;

@@ -7,8 +7,8 @@ use clap::Args;
 use highwater_terminal::Table;
 use serde::Serialize;
 
+use super::SUGGESTIONS_MAX;
 use super::selection::OptionalSelection;
-use super::{SUGGESTIONS_MAX, id_text};
 use crate::context::CommandContext;
 use crate::explain::unknown_topic;
 use crate::failure::Failure;
@@ -59,12 +59,12 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         .filter(|topic| selected.contains(&topic.name.as_str()))
         .map(|topic| Listed {
             topic: topic.name.clone(),
-            topic_id: id_text(&topic.topic_id),
+            topic_id: topic.id.to_string(),
             partitions: topic.partitions.len(),
             replicas: topic
                 .partitions
                 .first()
-                .map_or(0, |partition| partition.replica_broker_ids.len()),
+                .map_or(0, |partition| partition.replicas.len()),
         })
         .collect();
     context.answer(|| text(&listed), || &listed)?;

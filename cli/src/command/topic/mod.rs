@@ -12,8 +12,7 @@ mod selection;
 mod trim;
 
 use clap::Subcommand;
-use highwater_client::protocol::DescribeTopicResponse;
-use highwater_client::{Admin, Error, Reason, TopicId};
+use highwater_client::{Admin, Error, Reason};
 
 use crate::context::{CommandContext, known_topics};
 use crate::explain::missing_topic;
@@ -87,24 +86,4 @@ async fn report_failures<T>(
         }
     }
     succeeded
-}
-
-/// A topic's id as text; nothing if the id is invalid.
-fn id_text(bytes: &[u8]) -> String {
-    TopicId::from_slice(bytes)
-        .map(|id| id.to_string())
-        .unwrap_or_default()
-}
-
-/// Number of records that the partitions hold together.
-pub(crate) fn held_records(topic: &DescribeTopicResponse) -> u64 {
-    topic
-        .partitions
-        .iter()
-        .map(|partition| {
-            partition
-                .high_watermark
-                .saturating_sub(partition.log_start_offset)
-        })
-        .sum()
 }

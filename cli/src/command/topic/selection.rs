@@ -3,8 +3,7 @@
 use std::future::Future;
 
 use clap::Args;
-use highwater_client::protocol::TopicMetadata;
-use highwater_client::{Admin, Error};
+use highwater_client::{Admin, Error, Topology};
 
 use crate::context::CommandContext;
 use crate::failure::Failure;
@@ -66,8 +65,7 @@ impl Selection {
     /// The selected names, each once. Plain names are taken as they are, whether there are such
     /// topics or not; expressions that match no topic are a failure.
     pub(crate) async fn names(&self, admin: &Admin) -> Result<Vec<String>, Failure> {
-        let topics = admin.raw().list_topics();
-        self.resolve(topics).await
+        self.resolve(admin.linearizable_topology(&[])).await
     }
 
     /// The same for a read-only command: it uses the brokers' local metadata if the controller has
@@ -77,18 +75,18 @@ impl Selection {
         admin: &Admin,
         context: &CommandContext,
     ) -> Result<Vec<String>, Failure> {
-        let topics = async {
-            match context.newest(admin.raw().list_topics()).await? {
-                Some(topics) => Ok(topics),
-                None => Ok(admin.raw().metadata(&[]).await?.topics),
+        let topology = async {
+            match context.newest(admin.linearizable_topology(&[])).await? {
+                Some(topology) => Ok(topology),
+                None => admin.topology(&[]).await,
             }
         };
-        self.resolve(topics).await
+        self.resolve(topology).await
     }
 
     async fn resolve(
         &self,
-        topics: impl Future<Output = Result<Vec<TopicMetadata>, Error>>,
+        topology: impl Future<Output = Result<Topology, Error>>,
     ) -> Result<Vec<String>, Failure> {
         let selection = selection::Selection {
             kind: Kind::Topic,
@@ -96,7 +94,7 @@ impl Selection {
             regex: self.regex,
         };
         let known = async {
-            let topics = topics.await?.into_iter();
+            let topics = topology.await?.topics.into_iter();
             Ok(topics.map(|topic| topic.name).collect())
         };
         selection.resolve(known).await

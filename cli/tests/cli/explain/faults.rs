@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_broker::Broker;
 use highwater_broker::fs::{CrashMode, Fault, FsOperation, SimFs};
-use highwater_client::{Client, NewTopic, Offset};
+use highwater_client::{Client, FindingReason, NewTopic, Offset};
 use highwater_proto::v1;
 use tonic::transport::Endpoint;
 use v1::fetch_service_client::FetchServiceClient;
@@ -216,4 +216,41 @@ async fn clients_that_do_not_read_what_they_subscribed_to() {
     );
     drop(subscriptions);
     of_topic(&address, 0, "serving").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn programs_and_all_commands_agree_that_a_partition_on_a_stopped_broker_has_no_leader() {
+    let mut cluster = Cluster::start().await;
+    let admin = Client::connect(&cluster.addresses()).await.unwrap().admin();
+    // Each broker holds one partition.
+    let topic = NewTopic::new("t").partitions(3).replication_factor(1);
+    seek(async || admin.ensure_topic(topic.clone()).await.ok()).await;
+    let placed = admin.topic("t").await.unwrap().partitions;
+    let lost = placed.iter().position(|one| one.replicas == [3]).unwrap();
+    cluster.stop(3).await;
+
+    let expected = [
+        (Some(FindingReason::NoLeader), None),
+        (Some(FindingReason::BrokerUnreachable), Some(3)),
+    ];
+    seek(async || {
+        // A server can await it in a task of its own.
+        let admin = admin.clone();
+        let health = tokio::spawn(async move { admin.health().await });
+        let findings = health.await.unwrap().ok()?.findings;
+        let found = findings.iter().map(|one| (one.known_reason(), one.broker));
+        found.take(2).eq(expected).then_some(())
+    })
+    .await;
+    let address = cluster.addresses_of(&[1]);
+    let described = seek(async || {
+        let described = run(&address, &["topic", "describe", "t"]).await;
+        let partition = described[0]["partitions"][lost].clone();
+        partition["leader"].is_null().then_some(partition)
+    })
+    .await;
+    assert_eq!(described["error"], "broker 3, which led it, is down");
+    let top = run(&address, &["top", "-n", "1", "-i", "500ms"]).await;
+    assert_eq!(top["topics"][0]["leaderless"], 1, "{top}");
+    of_topic(&address, lost as u64, "no_quorum").await;
 }

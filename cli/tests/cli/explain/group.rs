@@ -2,6 +2,7 @@
 
 use highwater_broker::Broker;
 use highwater_client::{NewTopic, Offset};
+use highwater_kit::http_get;
 use highwater_proto::v1;
 
 use super::stage::{Cluster, Member, Stage, of_group, run, topics, until};
@@ -212,4 +213,26 @@ async fn a_group_whose_brokers_are_down() {
     let said = until(&addresses, &GROUP, (None, None), "coordinator_unavailable").await;
     assert!(said.contains("restart the brokers that are down"), "{said}");
     cluster.stop(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_that_a_trim_deleted_are_no_lag_in_the_metric_or_in_any_command() {
+    let stage = Stage::start(Broker::builder().in_memory().http_address("127.0.0.1:0")).await;
+    stage.create(1).await;
+    stage.produce(&["a", "b", "c", "d", "e"]).await;
+    commit(&stage, 1).await;
+    let trimmed = stage.admin.trim_partition("t", 0, Some(Offset(3))).await;
+    assert_eq!(trimmed.unwrap(), Offset(3));
+
+    let address = stage.address();
+    let described = run(&address, &["group", "describe", "g"]).await;
+    assert_eq!(described[0]["lag"], 2, "{described}");
+    let top = run(&address, &["top", "-n", "1", "-i", "500ms"]).await;
+    assert_eq!(top["groups"][0]["lag"], 2, "{top}");
+    let explained = of_group(&address, "g", 0, "no_member").await;
+    assert!(explained.contains("2 records are left"), "{explained}");
+    let http = stage.broker.addresses().http.unwrap();
+    let (_, page) = http_get(http, "/metrics/groups").await;
+    let series = "highwater_group_lag_records{group=\"g\"} 2";
+    assert!(page.lines().any(|line| line == series), "{page}");
 }

@@ -1,13 +1,12 @@
 //! Metadata, and descriptions of brokers.
 
-use futures::future::join_all;
 use highwater_proto::v1;
 use v1::cluster_service_client::ClusterServiceClient;
 use v1::recovery_service_client::RecoveryServiceClient;
 
 use super::RawAdmin;
+use crate::Error;
 use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
-use crate::{Error, metadata};
 
 impl RawAdmin<'_> {
     /// What [`Admin::topology`](crate::Admin::topology) is made from.
@@ -56,8 +55,11 @@ impl RawAdmin<'_> {
     }
 
     /// One broker's local metadata.
-    pub async fn metadata_on(self, broker: &v1::Broker) -> Result<v1::ClusterMetadata, Error> {
-        let channel = self.cluster.channel(&metadata::address_of(broker))?;
+    pub(in crate::admin) async fn metadata_on(
+        self,
+        address: &str,
+    ) -> Result<v1::ClusterMetadata, Error> {
+        let channel = self.cluster.channel(address)?;
         let mut client =
             ClusterServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
         let request = self
@@ -68,12 +70,12 @@ impl RawAdmin<'_> {
     }
 
     /// The partitions for which one broker cannot confirm a leader.
-    pub async fn leaderless_on(
+    pub(in crate::admin) async fn leaderless_on(
         self,
-        broker: &v1::Broker,
+        address: &str,
         request: v1::DescribeLeaderlessRequest,
     ) -> Result<v1::DescribeLeaderlessResponse, Error> {
-        let channel = self.cluster.channel(&metadata::address_of(broker))?;
+        let channel = self.cluster.channel(address)?;
         let mut client =
             RecoveryServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
         let request = self.cluster.request(request);
@@ -89,18 +91,6 @@ impl RawAdmin<'_> {
             request,
             Repeat::Safe
         )
-    }
-
-    /// The responses behind [`Admin::broker_status`](crate::Admin::broker_status), one per broker.
-    pub async fn describe_brokers(
-        self,
-        brokers: Vec<v1::Broker>,
-    ) -> Vec<(v1::Broker, Result<v1::DescribeClusterResponse, Error>)> {
-        let asked = brokers.into_iter().map(|broker| async move {
-            let described = self.describe_broker(&metadata::address_of(&broker)).await;
-            (broker, described)
-        });
-        join_all(asked).await
     }
 
     pub(in crate::admin) async fn describe_broker(

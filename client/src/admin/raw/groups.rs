@@ -3,9 +3,9 @@
 use highwater_proto::{ApiError, v1};
 
 use super::RawAdmin;
+use crate::Error;
 use crate::cluster::Repeat;
 use crate::groups::{ask_coordinator, client};
-use crate::{Error, metadata};
 
 impl RawAdmin<'_> {
     /// What [`Admin::groups`](crate::Admin::groups) is made from.
@@ -20,13 +20,6 @@ impl RawAdmin<'_> {
         groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
         groups.dedup_by(|a, b| a.group_id == b.group_id);
         Ok(groups)
-    }
-
-    /// The groups that one broker coordinates, and the coordinators that it does not lead.
-    pub async fn groups_on(self, broker: &v1::Broker) -> Result<v1::ListGroupsResponse, Error> {
-        let channel = self.cluster.channel(&metadata::address_of(broker))?;
-        let request = self.cluster.request(v1::ListGroupsRequest {});
-        Ok(client(channel).list_groups(request).await?.into_inner())
     }
 
     /// What [`Admin::group`](crate::Admin::group) is made from.
@@ -51,7 +44,7 @@ impl RawAdmin<'_> {
             .await
     }
 
-    /// What [`Admin::committed_offsets`](crate::Admin::committed_offsets) is made from.
+    /// All offsets of a group, by partition.
     pub async fn group_offsets(self, group: &str) -> Result<Vec<v1::CommittedOffset>, Error> {
         let mut offsets = self.fetch_all_offsets(group).await?.offsets;
         let place = |offset: &v1::CommittedOffset| {
@@ -65,7 +58,10 @@ impl RawAdmin<'_> {
     }
 
     /// All offsets of a group, and the partitions for which transactions have staged newer ones.
-    pub async fn fetch_all_offsets(self, group: &str) -> Result<v1::FetchOffsetsResponse, Error> {
+    pub(in crate::admin) async fn fetch_all_offsets(
+        self,
+        group: &str,
+    ) -> Result<v1::FetchOffsetsResponse, Error> {
         let request = v1::FetchOffsetsRequest {
             group_id: group.to_owned(),
             ..Default::default()

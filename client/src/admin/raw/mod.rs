@@ -10,8 +10,8 @@ use std::sync::Arc;
 use super::Admin;
 use crate::cluster::Cluster;
 
-/// The queries of [`Admin`] in the protocol's messages, which have every detail. It serves
-/// Highwater's own tools and is not a stable interface.
+/// The queries of [`Admin`] in the protocol's messages, for the deprecated methods and for
+/// tests. It is not a stable interface.
 #[derive(Clone, Copy)]
 pub struct RawAdmin<'a> {
     cluster: &'a Arc<Cluster>,

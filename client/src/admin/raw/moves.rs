@@ -50,21 +50,4 @@ impl RawAdmin<'_> {
         }
         Ok(moves)
     }
-
-    /// The moves in one broker's local metadata, for one topic or all. It needs no controller.
-    pub async fn moves_on(
-        self,
-        broker: &v1::Broker,
-        topic: Option<&str>,
-    ) -> Result<Vec<v1::Move>, Error> {
-        let request = v1::ListMovesRequest {
-            topic: topic.unwrap_or_default().to_owned(),
-            as_known_here: true,
-        };
-        let channel = self.cluster.channel(&metadata::address_of(broker))?;
-        let mut client =
-            PlacementServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-        let request = self.cluster.short_request(request);
-        Ok(client.list_moves(request).await?.into_inner().moves)
-    }
 }

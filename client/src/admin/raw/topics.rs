@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use highwater_proto::{BrokerId, Reason, v1};
+use highwater_proto::{BrokerId, v1};
 use v1::admin_service_client::AdminServiceClient;
 
 use super::RawAdmin;
+use crate::admin::prevailing_view;
 use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
 use crate::{Error, metadata};
 
@@ -17,7 +18,7 @@ impl RawAdmin<'_> {
     }
 
     /// Asks any broker, and each partition's leader for its part.
-    async fn describe_with_leaders(
+    pub(in crate::admin) async fn describe_with_leaders(
         self,
         name: &str,
         needs_configs: bool,
@@ -34,12 +35,13 @@ impl RawAdmin<'_> {
             Repeat::Safe
         )?;
         let metadata = self.cluster.refresh(&[name.to_owned()]).await?;
-        let is_from_leader = |partition: &v1::PartitionDescription| {
-            let replica = partition.replica.as_ref();
-            replica.is_some_and(|replica| replica.standing() == v1::ReplicaStanding::Leading)
+        let leader_here = |partition: &v1::PartitionDescription| {
+            let leads = partition.replica.as_ref()?.standing() == v1::ReplicaStanding::Leading;
+            partition.leader_broker_id.filter(|_| leads)
         };
-        let led_elsewhere = topic.partitions.iter().filter(|p| !is_from_leader(p));
+        let led_elsewhere = topic.partitions.iter().filter(|p| leader_here(p).is_none());
         let leaders: BTreeSet<u32> = led_elsewhere.filter_map(|p| p.leader_broker_id).collect();
+        let down = metadata.down.clone();
         // The metadata is not held while waiting: each update meanwhile would copy all topics.
         let asked = leaders.into_iter().map(move |leader| {
             let request = request.clone();
@@ -54,46 +56,17 @@ impl RawAdmin<'_> {
                 Some((leader, described.into_inner()))
             }
         });
-        for (leader, described) in join_all(asked).await.into_iter().flatten() {
-            if described.topic_id != topic.topic_id {
-                continue;
+        let mut answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+        answers.retain(|(_, described)| described.topic_id == topic.topic_id);
+        for (number, partition) in topic.partitions.iter_mut().enumerate() {
+            let there = answers.iter().filter_map(|(broker, described)| {
+                Some((Some(*broker), described.partitions.get(number)?))
+            });
+            // Of equal views the last wins.
+            let views = there.chain([(leader_here(partition), &*partition)]);
+            if let Some(view) = prevailing_view(views, |id| !down.contains(&BrokerId(id))) {
+                *partition = view;
             }
-            for seen_there in described.partitions {
-                let mut partitions = topic.partitions.iter_mut();
-                let seen_here = partitions.find(|here| here.partition == seen_there.partition);
-                let Some(seen_here) =
-                    seen_here.filter(|here| seen_there.leader_epoch >= here.leader_epoch)
-                else {
-                    continue;
-                };
-                if seen_there.leader_broker_id == Some(leader) {
-                    *seen_here = seen_there;
-                } else if seen_there.leader_broker_id.is_none()
-                    && seen_here.leader_broker_id == Some(leader)
-                {
-                    // It has stepped down, which is not announced to other brokers.
-                    seen_here.leader_broker_id = None;
-                    seen_here.in_sync_broker_ids.clear();
-                }
-            }
-        }
-        Ok(topic)
-    }
-
-    /// As [`Self::describe_topic`], but `TOPIC_AUTHORIZATION_FAILED` if this user may not read the
-    /// topic's configs.
-    pub async fn describe_topic_with_configs(
-        self,
-        name: &str,
-    ) -> Result<v1::DescribeTopicResponse, Error> {
-        let topic = self.describe_with_leaders(name, true).await?;
-        // Older brokers leave the configs out.
-        if topic.configs.is_empty() {
-            let message = format!(
-                "this user may not read the configs of topic {name}. To allow it: `highwater \
-                 grant USER describe-configs topic {name}`"
-            );
-            return Err(crate::ApiError::new(Reason::TopicAuthorizationFailed, message).into());
         }
         Ok(topic)
     }

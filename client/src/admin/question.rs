@@ -1,29 +1,31 @@
 //! Requests to single brokers. One timeout covers name resolution, connection, handshake and
 //! response, so a hung broker does not block the others, whose view of it is shown instead.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
 use std::future::Future;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
-use highwater_client::election::Election;
-use highwater_client::protocol::{Broker, DescribeClusterResponse, DescribeLeaderlessRequest};
-use highwater_client::{Admin, Error, Reason, TopicPartition};
+use highwater_proto::election::Election;
+use highwater_proto::v1;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::age::span;
+use super::{Admin, BrokerDescription, BrokerReport, BrokerStatus};
+use crate::age::span_of;
+use crate::{Error, Reason, TopicPartition, recovery};
 
 /// The total timeout for one broker.
-pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+pub const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// If a broker has not answered after this time, a probe checks whether it accepts connections.
 const LOOK_AFTER: Duration = Duration::from_secs(1);
 
 /// Why a broker did not answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Silence {
     /// It is reachable but does not respond: it hangs, or is still starting.
     Mute,
@@ -77,7 +79,7 @@ impl fmt::Display for Silence {
 
 /// Waits for what a broker answers to `question`, no longer than the limit.
 pub async fn ask<T>(
-    broker: &Broker,
+    broker: &BrokerDescription,
     question: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Silence> {
     ask_within(ANSWER_LIMIT, broker, question).await
@@ -86,24 +88,25 @@ pub async fn ask<T>(
 /// The same with a custom timeout, for slower requests.
 pub async fn ask_within<T>(
     limit: Duration,
-    broker: &Broker,
+    broker: &BrokerDescription,
     question: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Silence> {
-    let takes_connections = Cell::new(false);
+    let takes_connections = AtomicBool::new(false);
     let look = async {
         tokio::time::sleep(LOOK_AFTER).await;
-        let address = join_address(&broker.host, broker.port);
-        takes_connections.set(TcpStream::connect(address).await.is_ok());
+        let is_taken = TcpStream::connect(&broker.address).await.is_ok();
+        takes_connections.store(is_taken, Ordering::Relaxed);
         std::future::pending::<Infallible>().await
     };
     let answer = tokio::select! {
         answer = timeout(limit, question) => answer,
         never = look => match never {},
     };
+    let takes_connections = takes_connections.load(Ordering::Relaxed);
     match answer {
         Ok(Ok(said)) => Ok(said),
-        Ok(Err(error)) => Err(Silence::of(Some(&error), takes_connections.get())),
-        Err(_) => Err(Silence::of(None, takes_connections.get())),
+        Ok(Err(error)) => Err(Silence::of(Some(&error), takes_connections)),
+        Err(_) => Err(Silence::of(None, takes_connections)),
     }
 }
 
@@ -113,62 +116,75 @@ pub async fn ask_within<T>(
 /// The user may not describe the cluster, which says nothing about a broker's health.
 pub async fn describe_brokers(
     admin: &Admin,
-    brokers: &[Broker],
-) -> Result<Vec<(Broker, Result<DescribeClusterResponse, Silence>)>, Error> {
+    brokers: &[BrokerDescription],
+) -> Result<Vec<BrokerReport>, Error> {
     let asked = brokers.iter().map(|broker| async move {
-        let mut refusal = None;
         let described = async {
-            let mut answers = admin.raw().describe_brokers(vec![broker.clone()]).await;
-            let (_, described) = answers.pop().expect("one broker was asked");
-            described.inspect_err(|error| {
-                refusal =
-                    (error.reason() == Reason::ClusterAuthorizationFailed).then(|| error.clone());
-            })
+            match admin.broker_status(broker).await {
+                Err(error) if error.reason() == Reason::ClusterAuthorizationFailed => {
+                    Ok(Err(error))
+                }
+                described => described.map(Ok),
+            }
         };
-        let said = ask(broker, described).await;
-        refusal.map_or(Ok((broker.clone(), said)), Err)
+        let status = match ask(broker, described).await {
+            Ok(allowed) => Ok(allowed?),
+            Err(silence) => Err(silence),
+        };
+        let broker = broker.clone();
+        Ok(BrokerReport { broker, status })
     });
     try_join_all(asked).await
 }
 
 /// The partitions without a leader, from the same answers as a recovery. Those with a replica on a
 /// broker that is up and does not answer are left out.
-pub async fn elections(admin: &Admin, brokers: &[Broker]) -> BTreeMap<TopicPartition, Election> {
+pub async fn elections(
+    admin: &Admin,
+    brokers: &[BrokerDescription],
+) -> BTreeMap<TopicPartition, Election> {
     let asked = brokers.iter().map(|broker| async move {
-        let request = DescribeLeaderlessRequest::default();
-        let said = ask(broker, admin.raw().leaderless_on(broker, request)).await;
-        (said.is_ok() || broker.alive).then(|| (broker.broker_id, said.unwrap_or_default()))
+        let request = v1::DescribeLeaderlessRequest::default();
+        let said = ask(broker, admin.raw().leaderless_on(&broker.address, request)).await;
+        (said.is_ok() || broker.is_up).then(|| (broker.id, said.unwrap_or_default()))
     });
     let answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-    highwater_client::elections(&answers)
+    recovery::elections(&answers)
+}
+
+/// The partitions that get no leader by themselves, each with why and what helps.
+pub fn stuck(elections: &BTreeMap<TopicPartition, Election>) -> Vec<(&TopicPartition, String)> {
+    let all = elections.iter();
+    all.filter_map(|(place, election)| Some((place, election.why_stuck(&place.topic)?)))
+        .collect()
 }
 
 /// The other brokers' view of an unreachable one, to append to its error; empty if no broker
 /// answers.
-pub fn as_others_see_it<'a>(
+pub(super) fn as_others_see_it<'a>(
     broker: u32,
     silence: &Silence,
-    others: impl Iterator<Item = &'a DescribeClusterResponse>,
+    others: impl Iterator<Item = &'a BrokerStatus>,
 ) -> String {
-    let others: Vec<_> = others.filter(|other| other.broker_id != broker).collect();
+    let others: Vec<_> = others.filter(|other| other.id != broker).collect();
     let missing = others.iter().flat_map(|other| &other.missing);
-    let missing = missing.filter(|missing| missing.broker_id == broker);
-    if let Some(missing) = missing.max_by_key(|missing| missing.unheard_ms) {
+    let missing = missing.filter(|missing| missing.id == broker);
+    if let Some(missing) = missing.max_by_key(|missing| missing.unheard_for) {
         // Heartbeats arrive several times a second. A broker that sends them but is down has
         // another problem.
-        let is_heard = missing.unheard_ms < 1_000;
+        let is_heard = missing.unheard_for < Duration::from_secs(1);
         return match is_heard {
             true => format!("; the others count it as down: {}", missing.cause),
             false => format!(
                 "; the others have not heard from it for {}",
-                span(missing.unheard_ms)
+                span_of(missing.unheard_for)
             ),
         };
     }
-    let known = others.iter().flat_map(|other| &other.brokers);
-    let known = known.filter(|known| known.broker_id == broker);
+    let known = others.iter().flat_map(|other| &other.cluster.brokers);
+    let known = known.filter(|known| known.id == broker);
     match known
-        .map(|known| known.alive)
+        .map(|known| known.is_up)
         .reduce(|one, other| one && other)
     {
         None => String::new(),
@@ -183,15 +199,6 @@ pub fn as_others_see_it<'a>(
     }
 }
 
-/// The address of a broker whose host stands alone.
-pub fn join_address(host: &str, port: u32) -> String {
-    if host.contains(':') && !host.starts_with('[') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    }
-}
-
 /// An operating system's error message without the redundant error number.
 pub fn without_error_number(problem: &str) -> &str {
     problem
@@ -201,12 +208,12 @@ pub fn without_error_number(problem: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use highwater_client::ApiError;
-    use highwater_client::protocol::MissingBroker;
+    use highwater_proto::ApiError;
+    use v1::{Broker, DescribeClusterResponse, MissingBroker};
 
     use super::*;
 
-    fn other(broker_id: u32, alive: bool, missing: Option<(u64, &str)>) -> DescribeClusterResponse {
+    fn other(broker_id: u32, alive: bool, missing: Option<(u64, &str)>) -> BrokerStatus {
         let missing = missing.map(|(unheard_ms, cause)| MissingBroker {
             broker_id: 2,
             unheard_ms,
@@ -222,6 +229,7 @@ mod tests {
             missing: missing.into_iter().collect(),
             ..DescribeClusterResponse::default()
         }
+        .into()
     }
 
     #[test]
@@ -280,13 +288,6 @@ mod tests {
         assert!(matches!(refusing, Silence::Refusing(_)), "{refusing:?}");
     }
 
-    #[test]
-    fn an_ipv6_address_gets_its_brackets_once() {
-        for (host, address) in [("h", "h:1"), ("::1", "[::1]:1"), ("[::1]", "[::1]:1")] {
-            assert_eq!(join_address(host, 1), address);
-        }
-    }
-
     #[tokio::test]
     async fn a_listener_that_never_answers_costs_the_limit_and_no_more() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -297,6 +298,6 @@ mod tests {
             ..Broker::default()
         };
         let never = std::future::pending::<Result<(), Error>>();
-        assert_eq!(ask(&broker, never).await, Err(Silence::Mute));
+        assert_eq!(ask(&broker.into(), never).await, Err(Silence::Mute));
     }
 }

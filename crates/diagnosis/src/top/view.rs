@@ -3,6 +3,7 @@
 //! Record rates come from high watermarks, byte rates from log sizes, and group progress from
 //! committed offsets. A value that shrank or is missing from a sample counts as no movement. A
 //! topic created between the samples starts at zero.
+#![expect(missing_docs, reason = "docs/reference/json.md describes each field")]
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,52 +14,52 @@ use super::sample::{Group, Partition, Sample, Topic};
 
 /// The cluster, as JSON. All lists are by name or id.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-pub(super) struct View {
+pub struct View {
     /// Over which rates are taken.
-    pub(super) interval_ms: u64,
-    pub(super) brokers: Vec<BrokerView>,
-    pub(super) topics: Vec<TopicView>,
-    pub(super) groups: Vec<GroupView>,
+    pub interval_ms: u64,
+    pub brokers: Vec<BrokerView>,
+    pub topics: Vec<TopicView>,
+    pub groups: Vec<GroupView>,
 }
 
 /// A broker, as JSON.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-pub(super) struct BrokerView {
-    pub(super) broker: u32,
-    pub(super) alive: bool,
-    pub(super) leaders: u64,
-    pub(super) replicas: u64,
+pub struct BrokerView {
+    pub broker: u32,
+    pub alive: bool,
+    pub leaders: u64,
+    pub replicas: u64,
 }
 
 /// A topic, as JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(super) struct TopicView {
-    pub(super) topic: String,
-    pub(super) partitions: u64,
+pub struct TopicView {
+    pub topic: String,
+    pub partitions: u64,
     /// Partitions without a leader.
-    pub(super) leaderless: u64,
-    pub(super) records_per_second: u64,
-    pub(super) bytes_per_second: u64,
+    pub leaderless: u64,
+    pub records_per_second: u64,
+    pub bytes_per_second: u64,
     /// Records that its partitions hold together.
-    pub(super) records: u64,
+    pub records: u64,
     /// Bytes that are not compacted yet; only for a compacted topic.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) dirty_bytes: Option<u64>,
+    pub dirty_bytes: Option<u64>,
 }
 
 /// A group, as JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(super) struct GroupView {
-    pub(super) group: String,
-    pub(super) state: &'static str,
-    pub(super) members: u32,
-    /// Records that are not committed yet; null if unknown for every partition.
-    pub(super) lag: Option<u64>,
-    pub(super) records_per_second: u64,
+pub struct GroupView {
+    pub group: String,
+    pub state: &'static str,
+    pub members: u32,
+    /// Records that are there and unread; null if unknown for every partition.
+    pub lag: Option<u64>,
+    pub records_per_second: u64,
 }
 
 /// Compares two moments that are `elapsed` apart.
-pub(super) fn compare(before: &Sample, after: &Sample, elapsed: Duration) -> View {
+pub fn compare(before: &Sample, after: &Sample, elapsed: Duration) -> View {
     View {
         interval_ms: u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX),
         brokers: brokers(after),
@@ -144,8 +145,8 @@ fn groups(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<GroupView> 
             .assigned
             .iter()
             .filter(|at| !group.committed.contains_key(at));
-        let offsets = group.committed.iter().chain(uncommitted.map(|at| (at, &0)));
-        let lags = offsets.filter_map(|(at, offset)| after.unread(&at.0, at.1, *offset));
+        let places = group.committed.keys().chain(uncommitted);
+        let lags = places.filter_map(|at| after.lag(&at.0, at.1, group.committed.get(at).copied()));
         let (lag, mut records) = (lags.reduce(u64::saturating_add), 0);
         for (place, &committed) in &group.committed {
             if let Some(was) = earlier.and_then(|group| group.committed.get(place)) {

@@ -1,18 +1,17 @@
 //! Samples the cluster's state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use highwater_client::protocol::{
-    Broker as BrokerMetadata, CommittedOffset, DescribeTopicResponse, ListedGroup,
-    PartitionDescription, TopicMetadata,
+use highwater_client::{
+    Admin, ApiError, BrokerDescription, Error, GroupSummary, PartitionDescription, Reason,
+    TopicDescription, TopicPlacement,
 };
-use highwater_client::{Admin, ApiError, Error, Reason};
 use tokio::time::timeout;
 
 use super::sample::{Broker, Group, Log, Partition, Sample, Topic};
-use crate::command::group::state_text;
+use crate::view::group::state_name;
 
 /// Topics and groups that are asked for at a time.
 const ASKED_AT_ONCE: usize = 32;
@@ -21,8 +20,11 @@ const ASKED_AT_ONCE: usize = 32;
 const PATIENCE: Duration = Duration::from_secs(4);
 
 /// Takes a sample. Also returns the error if groups could not be listed.
-pub(super) async fn sample(admin: &Admin) -> Result<(Sample, Option<Error>), Error> {
-    let metadata = admin.raw().metadata(&[]).await?;
+///
+/// # Errors
+/// No broker can be reached, or a topic cannot be described for a lasting reason.
+pub async fn sample(admin: &Admin) -> Result<(Sample, Option<Error>), Error> {
+    let metadata = admin.topology(&[]).await?;
     let (topics, groups) = futures::join!(topics(admin, metadata.topics), groups(admin));
     let (groups, problem) = match groups {
         Ok(groups) => (groups, None),
@@ -37,9 +39,9 @@ pub(super) async fn sample(admin: &Admin) -> Result<(Sample, Option<Error>), Err
     Ok((sample, problem))
 }
 
-async fn topics(admin: &Admin, known: Vec<TopicMetadata>) -> Result<Vec<Topic>, Error> {
+async fn topics(admin: &Admin, known: Vec<TopicPlacement>) -> Result<Vec<Topic>, Error> {
     let asked = known.into_iter().map(|known| async move {
-        match timeout(PATIENCE, admin.raw().describe_topic(&known.name)).await {
+        match timeout(PATIENCE, admin.topic(&known.name)).await {
             Ok(Ok(topic)) => Ok(Some(Topic::from(topic))),
             // It was deleted meanwhile.
             Ok(Err(error)) if error.reason() == Reason::UnknownTopicOrPartition => Ok(None),
@@ -56,17 +58,21 @@ async fn topics(admin: &Admin, known: Vec<TopicMetadata>) -> Result<Vec<Topic>, 
 }
 
 async fn groups(admin: &Admin) -> Result<Vec<Group>, Error> {
-    let Ok(groups) = timeout(PATIENCE, admin.raw().list_groups()).await else {
+    let Ok(groups) = timeout(PATIENCE, admin.groups()).await else {
         let seconds = PATIENCE.as_secs();
         let why = format!("groups have no coordinator that answers within {seconds} s");
         return Err(ApiError::new(Reason::CoordinatorNotAvailable, why).into());
     };
     let asked = groups?.into_iter().map(|group| async move {
-        let offsets = admin.raw().group_offsets(&group.group_id).await?;
-        let assigned = assigned(admin, &group).await;
+        let committed = admin.committed_offsets(&group.id).await?.into_iter();
+        let committed =
+            committed.map(|(at, offset)| ((at.topic.to_string(), at.partition), offset.0));
         Ok(Group {
-            assigned,
-            ..joined(group, offsets)
+            committed: committed.collect(),
+            assigned: assigned(admin, &group).await,
+            state: state_name(group.state),
+            members: group.members,
+            id: group.id,
         })
     });
     let asked = stream::iter(asked).buffered(ASKED_AT_ONCE);
@@ -74,67 +80,50 @@ async fn groups(admin: &Admin) -> Result<Vec<Group>, Error> {
 }
 
 /// The partitions that members have. None if the group has gone meanwhile.
-async fn assigned(admin: &Admin, group: &ListedGroup) -> BTreeSet<(String, u32)> {
+async fn assigned(admin: &Admin, group: &GroupSummary) -> BTreeSet<(String, u32)> {
     let mut assigned = BTreeSet::new();
     if group.members > 0
-        && let Ok(described) = admin.raw().describe_group(&group.group_id).await
+        && let Ok(described) = admin.group(&group.id).await
     {
-        for topic in described.members.iter().flat_map(|member| &member.assigned) {
-            assigned.extend(
-                topic
-                    .partitions
-                    .iter()
-                    .map(|number| (topic.topic.clone(), *number)),
-            );
-        }
+        let places = described
+            .members
+            .iter()
+            .flat_map(|member| &member.partitions);
+        assigned.extend(places.map(|at| (at.topic.to_string(), at.partition)));
     }
     assigned
 }
 
-fn joined(group: ListedGroup, offsets: Vec<CommittedOffset>) -> Group {
-    let committed = offsets.into_iter().filter_map(|offset| {
-        let named = offset.partition.filter(|named| !named.topic.is_empty())?;
-        Some(((named.topic, named.partition), offset.offset?))
-    });
-    Group {
-        state: state_text(group.state()),
-        id: group.group_id,
-        members: group.members,
-        assigned: BTreeSet::new(),
-        committed: committed.collect::<BTreeMap<_, _>>(),
-    }
-}
-
-impl From<BrokerMetadata> for Broker {
-    fn from(broker: BrokerMetadata) -> Self {
+impl From<BrokerDescription> for Broker {
+    fn from(broker: BrokerDescription) -> Self {
         Self {
-            id: broker.broker_id,
-            is_up: broker.alive,
+            id: broker.id,
+            is_up: broker.is_up,
         }
     }
 }
 
-impl From<DescribeTopicResponse> for Topic {
-    fn from(topic: DescribeTopicResponse) -> Self {
+impl From<TopicDescription> for Topic {
+    fn from(topic: TopicDescription) -> Self {
         Self {
             name: topic.name,
-            id: topic.topic_id.to_vec(),
+            id: topic.id.as_bytes().to_vec(),
             partitions: topic.partitions.into_iter().map(Partition::from).collect(),
         }
     }
 }
 
-impl From<TopicMetadata> for Topic {
-    fn from(topic: TopicMetadata) -> Self {
+impl From<TopicPlacement> for Topic {
+    fn from(topic: TopicPlacement) -> Self {
         let partitions = topic.partitions.into_iter().map(|partition| Partition {
             number: partition.partition,
-            leader: partition.leader_broker_id,
-            replicas: partition.replica_broker_ids,
+            leader: partition.leader,
+            replicas: partition.replicas,
             log: None,
         });
         Self {
             name: topic.name,
-            id: topic.topic_id.to_vec(),
+            id: topic.id.as_bytes().to_vec(),
             partitions: partitions.collect(),
         }
     }
@@ -142,18 +131,17 @@ impl From<TopicMetadata> for Topic {
 
 impl From<PartitionDescription> for Partition {
     fn from(partition: PartitionDescription) -> Self {
-        let is_told = partition.leader_broker_id.is_some() && partition.error.is_none();
+        let is_told = partition.leader.is_some() && partition.error.is_none();
+        let dirty_bytes = partition.compaction().map(|status| status.dirty_bytes);
         Self {
             number: partition.partition,
-            leader: partition.leader_broker_id,
-            replicas: partition.replica_broker_ids,
+            leader: partition.leader,
+            replicas: partition.replicas,
             log: is_told.then_some(Log {
-                start: partition.log_start_offset,
-                high_watermark: partition.high_watermark,
+                start: partition.start.0,
+                high_watermark: partition.end.0,
                 bytes: partition.log_bytes,
-                dirty_bytes: partition
-                    .replica
-                    .and_then(|replica| Some(replica.compaction?.dirty_bytes)),
+                dirty_bytes,
             }),
         }
     }

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_client::lag;
+
 /// The cluster at one moment. All lists are by name or id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Sample {
+pub struct Sample {
     pub(super) brokers: Vec<Broker>,
     pub(super) topics: Vec<Topic>,
     pub(super) groups: Vec<Group>,
@@ -61,8 +63,8 @@ pub(super) struct Group {
 }
 
 impl Sample {
-    /// The records that a partition holds from `offset` on, if known.
-    pub(super) fn unread(&self, topic: &str, partition: u32, offset: u64) -> Option<u64> {
+    /// The lag in a partition of a group with this commit, if it is known.
+    pub(super) fn lag(&self, topic: &str, partition: u32, committed: Option<u64>) -> Option<u64> {
         let at = |topics: &[Topic]| {
             topics
                 .binary_search_by(|known| known.name.as_str().cmp(topic))
@@ -70,7 +72,7 @@ impl Sample {
         };
         let topic = &self.topics[at(&self.topics)?];
         let log = topic.partition(partition)?.log?;
-        Some(log.high_watermark.saturating_sub(offset.max(log.start)))
+        Some(lag::records(committed, log.start..log.high_watermark))
     }
 }
 

@@ -1,5 +1,12 @@
 //! Times as people say them.
 
+use std::time::Duration;
+
+/// A duration in whole milliseconds.
+pub fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// How long something takes or took, in the largest unit of which there are two at least.
 pub fn span(ms: u64) -> String {
     const UNITS: [(u64, &str); 4] = [
@@ -14,6 +21,11 @@ pub fn span(ms: u64) -> String {
         }
     }
     format!("{ms} ms")
+}
+
+/// The same for a duration.
+pub fn span_of(time: Duration) -> String {
+    span(millis(time))
 }
 
 /// How long ago a time was; 0 for one that is still to come.
