@@ -397,7 +397,7 @@ impl Opening<'_> {
             stop: self.stop,
         };
         let operations = services.operations();
-        let routes = services.routes(&operations);
+        let routes = highwater_grpc::routes(&operations, self.stop);
         let authorizer = Arc::clone(&operations.authorizer);
         let authenticator = Arc::clone(&operations.authenticator);
         let watching = self.watch(&operations, &stalls, tls.clone(), listeners.can_have_socket);

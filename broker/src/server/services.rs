@@ -1,11 +1,10 @@
-//! Builds a broker's operations and the gRPC services on top of them.
+//! Builds a broker's operations.
 
 use std::sync::Arc;
 
 use highwater_cluster::{Partitions, ProducerIds};
 use highwater_config::Config;
 use highwater_consensus::Clock;
-use highwater_grpc as grpc;
 use highwater_net::access::Authorizer;
 use highwater_net::audit::Audit;
 use highwater_net::budget::Budget;
@@ -15,10 +14,9 @@ use highwater_net::metrics::Metrics;
 use highwater_node::Node;
 use highwater_operations::Operations;
 use highwater_operations::{self as ops, Appender, Coordinators, Reader};
-use highwater_proto::{BrokerId, v1};
+use highwater_proto::BrokerId;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes;
 
 /// What services are made from.
 pub(super) struct Services<'a> {
@@ -173,69 +171,8 @@ impl Services<'_> {
             topics: self.topics(),
             cluster: self.cluster(),
             placement: self.placement(),
+            recovery: self.recovery(),
+            scrubbing: self.scrubbing(),
         }
-    }
-
-    /// All services of the client API. The sizes of messages are checked before they come here.
-    pub(super) fn routes(&self, shared: &Operations) -> Routes {
-        use v1::access_service_server::AccessServiceServer;
-        use v1::admin_service_server::AdminServiceServer;
-        use v1::auth_service_server::AuthServiceServer;
-        use v1::clock_service_server::ClockServiceServer;
-        use v1::cluster_service_server::ClusterServiceServer;
-        use v1::connections_service_server::ConnectionsServiceServer;
-        use v1::fetch_service_server::FetchServiceServer;
-        use v1::groups_service_server::GroupsServiceServer;
-        use v1::offsets_service_server::OffsetsServiceServer;
-        use v1::placement_service_server::PlacementServiceServer;
-        use v1::produce_service_server::ProduceServiceServer;
-        use v1::recovery_service_server::RecoveryServiceServer;
-        use v1::scrub_service_server::ScrubServiceServer;
-        use v1::slow_log_service_server::SlowLogServiceServer;
-        use v1::transactions_service_server::TransactionsServiceServer;
-        const ANY: usize = usize::MAX;
-        let (reader, cluster) = (Arc::clone(&shared.reader), shared.cluster.clone());
-        let produce = grpc::Produce(Arc::clone(&shared.appender), shared.transactions.clone());
-        let transactions = grpc::Transactions(shared.transactions.clone());
-        let fetch = grpc::Fetch(Arc::clone(&reader));
-        let offsets = grpc::Offsets(reader);
-        let groups = grpc::Groups {
-            groups: shared.groups.clone(),
-            metrics: Arc::clone(self.metrics),
-        };
-        let admin = grpc::Admin {
-            topics: shared.topics.clone(),
-            metrics: Arc::clone(self.metrics),
-        };
-        let access = grpc::Access(shared.access.clone());
-        let auth = grpc::Auth {
-            authenticator: Arc::clone(&shared.authenticator),
-            authorizer: Arc::clone(&shared.authorizer),
-            stop: self.stop.clone(),
-        };
-        let placement = grpc::Placement(shared.placement.clone());
-        let recovery = grpc::Recovery(self.recovery());
-        let scrub = grpc::Scrub(self.scrubbing());
-        let slow_log = grpc::SlowLog(cluster.clone());
-        let clock = grpc::Clock(cluster.clone());
-        let connections = grpc::Connections(cluster.clone());
-        let cluster = grpc::Cluster(cluster);
-        Routes::new(ProduceServiceServer::new(produce).max_decoding_message_size(ANY))
-            .add_service(FetchServiceServer::new(fetch).max_decoding_message_size(ANY))
-            .add_service(OffsetsServiceServer::new(offsets).max_decoding_message_size(ANY))
-            .add_service(GroupsServiceServer::new(groups).max_decoding_message_size(ANY))
-            .add_service(AccessServiceServer::new(access).max_decoding_message_size(ANY))
-            .add_service(
-                TransactionsServiceServer::new(transactions).max_decoding_message_size(ANY),
-            )
-            .add_service(AdminServiceServer::new(admin).max_decoding_message_size(ANY))
-            .add_service(AuthServiceServer::new(auth))
-            .add_service(ClusterServiceServer::new(cluster).max_decoding_message_size(ANY))
-            .add_service(PlacementServiceServer::new(placement).max_decoding_message_size(ANY))
-            .add_service(SlowLogServiceServer::new(slow_log).max_decoding_message_size(ANY))
-            .add_service(RecoveryServiceServer::new(recovery).max_decoding_message_size(ANY))
-            .add_service(ScrubServiceServer::new(scrub).max_decoding_message_size(ANY))
-            .add_service(ConnectionsServiceServer::new(connections).max_decoding_message_size(ANY))
-            .add_service(ClockServiceServer::new(clock).max_decoding_message_size(ANY))
     }
 }

@@ -13,7 +13,7 @@ type Answer<T> = Result<Response<T>, Status>;
 
 /// The access service.
 #[derive(Clone)]
-pub struct Access(pub AccessControl);
+pub(crate) struct Access(pub(crate) AccessControl);
 
 #[tonic::async_trait]
 impl AccessService for Access {

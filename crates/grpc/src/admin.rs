@@ -19,9 +19,9 @@ use super::encode::{broker_ids, health_finding, item_error, millis, topic_id};
 
 /// The admin service.
 #[derive(Clone)]
-pub struct Admin {
-    pub topics: Topics,
-    pub metrics: Arc<Metrics>,
+pub(crate) struct Admin {
+    pub(crate) topics: Topics,
+    pub(crate) metrics: Arc<Metrics>,
 }
 
 #[tonic::async_trait]

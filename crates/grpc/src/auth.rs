@@ -14,10 +14,10 @@ use v1::auth_service_server::AuthService;
 use super::decode::caller;
 
 /// The auth service.
-pub struct Auth {
-    pub authenticator: Arc<Authenticator>,
-    pub authorizer: Arc<Authorizer>,
-    pub stop: CancellationToken,
+pub(crate) struct Auth {
+    pub(crate) authenticator: Arc<Authenticator>,
+    pub(crate) authorizer: Arc<Authorizer>,
+    pub(crate) stop: CancellationToken,
 }
 
 #[tonic::async_trait]

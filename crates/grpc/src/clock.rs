@@ -9,7 +9,7 @@ use super::decode::caller;
 
 /// The clock service.
 #[derive(Clone)]
-pub struct Clock(pub ops::Cluster);
+pub(crate) struct Clock(pub(crate) ops::Cluster);
 
 #[tonic::async_trait]
 impl ClockService for Clock {

@@ -13,7 +13,7 @@ use super::encode::{
 
 /// The cluster service.
 #[derive(Clone)]
-pub struct Cluster(pub ops::Cluster);
+pub(crate) struct Cluster(pub(crate) ops::Cluster);
 
 #[tonic::async_trait]
 impl ClusterService for Cluster {

@@ -14,7 +14,7 @@ const PAGE: usize = 256;
 
 /// The connections service.
 #[derive(Clone)]
-pub struct Connections(pub ops::Cluster);
+pub(crate) struct Connections(pub(crate) ops::Cluster);
 
 #[tonic::async_trait]
 impl ConnectionsService for Connections {

@@ -24,7 +24,7 @@ use super::subscribe::{Subscription, SubscriptionStream};
 
 /// The fetch service.
 #[derive(Clone)]
-pub struct Fetch(pub Arc<Reader>);
+pub(crate) struct Fetch(pub(crate) Arc<Reader>);
 
 #[tonic::async_trait]
 impl FetchService for Fetch {

@@ -23,9 +23,9 @@ const SHARED_ID: &str = "another connection uses this member id, so both read th
 
 /// The groups service.
 #[derive(Clone)]
-pub struct Groups {
-    pub groups: ops::Groups,
-    pub metrics: Arc<Metrics>,
+pub(crate) struct Groups {
+    pub(crate) groups: ops::Groups,
+    pub(crate) metrics: Arc<Metrics>,
 }
 
 impl Groups {

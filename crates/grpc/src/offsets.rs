@@ -15,7 +15,7 @@ use super::encode::item_error;
 
 /// The offsets service.
 #[derive(Clone)]
-pub struct Offsets(pub Arc<Reader>);
+pub(crate) struct Offsets(pub(crate) Arc<Reader>);
 
 impl Offsets {
     async fn find(

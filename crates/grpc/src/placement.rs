@@ -14,7 +14,7 @@ use super::encode::broker_ids;
 
 /// The placement service.
 #[derive(Clone)]
-pub struct Placement(pub ops::Placement);
+pub(crate) struct Placement(pub(crate) ops::Placement);
 
 /// What is asked for a partition.
 fn wanted_move(wanted: v1::PartitionMove) -> Result<PartitionMove, ApiError> {

@@ -27,7 +27,10 @@ use super::transactions;
 
 /// The produce service.
 #[derive(Clone)]
-pub struct Produce(pub Arc<Appender>, pub Transactions);
+pub(crate) struct Produce {
+    pub(crate) appender: Arc<Appender>,
+    pub(crate) transactions: Transactions,
+}
 
 #[tonic::async_trait]
 impl ProduceService for Produce {
@@ -48,8 +51,8 @@ impl ProduceService for Produce {
             is_native: true,
         };
         let producer = match owner {
-            Some(owner) => self.1.init(&caller, owner, new).await?,
-            None => self.0.init_producer(&caller).await?,
+            Some(owner) => self.transactions.init(&caller, owner, new).await?,
+            None => self.appender.init_producer(&caller).await?,
         };
         Ok(Response::new(v1::InitProducerIdResponse {
             producer_id: producer.id.0,
@@ -65,7 +68,7 @@ impl ProduceService for Produce {
         let charges = request.extensions().get::<MessageCharges>();
         let charge = charges.and_then(MessageCharges::take).map(Arc::new);
         let request = request.into_inner();
-        let config = &self.0.config.produce;
+        let config = &self.appender.config.produce;
         let acks = acks(request.acks)?;
         check_item_count(config, request.items.len())?;
         let arrived = Instant::now();
@@ -75,20 +78,22 @@ impl ProduceService for Produce {
         let lanes = Lanes::default();
         let mut waiting = Vec::with_capacity(request.items.len());
         for item in request.items {
-            let admission = self.0.admission(&caller, rules, payload_bytes(&item));
-            let sent = open(&self.0, &caller, Some(&item)).and_then(|to| {
-                let batch = admission.admit(to, batch_of(item.payload, self.0.now_ms())?)?;
-                Ok(self.0.append(&lanes, batch, acks, charge.clone()))
+            let admission = self
+                .appender
+                .admission(&caller, rules, payload_bytes(&item));
+            let sent = open(&self.appender, &caller, Some(&item)).and_then(|to| {
+                let batch = admission.admit(to, batch_of(item.payload, self.appender.now_ms())?)?;
+                Ok(self.appender.append(&lanes, batch, acks, charge.clone()))
             });
             waiting.push(sent);
         }
         let mut outcomes = Vec::with_capacity(waiting.len());
         for sent in waiting {
             let outcome = match sent {
-                Ok(pending) => pending.outcome(&self.0, deadline).await,
+                Ok(pending) => pending.outcome(&self.appender, deadline).await,
                 Err(error) => Err(error.into()),
             };
-            self.0.count("Produce", &outcome, arrived.elapsed());
+            self.appender.count("Produce", &outcome, arrived.elapsed());
             outcomes.push(encode(outcome));
         }
         Ok(Response::new(v1::ProduceResponse { outcomes }))
@@ -107,7 +112,7 @@ impl ProduceService for Produce {
             .cloned()
             .unwrap_or_default();
         let requests = request.into_inner();
-        let stream = ProduceStream::new(Arc::clone(&self.0), caller, requests, charges);
+        let stream = ProduceStream::new(Arc::clone(&self.appender), caller, requests, charges);
         Ok(Response::new(stream))
     }
 }

@@ -47,7 +47,7 @@ struct Terms {
 }
 
 /// The answers of a produce stream, made while its requests are read.
-pub struct ProduceStream {
+pub(crate) struct ProduceStream {
     appender: Arc<Appender>,
     caller: Caller,
     requests: Requests,

@@ -18,7 +18,7 @@ use super::transactions::{identity, name_owner};
 
 /// The recovery service.
 #[derive(Clone)]
-pub struct Recovery(pub ops::Recovery);
+pub(crate) struct Recovery(pub(crate) ops::Recovery);
 
 #[tonic::async_trait]
 impl RecoveryService for Recovery {

@@ -10,7 +10,7 @@ use super::decode::caller;
 
 /// The scrub service.
 #[derive(Clone)]
-pub struct Scrub(pub ops::Scrubbing);
+pub(crate) struct Scrub(pub(crate) ops::Scrubbing);
 
 #[tonic::async_trait]
 impl ScrubService for Scrub {

@@ -11,7 +11,7 @@ use super::decode::caller;
 
 /// The slow log service.
 #[derive(Clone)]
-pub struct SlowLog(pub ops::Cluster);
+pub(crate) struct SlowLog(pub(crate) ops::Cluster);
 
 #[tonic::async_trait]
 impl SlowLogService for SlowLog {

@@ -21,7 +21,7 @@ use super::groups::offset_to_commit;
 use super::produce;
 
 /// The transactions service.
-pub struct Transactions(pub ops::Transactions);
+pub(crate) struct Transactions(pub(crate) ops::Transactions);
 
 #[tonic::async_trait]
 impl TransactionsService for Transactions {

@@ -11,5 +11,5 @@ mod quotas;
 pub use authorizer::Authorizer;
 pub use caller::Caller;
 pub use highwater_access::{Operation as Permission, QuotaKind, Resource};
-pub(crate) use methods::method_at;
 pub use methods::{Access, METHODS};
+pub(crate) use methods::{carries_records, method_at};

@@ -8,7 +8,10 @@ use highwater_net::budget::Budget;
 use highwater_net::login::Authenticator;
 use highwater_net::metrics::Metrics;
 
-use crate::{AccessControl, Appender, Cluster, Groups, Placement, Reader, Topics, Transactions};
+use crate::{
+    AccessControl, Appender, Cluster, Groups, Placement, Reader, Recovery, Scrubbing, Topics,
+    Transactions,
+};
 
 /// What the handlers of requests work with.
 pub struct Operations {
@@ -25,4 +28,6 @@ pub struct Operations {
     pub topics: Topics,
     pub cluster: Cluster,
     pub placement: Placement,
+    pub recovery: Recovery,
+    pub scrubbing: Scrubbing,
 }

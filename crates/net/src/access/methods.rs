@@ -173,6 +173,11 @@ pub(crate) fn method_at(path: &str) -> Option<&'static str> {
     METHODS[at].0.rsplit('/').next()
 }
 
+/// Whether the requests of the method with this name carry records.
+pub(crate) fn carries_records(method: &str) -> bool {
+    matches!(method, "Produce" | "ProduceStream" | "CommitAndProduce")
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

@@ -31,7 +31,7 @@ use super::pacing;
 use super::paid_body::{AnswerCharges, paid};
 use super::schema::{Method, Schema};
 use super::stall::Stalls;
-use crate::access::{Authorizer, Caller, method_at};
+use crate::access::{Authorizer, Caller, carries_records, method_at};
 use crate::budget::Budget;
 use crate::login;
 use crate::metrics::{Metrics, OpenStream};
@@ -186,7 +186,7 @@ impl Rules {
         let longest = self.requests.timeout();
         let deadline = (!is_stream).then(|| asked.map_or(longest, |asked| asked.min(longest)));
 
-        let (limit_name, max_bytes, budget) = self.limits(path);
+        let (limit_name, max_bytes, budget) = self.limits(path, name);
         let measure = Measure {
             schema: Arc::clone(&self.schema),
             message: method.map(|method| method.request),
@@ -235,7 +235,7 @@ impl Rules {
     }
 
     /// The size limit of a method's messages, with its name, and the budget that pays for them.
-    fn limits(&self, path: &str) -> (&'static str, u32, Budget) {
+    fn limits(&self, path: &str, name: &str) -> (&'static str, u32, Budget) {
         let (requests, budget) = (&self.requests, self.budget.clone());
         if needs_no_login(path) {
             (
@@ -243,9 +243,7 @@ impl Rules {
                 login::MAX_MESSAGE_BYTES,
                 login::separate_budget(),
             )
-        } else if path.starts_with("/highwater.v1.ProduceService/Produce")
-            || path == "/highwater.v1.TransactionsService/CommitAndProduce"
-        {
+        } else if carries_records(name) {
             (
                 "requests.max_produce_bytes",
                 requests.max_produce_bytes,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use highwater_proto::ApiError;
 
-use crate::access::{Caller, QuotaKind};
+use crate::access::{Caller, QuotaKind, carries_records};
 
 /// Counts a call to the method at `path`, and returns how long it must wait.
 ///
@@ -31,9 +31,7 @@ pub(super) fn delay(caller: &Caller, path: &str) -> Result<Duration, ApiError> {
             caller.count_urgent_request();
             return Ok(connecting);
         }
-        "Produce" | "ProduceStream" | "CommitAndProduce" => {
-            caller.reserve(QuotaKind::Produce, 0)?
-        }
+        _ if carries_records(method) => caller.reserve(QuotaKind::Produce, 0)?,
         "Fetch" => caller.reserve(QuotaKind::Consume, 0)?,
         _ => Duration::ZERO,
     };

@@ -1,0 +1,145 @@
+//! The table of the API for clients: which code answers which method.
+
+use std::sync::Arc;
+
+use highwater_operations::Operations;
+use highwater_proto::v1;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use v1::access_service_server::AccessService;
+use v1::admin_service_server::AdminService;
+use v1::auth_service_server::AuthServiceServer;
+use v1::clock_service_server::ClockService;
+use v1::cluster_service_server::ClusterServiceServer;
+use v1::connections_service_server::ConnectionsService;
+use v1::fetch_service_server::FetchServiceServer;
+use v1::groups_service_server::GroupsService;
+use v1::offsets_service_server::OffsetsService;
+use v1::placement_service_server::PlacementService;
+use v1::produce_service_server::ProduceServiceServer;
+use v1::recovery_service_server::RecoveryService;
+use v1::scrub_service_server::ScrubService;
+use v1::slow_log_service_server::SlowLogService;
+use v1::transactions_service_server::TransactionsService;
+
+use crate::access::Access;
+use crate::admin::Admin;
+use crate::auth::Auth;
+use crate::clock::Clock;
+use crate::cluster::Cluster;
+use crate::connections::Connections;
+use crate::fetch::Fetch;
+use crate::groups::Groups;
+use crate::offsets::Offsets;
+use crate::placement::Placement;
+use crate::produce::Produce;
+use crate::recovery::Recovery;
+use crate::scrub::Scrub;
+use crate::slow_log::SlowLog;
+use crate::transactions::Transactions;
+use crate::unary::{ANY_SIZE, Method};
+
+/// Adds methods to routes. The traits of the protos hold the types of each to its `.proto` file.
+macro_rules! table {
+    ($routes:expr; $($api:ident for $service:expr => { $($name:ident: $call:ident),+ $(,)? })+) => {{
+        let mut routes = $routes;
+        $(
+            let service = Arc::new($service);
+            $(
+                let path = concat!("/highwater.v1.", stringify!($api), "/", stringify!($name));
+                let method = Method::new(&service, |service, request| $api::$call(service, request));
+                routes = method.add_to(routes, path);
+            )+
+        )+
+        routes
+    }};
+}
+
+/// All services for clients. `stop` is cancelled when the broker stops.
+pub fn routes(operations: &Operations, stop: &CancellationToken) -> Routes {
+    let cluster = || operations.cluster.clone();
+    let admin = Admin {
+        topics: operations.topics.clone(),
+        metrics: Arc::clone(&operations.metrics),
+    };
+    let groups = Groups {
+        groups: operations.groups.clone(),
+        metrics: Arc::clone(&operations.metrics),
+    };
+    table! {
+        services_with_streams(operations, stop);
+        AccessService for Access(operations.access.clone()) => {
+            DescribeUsers: describe_users,
+            AlterUser: alter_user,
+            DescribeRules: describe_rules,
+            AlterRules: alter_rules,
+            ExplainAccess: explain_access,
+            DescribeQuotas: describe_quotas,
+            AlterQuota: alter_quota,
+        }
+        AdminService for admin => {
+            CreateTopic: create_topic,
+            DescribeTopic: describe_topic,
+            AlterTopic: alter_topic,
+            DeleteTopic: delete_topic,
+            AddPartitions: add_partitions,
+            TrimPartitions: trim_partitions,
+        }
+        ClockService for Clock(cluster()) => { TrustClock: trust_clock }
+        ConnectionsService for Connections(cluster()) => { ListConnections: list_connections }
+        GroupsService for groups => {
+            Heartbeat: heartbeat,
+            CommitOffsets: commit_offsets,
+            FetchOffsets: fetch_offsets,
+            DeleteOffsets: delete_offsets,
+            DescribeGroups: describe_groups,
+            ListGroups: list_groups,
+            DeleteGroup: delete_group,
+        }
+        OffsetsService for Offsets(Arc::clone(&operations.reader)) => {
+            ListOffsets: list_offsets,
+        }
+        PlacementService for Placement(operations.placement.clone()) => {
+            MoveReplicas: move_replicas,
+            SetReplicationFactor: set_replication_factor,
+            CancelMoves: cancel_moves,
+            ListMoves: list_moves,
+            TransferLeader: transfer_leader,
+            DecommissionBroker: decommission_broker,
+            CancelDecommission: cancel_decommission,
+            ReplaceBroker: replace_broker,
+        }
+        RecoveryService for Recovery(operations.recovery.clone()) => {
+            DescribeLeaderless: describe_leaderless,
+            RecoverPartition: recover_partition,
+        }
+        ScrubService for Scrub(operations.scrubbing.clone()) => { Scrub: scrub }
+        SlowLogService for SlowLog(cluster()) => { ListSlowOperations: list_slow_operations }
+        TransactionsService for Transactions(operations.transactions.clone()) => {
+            EndTransaction: end_transaction,
+            CommitAndProduce: commit_and_produce,
+            ListTransactions: list_transactions,
+            DescribeTransaction: describe_transaction,
+            AbortTransaction: abort_transaction,
+        }
+    }
+}
+
+/// A service that has a stream is served by its generated code.
+fn services_with_streams(operations: &Operations, stop: &CancellationToken) -> Routes {
+    let produce = Produce {
+        appender: Arc::clone(&operations.appender),
+        transactions: operations.transactions.clone(),
+    };
+    let fetch = Fetch(Arc::clone(&operations.reader));
+    let cluster = Cluster(operations.cluster.clone());
+    let auth = Auth {
+        authenticator: Arc::clone(&operations.authenticator),
+        authorizer: Arc::clone(&operations.authorizer),
+        stop: stop.clone(),
+    };
+    Routes::new(ProduceServiceServer::new(produce).max_decoding_message_size(ANY_SIZE))
+        .add_service(FetchServiceServer::new(fetch).max_decoding_message_size(ANY_SIZE))
+        .add_service(ClusterServiceServer::new(cluster).max_decoding_message_size(ANY_SIZE))
+        .add_service(AuthServiceServer::new(auth))
+}
