@@ -1,13 +1,10 @@
 //! A running broker: its node, its listeners and its shutdown.
 
-mod grpc_server;
-
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use grpc_server::serve_clients;
 use highwater_auth::Secret;
 use highwater_cluster::Partitions;
 use highwater_config::Config;
@@ -135,7 +132,7 @@ impl Broker {
             &metrics,
             listeners.peer,
             &readiness,
-            describe,
+            Box::new(describe),
         )
         .await;
         let node = match node {
@@ -431,16 +428,15 @@ impl Opening<'_> {
         );
         #[cfg(test)]
         let behind_the_gate = routes.clone();
-        let serving = serve_clients(
-            config,
+        let (health, serving) = highwater_grpc::serve(
+            &config.server.http2,
             listeners.grpc,
             authenticator,
             gate,
             routes,
             self.stop,
-            self.abort,
         );
-        let (health, serving) = serving.await;
+        let serving = tokio::spawn(unless_aborted(self.abort.clone(), serving));
         Open {
             health,
             servers: [serving, kafka, watching],

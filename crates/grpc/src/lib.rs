@@ -22,9 +22,11 @@ mod produce_stream;
 mod recovery;
 mod routes;
 mod scrub;
+mod server;
 mod slow_log;
 mod subscribe;
 mod transactions;
 mod unary;
 
 pub use routes::routes;
+pub use server::serve;

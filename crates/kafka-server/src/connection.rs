@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use highwater_kafka::{ApiKey, RequestHeader};
 use highwater_net::budget::Budget;
@@ -59,7 +60,16 @@ fn produce_share(request_bytes: usize, window_bytes: u32, budget: &Budget) -> u3
 
 /// Serves Kafka's clients until `stop`, then answers what they have sent. Dropping the future cuts
 /// all connections off. `first_method` is the number of the first served API in the metrics.
-pub async fn serve(
+pub fn serve(
+    listeners: Vec<Listener>,
+    operations: Operations,
+    first_method: usize,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(accept(listeners, operations, first_method, stop))
+}
+
+async fn accept(
     listeners: Vec<Listener>,
     operations: Operations,
     first_method: usize,

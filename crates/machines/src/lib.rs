@@ -14,7 +14,7 @@ use bytes::Bytes;
 use highwater_consensus::machine::{
     CommittedEntry, Decision, InvalidEntry, Machine, NewEntry, Refusal, Role, Timestamp,
 };
-use highwater_consensus::{GroupId, Shards};
+use highwater_consensus::{GroupId, ShardThreads, Shards, ShardsSpec};
 use highwater_controller::{self as controller, ControllerReplica};
 use highwater_coordinator::{self as coordinator, CoordinatorReplica};
 use highwater_partition::{self as partition, PartitionReplica, PartitionShared};
@@ -122,6 +122,16 @@ commands! {
     Controller of controller;
     Partition of partition;
     Coordinator of coordinator;
+}
+
+/// Starts the shards. Not generic, so that their loop is compiled and optimised in this crate.
+///
+/// # Errors
+/// Those of [`Shards::start`].
+pub fn start_shards(
+    spec: ShardsSpec<'_>,
+) -> Result<(Shards<GroupMachine>, ShardThreads<GroupMachine>), highwater_consensus::Error> {
+    Shards::start(spec)
 }
 
 /// Sends a command of `bytes` bytes to a group, and waits for the answer until `by`.

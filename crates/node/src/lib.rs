@@ -41,6 +41,7 @@ use std::time::Duration;
 
 use engine::Engine;
 pub use error::Error;
+use futures::future::BoxFuture;
 use highwater_cluster::peer::Peers;
 use highwater_cluster::{ControllerClient, Coordination, TransactionSteps};
 use highwater_config::Config;
@@ -90,20 +91,22 @@ impl Node {
     ///
     /// # Errors
     /// Why the start failed and how to fix it.
-    pub async fn start(
-        config: &Arc<Config>,
+    pub fn start<'a>(
+        config: &'a Arc<Config>,
         fs: Arc<dyn Fs>,
         clock: Clock,
-        metrics: &Metrics,
+        metrics: &'a Metrics,
         peer_listener: Option<Listener>,
-        readiness: &Readiness,
-        describe: impl FnOnce(&Identity) -> Registration,
-    ) -> Result<Self, Error> {
-        let mut recovered = data_directory::open(config, fs).await?;
-        let running = Running::start(config, &recovered, clock, metrics, peer_listener)?;
-        let me = describe(&recovered.identity);
-        running.join(&mut recovered, me, readiness).await?;
-        Ok(running.serve(recovered).await)
+        readiness: &'a Readiness,
+        describe: Box<dyn FnOnce(&Identity) -> Registration + Send + 'a>,
+    ) -> BoxFuture<'a, Result<Self, Error>> {
+        Box::pin(async move {
+            let mut recovered = data_directory::open(config, fs).await?;
+            let running = Running::start(config, &recovered, clock, metrics, peer_listener)?;
+            let me = describe(&recovered.identity);
+            running.join(&mut recovered, me, readiness).await?;
+            Ok(running.serve(recovered).await)
+        })
     }
 
     /// Waits until the cluster has removed this broker.

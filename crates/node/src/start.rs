@@ -145,7 +145,7 @@ impl Running {
             .max_decoding_message_size(MAX_STEP_BYTES);
         let services = self
             .peers
-            .services(self.shards.clone())
+            .services(Arc::new(self.shards.clone()))
             .add_service(ControllerServiceServer::new(answering))
             .add_service(transactions)
             .add_service(RangeServiceServer::new(Ranges {
@@ -159,7 +159,7 @@ impl Running {
         let counting = self.peers.counting();
         self.tasks
             .spawn_until(|stop| peer::serve(listener, services, counting, stop));
-        let (shards, cluster) = (self.shards.clone(), Arc::clone(&self.cluster));
+        let (shards, cluster) = (Arc::new(self.shards.clone()), Arc::clone(&self.cluster));
         self.tasks
             .spawn_until(|stop| self.peers.clone().run(shards, cluster, stop));
     }
@@ -449,5 +449,5 @@ fn start_shards(
         instruments,
         clock,
     };
-    Shards::start(spec).map_err(Error::Raft)
+    highwater_machines::start_shards(spec).map_err(Error::Raft)
 }

@@ -1,5 +1,6 @@
 //! The listener for other brokers.
 
+use futures::future::BoxFuture;
 use highwater_net::Listener;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes as Services;
@@ -18,12 +19,12 @@ const MAX_STREAMS: u32 = 256;
 const MAX_METADATA_BYTES: u32 = 16 << 10;
 
 /// Serves peers until `stop` disconnects them. They resend unanswered requests.
-pub async fn serve(
+pub fn serve(
     listener: Listener,
     services: Services,
     counting: Counting,
     stop: CancellationToken,
-) {
+) -> BoxFuture<'static, ()> {
     let serving = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -35,10 +36,12 @@ pub async fn serve(
         .http2_max_header_list_size(MAX_METADATA_BYTES)
         .layer(counting)
         .serve_with_incoming(services.prepare(), listener);
-    tokio::select! {
-        served = serving => if let Err(error) = served {
-            warn!(%error, "the listener for brokers failed");
-        },
-        () = stop.cancelled() => {}
-    }
+    Box::pin(async move {
+        tokio::select! {
+            served = serving => if let Err(error) = served {
+                warn!(%error, "the listener for brokers failed");
+            },
+            () = stop.cancelled() => {}
+        }
+    })
 }

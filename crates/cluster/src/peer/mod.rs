@@ -56,6 +56,7 @@ pub use describe::describe;
 pub use duplicates::RUNNING_AT;
 use duplicates::Runs;
 use endpoint::Way;
+use futures::future::BoxFuture;
 use highwater_config::Config;
 use highwater_consensus::{NoPeers, PeerTransport, Pull};
 use highwater_controller::ClusterView;
@@ -399,10 +400,10 @@ impl Peers {
     }
 
     /// The peer services of this module. The caller may add others.
-    pub fn services(&self, groups: impl Groups) -> Services {
+    pub fn services(&self, groups: Arc<dyn Groups>) -> Services {
         let incoming = Incoming {
             shared: Arc::clone(&self.shared),
-            groups: Arc::new(groups),
+            groups,
             peers: self.clone(),
         };
         let services = PeerServiceServer::new(incoming);
@@ -421,20 +422,18 @@ impl Peers {
     }
 
     /// Connects to the peers in the cluster image and the routes, and monitors them until `stop`.
-    pub async fn run(
+    pub fn run(
         self,
-        groups: impl Groups,
+        groups: Arc<dyn Groups>,
         cluster: Arc<ClusterView>,
         stop: CancellationToken,
-    ) {
-        let interval_ms = {
-            let liveness = self.shared.liveness();
-            liveness.interval_ms()
-        };
-        let groups: Arc<dyn Groups> = Arc::new(groups);
-        let pulling = self.pull(Arc::clone(&groups), stop.clone());
-        let supervisor = Supervisor::new(Arc::clone(&self.shared), groups);
-        tokio::join!(supervisor.run(&cluster, interval_ms, stop), pulling);
+    ) -> BoxFuture<'static, ()> {
+        let interval_ms = self.shared.liveness().interval_ms();
+        Box::pin(async move {
+            let pulling = self.pull(Arc::clone(&groups), stop.clone());
+            let supervisor = Supervisor::new(Arc::clone(&self.shared), groups);
+            tokio::join!(supervisor.run(&cluster, interval_ms, stop), pulling);
+        })
     }
 
     /// Runs the log copies that local replicas request, until `stop`.

@@ -49,7 +49,7 @@ struct Recorder {
     slow_log: SlowLog,
 }
 
-impl Groups for Arc<Recorder> {
+impl Groups for Recorder {
     fn slow_log(&self) -> SlowLog {
         self.slow_log.clone()
     }
@@ -167,10 +167,10 @@ impl TestBroker {
         });
         let groups = Arc::<Recorder>::default();
         let view = Arc::new(ClusterView::default());
-        let services = peers.services(Arc::clone(&groups));
+        let services = peers.services(groups.clone());
         let running = peers
             .clone()
-            .run(Arc::clone(&groups), Arc::clone(&view), stop.clone());
+            .run(groups.clone(), Arc::clone(&view), stop.clone());
         let tasks = vec![
             tokio::spawn(serve(listener, services, peers.counting(), stop.clone())),
             tokio::spawn(running),

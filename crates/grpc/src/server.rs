@@ -3,36 +3,31 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_config::Config;
+use futures::future::BoxFuture;
+use highwater_config::Http2Config;
 use highwater_net::login::Authenticator;
 use highwater_net::schema::client_files;
 use highwater_net::{Authentication, GateLayer, Listener};
-use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
-use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use tracing::warn;
-
-use super::unless_aborted;
 
 /// The largest HTTP/2 frame taken from a client, in bytes. The default of 16 KiB costs a read and a
 /// wake-up for each.
 const FRAME_BYTES: u32 = 256 << 10;
 
-pub(super) async fn serve_clients(
-    config: &Config,
+/// The future serves gRPC's clients until `stop`, then answers what they have sent. The reporter
+/// says "serving" to health checks until it is told otherwise.
+pub fn serve(
+    http2: &Http2Config,
     listeners: Vec<Listener>,
     authenticator: Arc<Authenticator>,
     gate: GateLayer,
     routes: Routes,
     stop: &CancellationToken,
-    abort: &CancellationToken,
-) -> (HealthReporter, JoinHandle<()>) {
+) -> (HealthReporter, BoxFuture<'static, ()>) {
     let (reporter, health) = tonic_health::server::health_reporter();
-    reporter
-        .set_service_status("", ServingStatus::Serving)
-        .await;
     let reflection = || {
         let file = client_files().cloned().collect();
         tonic_reflection::server::Builder::configure()
@@ -50,7 +45,6 @@ pub(super) async fn serve_clients(
         .add_service(v1)
         .add_service(v1alpha)
         .prepare();
-    let http2 = &config.server.http2;
     let millis = |value: u32| Some(Duration::from_millis(u64::from(value)));
     // HTTP/2 itself refuses larger headers without saying why; the gate says why at the configured
     // limit.
@@ -74,10 +68,10 @@ pub(super) async fn serve_clients(
             futures::stream::select_all(listeners),
             stop.clone().cancelled_owned(),
         );
-    let task = tokio::spawn(unless_aborted(abort.clone(), async move {
+    let serving = Box::pin(async move {
         if let Err(error) = serving.await {
             warn!(%error, "the client listener failed");
         }
-    }));
-    (reporter, task)
+    });
+    (reporter, serving)
 }
