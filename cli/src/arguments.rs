@@ -6,16 +6,12 @@ use clap::parser::ValueSource;
 use clap::{ArgAction, ArgMatches, Args, Parser, Subcommand};
 use highwater_formats::Format;
 
-use crate::broker_address::{self, Addresses};
-use crate::command::declared::{apply, diff};
-use crate::command::{
-    access, app, bench, cluster, completion, consume, dev, group, man, mirror, produce,
-    profile as profiles, tls, top, topic, transaction,
-};
-use crate::failure::Failure;
-use crate::login_options::LoginOptions;
-use crate::profile::{Given, Said};
-use crate::tls_options::TlsOptions;
+use crate::command::{bench, completion, consume, dev, man, produce};
+use highwater_commands::broker_address::{self, Addresses};
+use highwater_commands::failure::Failure;
+use highwater_commands::login_options::LoginOptions;
+use highwater_commands::profile::{Given, Said};
+use highwater_commands::tls_options::TlsOptions;
 
 /// Highwater: an event broker that keeps what it acknowledges.
 #[derive(Debug, Parser)]
@@ -29,9 +25,6 @@ pub(crate) struct Arguments {
     #[command(subcommand)]
     pub(crate) command: Command,
 }
-
-/// The default broker address.
-pub(crate) const DEFAULT_BROKERS: &str = "127.0.0.1:7410";
 
 /// Options of every command.
 #[derive(Debug, Args)]
@@ -56,7 +49,7 @@ pub(crate) struct Global {
         global = true,
         value_name = "NAME",
         env = "HIGHWATER_PROFILE",
-        add = profiles::completer()
+        add = highwater_commands::profile_completer()
     )]
     pub(crate) profile: Option<String>,
 
@@ -128,46 +121,13 @@ impl Global {
 pub(crate) enum Command {
     /// Start a broker on this machine, to try things and to develop against
     Dev(dev::Options),
-    /// Create, list, describe, alter, delete, extend and trim topics
-    #[command(subcommand)]
-    Topic(topic::Command),
-    /// Show how topics differ from their declarations in files
-    Diff(diff::Options),
-    /// Create and alter topics to match their declarations in files
-    Apply(apply::Options),
     /// Send records: the lines of stdin or of a file
     Produce(produce::Options),
     /// Print records
     Consume(consume::Options),
-    /// Copy topics and their groups' offsets from a Kafka cluster
-    Import(mirror::ImportOptions),
-    /// Copy topics and their groups' offsets to a Kafka cluster
-    Export(mirror::ExportOptions),
-    /// List, describe, seek and delete consumer groups
-    #[command(subcommand)]
-    Group(group::Command),
-    /// List, describe and abort transactions
-    #[command(subcommand)]
-    Transaction(transaction::Command),
-    /// List, describe, reset and delete stream processing apps
-    #[command(subcommand)]
-    App(app::Command),
-    /// Show the cluster, its health and its brokers
-    #[command(subcommand)]
-    Cluster(cluster::Command),
-    /// Users, access rules and quotas.
+    /// The commands that administer a cluster.
     #[command(flatten)]
-    Access(access::Command),
-    /// Watch throughput, lag and leaders
-    Top(top::Options),
-    /// Show the user that you are authenticated as
-    Whoami,
-    /// Manage named connection settings for clusters
-    #[command(subcommand)]
-    Profile(profiles::Command),
-    /// Make certificates for development
-    #[command(subcommand)]
-    Tls(tls::Command),
+    Administer(Box<highwater_commands::Command>),
     /// Print a script that completes commands, options and topics in the shell
     Completion(completion::Options),
     /// Print the manual page, or write those of all commands
@@ -189,29 +149,16 @@ impl Command {
 
     /// Whether the command is a short query, whose user expects an immediate answer.
     pub(crate) fn is_brief(&self) -> bool {
-        let runs_on = matches!(
-            self,
-            Self::Produce(_)
-                | Self::Consume(_)
-                | Self::Import(_)
-                | Self::Export(_)
-                | Self::Top(_)
-                | Self::Bench(_)
-        );
-        self.needs_brokers() && !runs_on
+        matches!(self, Self::Administer(command) if command.is_brief())
     }
 
     /// Whether the command connects to running brokers.
     pub(crate) fn needs_brokers(&self) -> bool {
-        !matches!(
-            self,
-            Self::Dev(_)
-                | Self::Profile(_)
-                | Self::Tls(_)
-                | Self::Cluster(cluster::Command::Init(_))
-                | Self::Completion(_)
-                | Self::Man(_)
-        )
+        match self {
+            Self::Produce(_) | Self::Consume(_) | Self::Bench(_) => true,
+            Self::Administer(command) => command.needs_brokers(),
+            Self::Dev(_) | Self::Completion(_) | Self::Man(_) => false,
+        }
     }
 }
 

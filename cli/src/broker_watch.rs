@@ -9,7 +9,7 @@ use highwater_client::question::without_error_number;
 use highwater_client::{Client, ClientBuilder, Error, Event, ProblemKind, Reason};
 use highwater_terminal::Progress;
 
-use crate::context::{CommandContext, PATIENCE};
+use highwater_commands::context::{CommandContext, PATIENCE};
 
 /// The interval between two activity samples.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);

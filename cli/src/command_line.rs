@@ -14,7 +14,7 @@ use highwater_terminal::is_slip;
 
 use self::foreign_words::Meaning;
 use crate::arguments::Arguments;
-use crate::context::tell;
+use highwater_commands::context::tell;
 
 /// Parses the arguments of this process, or ends it.
 pub(crate) fn read() -> ArgMatches {

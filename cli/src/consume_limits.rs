@@ -1,6 +1,6 @@
 //! Which of the records that arrive are wanted, and when there are no more to wait for.
 
-use crate::positions::Position;
+use highwater_commands::positions::Position;
 
 /// The remaining limits on reading a topic.
 #[derive(Debug)]
@@ -149,7 +149,7 @@ impl ConsumeLimits {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::offset_spec::HeldOffsets;
+    use highwater_commands::offset_spec::HeldOffsets;
 
     fn position(partition: u32, offset: u64, end: u64) -> Position {
         Position {

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use highwater_terminal::counted;
 
-use crate::offset_spec::EARLIEST_MS;
+use highwater_commands::offset_spec::EARLIEST_MS;
 
 /// 2100-01-01T00:00:00Z in seconds since the Unix epoch: no time in seconds is larger.
 const LATEST_SECONDS: i64 = 4_102_444_800;

@@ -10,7 +10,7 @@ use highwater_formats::input::{Chunk, InputOptions, Reader};
 use highwater_terminal::Progress;
 use tokio::sync::mpsc;
 
-use crate::failure::Failure;
+use highwater_commands::failure::Failure;
 
 /// Chunks that are read ahead of what is sent.
 const CHUNKS_AHEAD: usize = 2;

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use highwater_client::{ConsumedRecord, ConsumerBuilder, Error};
 
 use crate::consume_limits::ConsumeLimits;
-use crate::positions::Position;
+use highwater_commands::positions::Position;
 
 /// The offset of each key's last value, by partition and key.
 #[derive(Debug, Default)]

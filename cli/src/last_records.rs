@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use highwater_client::{ConsumerBuilder, Offset, StartOffset};
 
-use crate::positions::Position;
+use highwater_commands::positions::Position;
 
 /// Partitions that are counted at once. Each takes a stream of the connection.
 const CONCURRENT_PARTITIONS: usize = 16;
@@ -103,7 +103,7 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
-    use crate::offset_spec::HeldOffsets;
+    use highwater_commands::offset_spec::HeldOffsets;
 
     /// The records that are shown of a partition with records at `offsets`, and the reads needed.
     fn last(count: u64, offsets: &[u64], Range { start, end }: Range<u64>) -> (Vec<u64>, u32) {

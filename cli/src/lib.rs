@@ -1,64 +1,29 @@
 //! The `highwater` command line.
 //!
-//! `command` has one file for each command, all of one shape: `Options` that clap fills, `run` that
-//! talks to the broker, and how its answer looks as text and as JSON. What they share is in modules
-//! that do no input or output of their own, and in `context`, which knows whom to ask and where to
-//! answer. The shapes of the JSON outputs are a promise to programs: docs/reference/json.md lists
-//! them.
+//! Here are the arguments, the commands that run a broker, and those that work on each record. The
+//! others are in `highwater-commands`.
 
 mod arguments;
-mod broker_address;
 mod broker_watch;
-mod bulk;
-mod certificates;
 mod command;
 mod command_line;
-mod completer;
-mod config_value;
-mod confirm;
 mod consume_limits;
-mod context;
 mod early_timestamps;
-mod exit_status;
-mod explain;
-mod failure;
-mod group_names;
 mod input;
-mod interrupts;
-mod json_object;
 mod key_table;
 mod last_records;
-mod login_options;
-mod offset_spec;
-mod output_pipe;
-mod ownership;
-mod pair;
-mod positions;
-mod profile;
-mod retention_change;
-mod selection;
-mod text_file;
-mod tls_options;
-mod topic_names;
-mod verdict_table;
-mod view;
-mod wrong_port;
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches};
 use highwater_broker::config::LogLevel;
+use highwater_commands::context::{self, CommandContext};
+use highwater_commands::failure::Failure;
+use highwater_commands::profile::{Given, file};
 use tracing_subscriber::EnvFilter;
 
 use arguments::{Arguments, Command};
-use command::declared::{apply, diff};
-use command::{
-    access, app, bench, cluster, completion, consume, dev, group, man, mirror, produce,
-    profile as profiles, tls, top, topic, transaction,
-};
-use context::CommandContext;
-use failure::Failure;
-use profile::{Given, file};
+use command::{bench, completion, consume, dev, man, produce};
 
 /// Runs the command that the arguments of the process name.
 pub fn main() -> ExitCode {
@@ -99,24 +64,11 @@ pub fn main() -> ExitCode {
 async fn run(command: Command, given: Given, context: &CommandContext) -> Result<(), Failure> {
     match command {
         Command::Dev(options) => dev::run(options, context).await,
-        Command::Topic(command) => topic::run(command, context).await,
-        Command::Diff(options) => diff::run(options, context).await,
-        Command::Apply(options) => apply::run(options, context).await,
         Command::Produce(options) => produce::run(options, context).await,
         Command::Consume(options) => consume::run(options, context).await,
-        Command::Import(options) => mirror::import(options, context).await,
-        Command::Export(options) => mirror::export(options, context).await,
-        Command::App(command) => app::run(command, context).await,
-        Command::Group(command) => group::run(command, context).await,
-        Command::Transaction(command) => transaction::run(command, context).await,
-        Command::Cluster(command) => cluster::run(command, context).await,
-        Command::Access(command) => access::run(command, context).await,
-        Command::Top(options) => top::run(options, context).await,
-        Command::Whoami => command::whoami::run(context).await,
-        Command::Profile(command) => profiles::run(command, given, context),
+        Command::Administer(command) => command.run(given, context).await,
         Command::Completion(options) => completion::run(&options),
         Command::Man(options) => man::run(&options),
-        Command::Tls(command) => tls::run(command, context),
         Command::Bench(command) => bench::run(command, context).await,
     }
 }

@@ -5,8 +5,8 @@ use clap_complete::CompleteEnv;
 use clap_complete::env::Shells;
 
 use crate::arguments::Arguments;
-use crate::context;
-use crate::failure::Failure;
+use highwater_commands::context;
+use highwater_commands::failure::Failure;
 
 /// The script calls this program with this in the environment, and it answers with candidates.
 const VARIABLE: &str = "HIGHWATER_COMPLETE";

@@ -17,17 +17,17 @@ use jiff::Timestamp;
 use super::consume_group::{self, Job};
 use crate::broker_watch::{self, Activity};
 use crate::consume_limits::ConsumeLimits;
-use crate::context::{CommandContext, tell};
-use crate::explain::explain;
-use crate::failure::Failure;
-use crate::group_names;
-use crate::interrupts::Interrupts;
 use crate::key_table::{KeyScan, KeyTable};
 use crate::last_records;
-use crate::offset_spec::{self, OffsetSpec};
-use crate::output_pipe::{is_stdout_a_file, reader_gone};
-use crate::positions::{self, Position};
-use crate::topic_names;
+use highwater_commands::context::{CommandContext, tell};
+use highwater_commands::explain::explain;
+use highwater_commands::failure::Failure;
+use highwater_commands::group_names;
+use highwater_commands::interrupts::Interrupts;
+use highwater_commands::offset_spec::{self, OffsetSpec};
+use highwater_commands::output_pipe::{is_stdout_a_file, reader_gone};
+use highwater_commands::positions::{self, Position};
+use highwater_commands::topic_names;
 
 /// At most this many buffered records are printed between two checks of signals and progress.
 const RECORDS_PER_TURN: u64 = 1024;

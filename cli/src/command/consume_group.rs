@@ -26,12 +26,12 @@ use self::backlog::Backlog;
 use self::reader::Reader;
 use self::writer::Writer;
 use super::consume::{check_printable, explain_reading, print_record, tell_of_skipped};
-use crate::context::{CommandContext, tell};
-use crate::explain::explain;
-use crate::failure::Failure;
-use crate::interrupts::Interrupts;
-use crate::offset_spec::OffsetSpec;
-use crate::output_pipe::reader_gone;
+use highwater_commands::context::{CommandContext, tell};
+use highwater_commands::explain::explain;
+use highwater_commands::failure::Failure;
+use highwater_commands::interrupts::Interrupts;
+use highwater_commands::offset_spec::OffsetSpec;
+use highwater_commands::output_pipe::reader_gone;
 
 /// What is read, and how.
 pub(super) struct Job<'a> {

@@ -6,8 +6,8 @@ use clap::{Args, CommandFactory, ValueHint};
 use clap_mangen::Man;
 
 use crate::arguments::Arguments;
-use crate::context;
-use crate::failure::Failure;
+use highwater_commands::context;
+use highwater_commands::failure::Failure;
 
 /// Options of `highwater man`.
 #[derive(Debug, Args)]

@@ -17,15 +17,15 @@ use tokio::sync::mpsc;
 
 use self::outcome::{Counts, Refusal};
 use crate::broker_watch;
-use crate::context::{CommandContext, explain_topic};
 use crate::early_timestamps::EarlyTimestamps;
-use crate::exit_status::ExitStatus;
-use crate::explain::explain;
-use crate::failure::Failure;
 use crate::input::Input;
-use crate::interrupts::Interrupts;
-use crate::ownership::Ownership;
-use crate::{pair, positions, topic_names};
+use highwater_commands::context::{CommandContext, explain_topic};
+use highwater_commands::exit_status::ExitStatus;
+use highwater_commands::explain::explain;
+use highwater_commands::failure::Failure;
+use highwater_commands::interrupts::Interrupts;
+use highwater_commands::ownership::Ownership;
+use highwater_commands::{pair, positions, topic_names};
 
 /// The highest `max.message.bytes` that a topic can have.
 const BATCH_BYTES_MAX: usize = 16 << 20;

@@ -21,5 +21,8 @@ pub mod tls;
 pub use sasl::{Malformed, Mechanism};
 pub use secret::Secret;
 
+/// What stands before its id in the name that a broker's certificate gives it.
+pub const BROKER_NAME_PREFIX: &str = "broker-";
+
 /// The socket in a broker's data directory, at which the broker's own user is an administrator.
 pub const LOCAL_SOCKET: &str = "admin.sock";

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use futures::StreamExt;
-use futures::future::join_all;
+use futures::future::{LocalBoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use tokio::time::sleep;
 
@@ -54,7 +54,11 @@ impl<'a> Mirror<'a> {
     /// Copies the topics, then the offsets of their groups. With [`Options::follow`] it returns
     /// only when all topics have failed. The future can be dropped at any time: a later run
     /// continues the copy.
-    pub async fn run(&self, topics: &[String]) {
+    pub fn run<'b>(&'b self, topics: &'b [String]) -> LocalBoxFuture<'b, ()> {
+        Box::pin(self.copy(topics))
+    }
+
+    async fn copy(&self, topics: &[String]) {
         let options = &self.context.options;
         let copies = join_all(topics.iter().map(async |name| {
             if let Err(error) = self.copy_topic(name).await {

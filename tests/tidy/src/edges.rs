@@ -107,14 +107,27 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "highwater-cli",
+        "highwater-commands",
         &[
             "highwater-auth",
+            "highwater-client",
+            "highwater-controller",
+            "highwater-diagnosis",
+            "highwater-formats",
+            "highwater-mirror",
+            "highwater-streams-plan",
+            "highwater-terminal",
+            "highwater-topic",
+        ],
+    ),
+    (
+        "highwater-cli",
+        &[
             "highwater-bench",
             "highwater-broker",
             "highwater-client",
+            "highwater-commands",
             "highwater-diagnosis",
-            "highwater-mirror",
             "highwater-proto",
             // Only in tests.
             "highwater-kit",

@@ -8,10 +8,10 @@ mod serve;
 use clap::Subcommand;
 use highwater_bench::{Answer, DiskOptions, Error, Target, Workload, measure_disk};
 
-use crate::context::CommandContext;
-use crate::explain::explain;
-use crate::failure::Failure;
-use crate::interrupts::Interrupts;
+use highwater_commands::context::CommandContext;
+use highwater_commands::explain::explain;
+use highwater_commands::failure::Failure;
+use highwater_commands::interrupts::Interrupts;
 
 /// The benchmarks.
 #[derive(Debug, Subcommand)]
@@ -30,7 +30,7 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
     match command {
         Command::Disk(options) => {
             let mut interrupts = Interrupts::listen()?;
-            let measuring = async { Ok(measure_disk(options).await?) };
+            let measuring = async { measure_disk(options).await.map_err(failure) };
             let answer = unless_interrupted(&mut interrupts, context, measuring).await?;
             print(answer, context)
         }
@@ -47,21 +47,26 @@ async fn measure(workload: &Workload, context: &CommandContext) -> Result<(), Fa
     let target = unless_interrupted(&mut interrupts, context, target(workload, context)).await?;
     let measured = match workload.topic(&target).await {
         Ok(topic) => {
-            let measuring = async { print(workload.measure(&target, &topic).await?, context) };
+            let measuring = async {
+                print(
+                    workload.measure(&target, &topic).await.map_err(failure)?,
+                    context,
+                )
+            };
             let measured = unless_interrupted(&mut interrupts, context, measuring).await;
             let removed = topic.remove(&target).await;
-            measured.and_then(|()| Ok(removed?))
+            measured.and_then(|()| removed.map_err(failure))
         }
-        Err(error) => Err(error.into()),
+        Err(error) => Err(failure(error)),
     };
     let stopped = target.stop().await;
-    measured.and_then(|()| Ok(stopped?))
+    measured.and_then(|()| stopped.map_err(failure))
 }
 
 /// The broker that is measured: one that runs already, or one that is started for it.
 async fn target(workload: &Workload, context: &CommandContext) -> Result<Target, Failure> {
     if workload.is_embedded() {
-        return Ok(Target::embedded(workload).await?);
+        return Target::embedded(workload).await.map_err(failure);
     }
     let client = context.connect("cannot measure").await?;
     Ok(Target::running(workload, client))
@@ -87,14 +92,12 @@ async fn unless_interrupted<T>(
 /// Prints a result. Fails if any record failed.
 fn print(answer: Answer, context: &CommandContext) -> Result<(), Failure> {
     context.answer(|| answer.text().to_owned(), || &answer)?;
-    Ok(answer.check()?)
+    answer.check().map_err(failure)
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::Broker { what, source } => explain(what, &source),
-            Error::Local { what, source } => Self::new(what, source),
-        }
+fn failure(error: Error) -> Failure {
+    match error {
+        Error::Broker { what, source } => explain(what, &source),
+        Error::Local { what, source } => Failure::new(what, source),
     }
 }

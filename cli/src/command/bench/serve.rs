@@ -10,8 +10,8 @@ use clap::Args;
 use highwater_broker::{Broker, Config};
 use tokio::io::AsyncReadExt;
 
-use crate::context;
-use crate::failure::Failure;
+use highwater_commands::context;
+use highwater_commands::failure::Failure;
 
 /// Options of `highwater bench serve`, which no user is shown.
 #[derive(Debug, Args)]

@@ -6,9 +6,9 @@ use std::time::Instant;
 use highwater_client::{Admin, Error, GroupConsumer};
 
 use super::{Job, LOOK_INTERVAL};
-use crate::failure::Failure;
-use crate::offset_spec::OffsetSpec;
-use crate::positions;
+use highwater_commands::failure::Failure;
+use highwater_commands::offset_spec::OffsetSpec;
+use highwater_commands::positions;
 
 /// The partitions that the group has not read to their ends yet.
 pub(super) struct Backlog<'a> {

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener};
 use std::path::{Path, PathBuf};
 
 use super::CANNOT_START;
-use crate::failure::Failure;
+use highwater_commands::failure::Failure;
 
 /// Holds the addresses by which the brokers found each other last. If another program listens at
 /// one of them, it is replaced.

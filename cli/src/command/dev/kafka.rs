@@ -6,8 +6,8 @@ use clap::Args;
 use highwater_broker::{Broker, BrokerBuilder};
 
 use super::{CANNOT_START, DEFAULT_LISTEN, resolve};
-use crate::context;
-use crate::failure::Failure;
+use highwater_commands::context;
+use highwater_commands::failure::Failure;
 
 /// The default port of Kafka clients.
 const DEFAULT_PORT: u16 = 9092;

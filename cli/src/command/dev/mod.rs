@@ -15,8 +15,8 @@ use futures::future::{join_all, try_join_all};
 use highwater_broker::{Broker, BrokerBuilder};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::context::{self, CommandContext};
-use crate::failure::Failure;
+use highwater_commands::context::{self, CommandContext};
+use highwater_commands::failure::Failure;
 
 /// The default data directory.
 const DEFAULT_DATA_DIR: &str = "./highwater-data";

@@ -8,8 +8,8 @@ use highwater_terminal::counted;
 
 use super::BATCH_BYTES_MAX;
 use crate::broker_watch::Activity;
-use crate::explain::explain;
-use crate::failure::Failure;
+use highwater_commands::explain::explain;
+use highwater_commands::failure::Failure;
 
 /// What has happened to the records so far. Answers are counted in the order of the input.
 #[derive(Debug, Default)]

@@ -1,17 +1,15 @@
 //! Which broker a certificate speaks for.
 
+use highwater_auth::BROKER_NAME_PREFIX;
 use highwater_proto::BrokerId;
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
-
-/// What the names of brokers begin with.
-const PREFIX: &str = "broker-";
 
 /// The DNS name, among the subject alternative names of its certificate, by which a broker proves
 /// to others which one it is. Where the broker is reached plays no part in that.
 #[must_use]
 pub fn broker_name(broker: BrokerId) -> String {
-    format!("{PREFIX}{broker}")
+    format!("{BROKER_NAME_PREFIX}{broker}")
 }
 
 /// The DNS names in a certificate; empty if it cannot be read.
@@ -32,7 +30,11 @@ pub(super) fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
 pub(crate) fn brokers_named(certificate: &CertificateDer<'_>) -> Vec<BrokerId> {
     let names = dns_names(certificate);
     let ids = names.iter().filter_map(|name| {
-        let id = name.strip_prefix(PREFIX)?.parse().ok().map(BrokerId)?;
+        let id = name
+            .strip_prefix(BROKER_NAME_PREFIX)?
+            .parse()
+            .ok()
+            .map(BrokerId)?;
         // One spelling for each broker: the parser also takes "+1" and "01".
         (broker_name(id) == *name).then_some(id)
     });

@@ -8,7 +8,7 @@ use jiff::tz::TimeZone;
 
 /// A place in a partition, as a person writes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OffsetSpec {
+pub enum OffsetSpec {
     /// `start`: the first record held.
     Start,
     /// `end`: after the last record.
@@ -25,7 +25,7 @@ pub(crate) enum OffsetSpec {
 
 /// A text that is not an offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Error {
+pub struct Error {
     text: String,
     /// Whether it would be a time with `@` in front.
     is_time: bool,
@@ -54,11 +54,11 @@ impl std::error::Error for Error {}
 
 /// The offsets that a partition holds: `start` to `end`, exclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct HeldOffsets {
+pub struct HeldOffsets {
     /// Log start offset.
-    pub(crate) start: u64,
+    pub start: u64,
     /// High watermark.
-    pub(crate) end: u64,
+    pub end: u64,
 }
 
 /// Why a time may not be the one that was meant.
@@ -72,7 +72,7 @@ pub(crate) enum Doubt {
 
 /// 1980-01-01T00:00:00Z, in milliseconds since the Unix epoch. Times before it are mostly numbers
 /// in another unit.
-pub(crate) const EARLIEST_MS: i64 = 315_532_800_000;
+pub const EARLIEST_MS: i64 = 315_532_800_000;
 /// The tolerated clock skew between machines, in milliseconds.
 const CLOCKS_DIFFER_MS: i64 = 60_000;
 
@@ -102,7 +102,7 @@ impl OffsetSpec {
     }
 
     /// A note for reading from a time: how the time was parsed, and whether it may be a mistake.
-    pub(crate) fn remark(self, now: Timestamp) -> Option<String> {
+    pub fn remark(self, now: Timestamp) -> Option<String> {
         let time = self.time_text()?;
         let doubt = match self.doubt(now) {
             None => "",
@@ -116,7 +116,7 @@ impl OffsetSpec {
     }
 
     /// Reads an offset; `now` is what `@-1h` counts from.
-    pub(crate) fn parse(text: &str, now: Timestamp) -> Result<Self, Error> {
+    pub fn parse(text: &str, now: Timestamp) -> Result<Self, Error> {
         let time_ms = |text| time_spec::parse_ms(text, &now.to_zoned(TimeZone::system()));
         let parsed = match text {
             "start" | "beginning" | "earliest" | "oldest" => Some(Self::Start),
@@ -139,7 +139,7 @@ impl OffsetSpec {
     ///
     /// `N` is taken as it is, even where the partition does not hold it: the caller says so to the
     /// user.
-    pub(crate) fn resolve(self, held: HeldOffsets, at_time: Option<u64>) -> u64 {
+    pub fn resolve(self, held: HeldOffsets, at_time: Option<u64>) -> u64 {
         match self {
             Self::Start => held.start,
             Self::End => held.end,
@@ -152,7 +152,7 @@ impl OffsetSpec {
 }
 
 /// Completes the offsets that are words.
-pub(crate) fn completer() -> ArgValueCandidates {
+pub fn completer() -> ArgValueCandidates {
     ArgValueCandidates::new(|| vec!["start".into(), "end".into()])
 }
 

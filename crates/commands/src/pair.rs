@@ -11,7 +11,7 @@ pub(crate) fn parse_config(text: &str) -> Result<(String, String), String> {
 }
 
 /// Reads `NAME:VALUE`; the value may hold further `:` and may be empty.
-pub(crate) fn parse_header(text: &str) -> Result<(String, String), String> {
+pub fn parse_header(text: &str) -> Result<(String, String), String> {
     split(text, ':').ok_or_else(|| "use NAME:VALUE, such as source:web".into())
 }
 

@@ -17,7 +17,7 @@ use crate::failure::Failure;
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Reads the profiles; none if there is no file.
-pub(crate) fn read() -> Result<Profiles, Failure> {
+pub fn read() -> Result<Profiles, Failure> {
     match path() {
         Some(path) => read_from(&path),
         None => Ok(Profiles::default()),

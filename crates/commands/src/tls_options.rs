@@ -11,14 +11,14 @@ use crate::failure::Failure;
 /// Options of every command that talks to brokers.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Global options")]
-pub(crate) struct TlsOptions {
+pub struct TlsOptions {
     /// Talk to the brokers with TLS, and trust the authorities that this machine trusts
     #[arg(long, global = true, env = "HIGHWATER_TLS", value_parser = BoolishValueParser::new())]
-    pub(crate) tls: bool,
+    pub tls: bool,
 
     /// Talk to the brokers with TLS, and trust the authorities in this PEM file only
     #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_TLS_CA")]
-    pub(crate) tls_ca: Option<PathBuf>,
+    pub tls_ca: Option<PathBuf>,
 
     /// PEM file with a client certificate, if brokers ask for one
     #[arg(
@@ -27,11 +27,11 @@ pub(crate) struct TlsOptions {
         value_name = "FILE",
         env = "HIGHWATER_TLS_CERTIFICATE"
     )]
-    pub(crate) tls_certificate: Option<PathBuf>,
+    pub tls_certificate: Option<PathBuf>,
 
     /// PEM file with the key of that certificate
     #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_TLS_KEY")]
-    pub(crate) tls_key: Option<PathBuf>,
+    pub tls_key: Option<PathBuf>,
 }
 
 impl TlsOptions {
@@ -46,7 +46,7 @@ impl TlsOptions {
     }
 
     /// What the options ask for; `None`: no TLS.
-    pub(crate) fn read(&self) -> Result<Option<Tls>, Failure> {
+    pub fn read(&self) -> Result<Option<Tls>, Failure> {
         const CANNOT_USE: &str = "cannot use TLS";
         let (certificate, key) = (&self.tls_certificate, &self.tls_key);
         let is_wanted = self.tls || self.tls_ca.is_some() || certificate.is_some() || key.is_some();

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use highwater_broker::controller::is_topic_name;
 use highwater_client::Admin;
 use highwater_client::access::{
     Effect, Explanation, Host, Login, Operation, Principal, Resource, ResourceType, Rule, User,
     Verdict,
 };
+use highwater_controller::is_topic_name;
 use highwater_terminal::near_names;
 
 use super::rules::reaching_topics;

@@ -5,7 +5,7 @@ use highwater_client::{Admin, Client, ProducerBuilder};
 
 /// Whether the owners of topics are overridden.
 #[derive(Clone, Copy, Debug, Default, Args)]
-pub(crate) struct Ownership {
+pub struct Ownership {
     /// Do it even if the topic belongs to an app, whose state this can corrupt
     #[arg(long)]
     override_owner: bool,
@@ -19,7 +19,8 @@ impl Ownership {
         }
     }
 
-    pub(crate) fn producer(self, client: &Client) -> ProducerBuilder {
+    /// A producer that writes as the option says.
+    pub fn producer(self, client: &Client) -> ProducerBuilder {
         match self.override_owner {
             true => client.producer().override_owner(),
             false => client.producer(),

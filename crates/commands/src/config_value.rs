@@ -2,9 +2,9 @@
 //! plain numbers only.
 
 use clap_complete::ArgValueCandidates;
-use highwater_broker::topic::config_keys;
 use highwater_client::age::span;
 use highwater_terminal::{Size, human_bytes};
+use highwater_topic::config_keys;
 use jiff::SpanRelativeTo;
 
 /// What a config counts, by its name.

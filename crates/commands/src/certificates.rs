@@ -7,8 +7,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use highwater_broker::tls::broker_name;
-use highwater_proto::BrokerId;
+use highwater_auth::BROKER_NAME_PREFIX;
 use jiff::{Span, Timestamp};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -59,7 +58,7 @@ impl Subjects {
 
     /// The names in a broker's certificate, `broker-N` first.
     pub(crate) fn names(&self, broker: u32) -> Vec<String> {
-        let mut names = vec![broker_name(BrokerId(broker))];
+        let mut names = vec![format!("{BROKER_NAME_PREFIX}{broker}")];
         let hosts = self.hosts().remove(&broker).unwrap_or_default();
         for host in hosts.into_iter().chain(LOCAL_HOSTS.map(str::to_owned)) {
             if !names.contains(&host) {

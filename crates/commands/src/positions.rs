@@ -14,25 +14,25 @@ const LOOKUPS_AT_ONCE: usize = 128;
 
 /// A place in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Position {
+pub struct Position {
     /// Number of the partition.
-    pub(crate) partition: u32,
+    pub partition: u32,
     /// What it held when it was asked.
-    pub(crate) held: HeldOffsets,
+    pub held: HeldOffsets,
     /// The offset meant, which the partition need not hold.
-    pub(crate) offset: u64,
+    pub offset: u64,
 }
 
 impl Position {
     /// The offset, or the nearest one that can be read from.
-    pub(crate) fn nearest_held(&self) -> u64 {
+    pub fn nearest_held(&self) -> u64 {
         self.offset.clamp(self.held.start, self.held.end)
     }
 }
 
 /// Finds `spec` in the `wanted` partitions of `topic`, or in all when none is named; in order to do
 /// `what`. The result is ordered by partition.
-pub(crate) async fn find(
+pub async fn find(
     admin: &Admin,
     what: &str,
     topic: &str,
@@ -52,7 +52,7 @@ pub(crate) async fn find(
 
 /// The `wanted` partitions of `topic`, or all when none is named. They must exist. `permission`
 /// is the one that `what` needs.
-pub(crate) async fn partitions(
+pub async fn partitions(
     admin: &Admin,
     what: &str,
     topic: &str,

@@ -8,7 +8,7 @@ use crate::exit_status::ExitStatus;
 ///
 /// Shown as `error: WHAT: WHY`, with one line for each thing to do below it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Failure {
+pub struct Failure {
     what: String,
     why: String,
     remedies: Vec<String>,
@@ -17,7 +17,7 @@ pub(crate) struct Failure {
 
 impl Failure {
     /// `what` could not be done, as in `cannot create topic "flights"`, and `why`.
-    pub(crate) fn new(what: impl Into<String>, why: impl fmt::Display) -> Self {
+    pub fn new(what: impl Into<String>, why: impl fmt::Display) -> Self {
         Self {
             what: what.into(),
             why: why.to_string(),
@@ -27,7 +27,7 @@ impl Failure {
     }
 
     /// `what` could not be done, because the command line contradicts itself: nothing was tried.
-    pub(crate) fn misuse(what: impl Into<String>, why: impl fmt::Display) -> Self {
+    pub fn misuse(what: impl Into<String>, why: impl fmt::Display) -> Self {
         Self {
             status: ExitStatus::Misuse,
             ..Self::new(what, why)
@@ -35,12 +35,12 @@ impl Failure {
     }
 
     /// How the process ends for it.
-    pub(crate) fn status(&self) -> ExitStatus {
+    pub fn status(&self) -> ExitStatus {
         self.status
     }
 
     /// Adds a line that says what to do.
-    pub(crate) fn remedy(mut self, remedy: impl Into<String>) -> Self {
+    pub fn remedy(mut self, remedy: impl Into<String>) -> Self {
         self.remedies.push(remedy.into());
         self
     }

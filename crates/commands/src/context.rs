@@ -22,7 +22,7 @@ use crate::profile::{Connection, Said};
 use crate::wrong_port;
 
 /// After this time without a response, the command prints what it is waiting for.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+pub const PATIENCE: Duration = Duration::from_secs(2);
 /// After this time without a response, a command that inspects the cluster fails, so that
 /// monitoring gets a result.
 const CONNECTION_PATIENCE: Duration = Duration::from_secs(8);
@@ -32,11 +32,11 @@ const CONTROLLER_PATIENCE: Duration = Duration::from_secs(4);
 
 /// The surroundings of one command.
 #[derive(Debug)]
-pub(crate) struct CommandContext {
+pub struct CommandContext {
     /// Addresses of brokers, `HOST:PORT`.
-    pub(crate) brokers: Vec<String>,
+    pub brokers: Vec<String>,
     /// Form of the output.
-    pub(crate) format: Format,
+    pub format: Format,
     /// How to talk to them.
     client: ClientBuilder,
     /// The profile that supplied these settings, if any.
@@ -50,7 +50,7 @@ pub(crate) struct CommandContext {
 
 impl CommandContext {
     /// A context with no brokers to ask and no failures yet.
-    pub(crate) fn new(format: Format) -> Self {
+    pub fn new(format: Format) -> Self {
         Self {
             brokers: Vec::new(),
             format,
@@ -63,7 +63,7 @@ impl CommandContext {
     }
 
     /// Lets brokers be reached by `connection`.
-    pub(crate) fn reach(&mut self, connection: Connection) -> Result<(), Failure> {
+    pub fn reach(&mut self, connection: Connection) -> Result<(), Failure> {
         self.client = connection.client()?;
         let (login, tls) = (&connection.login, &connection.tls);
         self.note_open_secrets([&login.password_file, &login.token_file, &tls.tls_key]);
@@ -90,7 +90,7 @@ impl CommandContext {
     }
 
     /// Lets one broker be reached through the socket in its data directory.
-    pub(crate) fn reach_locally(&mut self, data_dir: &Path, typed: &Said) -> Result<(), Failure> {
+    pub fn reach_locally(&mut self, data_dir: &Path, typed: &Said) -> Result<(), Failure> {
         if !typed.brokers.is_empty() || !typed.login.is_empty() {
             let why = "--local replaces --brokers and a login";
             return Err(Failure::misuse("cannot connect", why).remedy("leave out one or the other"));
@@ -107,7 +107,7 @@ impl CommandContext {
     }
 
     /// Names the cluster for destructive actions, by its brokers and their profile.
-    pub(crate) fn cluster(&self) -> String {
+    pub fn cluster(&self) -> String {
         let brokers = self.brokers.join(",");
         match &self.profile {
             Some(profile) if self.is_profile_asked => format!("{brokers} (profile \"{profile}\")"),
@@ -116,7 +116,7 @@ impl CommandContext {
     }
 
     /// A client of the cluster, still to be connected.
-    pub(crate) fn client(&self) -> ClientBuilder {
+    pub fn client(&self) -> ClientBuilder {
         self.client.clone()
     }
 
@@ -133,7 +133,7 @@ impl CommandContext {
     }
 
     /// Tells the user which brokers the command waits for, if it takes long and shows no progress.
-    pub(crate) async fn note_long_silence(&self) -> Infallible {
+    pub async fn note_long_silence(&self) -> Infallible {
         // In steps, because a question to the user blocks this thread, which must not count.
         const STEPS: u32 = 10;
         for _ in 0..STEPS {
@@ -149,7 +149,7 @@ impl CommandContext {
     }
 
     /// Says so if the broker takes no records because its disk is full.
-    pub(crate) async fn note_full_disk(&self, admin: &Admin) {
+    pub async fn note_full_disk(&self, admin: &Admin) {
         if let Ok(Ok(cluster)) = timeout(PATIENCE, admin.cluster()).await
             && let Some(full) = cluster
                 .findings
@@ -161,7 +161,7 @@ impl CommandContext {
     }
 
     /// Connects to the cluster, in order to do `what`.
-    pub(crate) async fn connect(&self, what: &str) -> Result<Client, Failure> {
+    pub async fn connect(&self, what: &str) -> Result<Client, Failure> {
         let addresses = self.brokers.join(",");
         let connecting = self.client().connect(&addresses);
         let connected = self.wait_for(&addresses, connecting).await;
@@ -235,28 +235,28 @@ impl CommandContext {
     }
 
     /// Tells the user of a failure on stderr; the exit status will not be 0.
-    pub(crate) fn report(&self, failure: &Failure) {
+    pub fn report(&self, failure: &Failure) {
         self.end_with(failure.status());
         tell(&format!("{failure}\n"));
     }
 
     /// Lets the process end with `status`, unless something worse happened or happens.
-    pub(crate) fn end_with(&self, status: ExitStatus) {
+    pub fn end_with(&self, status: ExitStatus) {
         self.status.set(self.status.get().max(status));
     }
 
     /// How the process ends.
-    pub(crate) fn status(&self) -> ExitStatus {
+    pub fn status(&self) -> ExitStatus {
         self.status.get()
     }
 
     /// Tells the user something that is no failure, on stderr.
-    pub(crate) fn note(&self, note: &str) {
+    pub fn note(&self, note: &str) {
         tell(&format!("{note}\n"));
     }
 
     /// Prints an answer to stdout: `text` for people, `json` for programs.
-    pub(crate) fn answer<J: Serialize>(
+    pub fn answer<J: Serialize>(
         &self,
         text: impl FnOnce() -> String,
         json: impl FnOnce() -> J,
@@ -275,13 +275,13 @@ impl CommandContext {
 }
 
 /// Writes to stderr. A failure is ignored, since it cannot be reported.
-pub(crate) fn tell(text: &str) {
+pub fn tell(text: &str) {
     let text = visible(text.as_bytes());
     let _nobody_reads = io::stderr().lock().write_all(text.as_bytes());
 }
 
 /// Writes to stdout. A closed pipe is not a failure: the reader has what it wanted.
-pub(crate) fn print(output: &str) -> Result<(), Failure> {
+pub fn print(output: &str) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
     let escaped = stdout.is_terminal().then(|| visible(output.as_bytes()));
     let written = stdout
@@ -296,7 +296,7 @@ pub(crate) fn print(output: &str) -> Result<(), Failure> {
 }
 
 /// The failure to do `what` with the topic `name`: suggests similar names if it does not exist.
-pub(crate) async fn explain_topic(
+pub async fn explain_topic(
     admin: &Admin,
     what: impl Into<String>,
     name: &str,

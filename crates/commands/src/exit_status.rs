@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 /// A command's outcome, in order of severity. The worst of several wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ExitStatus {
+pub enum ExitStatus {
     /// Everything was done.
     Success,
     /// Everything was done, and `diff` found differences or `explain` answered no.

@@ -4,7 +4,7 @@
 //! This module has the rules; [`mod@file`] reads and writes.
 
 mod field;
-pub(crate) mod file;
+pub mod file;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,10 +15,12 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::field::{Field, parse_setting};
 
-use crate::arguments::DEFAULT_BROKERS;
 use crate::failure::Failure;
 use crate::login_options::LoginOptions;
 use crate::tls_options::TlsOptions;
+
+/// The default broker address.
+pub(crate) const DEFAULT_BROKERS: &str = "127.0.0.1:7410";
 
 /// The maximum length of a name, in characters.
 const NAME_LENGTH_MAX: usize = 64;
@@ -26,7 +28,7 @@ const NAME_LENGTH_MAX: usize = 64;
 /// All profiles of a user.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Profiles {
+pub struct Profiles {
     /// The one in use.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) current: Option<String>,
@@ -55,29 +57,31 @@ pub(crate) struct Profile {
 
 /// Settings from the command line and the environment.
 #[derive(Debug, Default)]
-pub(crate) struct Given {
+pub struct Given {
     /// The profile that is named; empty: none is wanted.
-    pub(crate) profile: Option<String>,
+    pub profile: Option<String>,
     /// Whether it is named on the command line.
-    pub(crate) is_profile_typed: bool,
+    pub is_profile_typed: bool,
     /// Connection settings from flags.
-    pub(crate) typed: Said,
+    pub typed: Said,
     /// Connection settings from variables.
-    pub(crate) environment: Said,
+    pub environment: Said,
 }
 
 /// Connection settings from one source.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Said {
+pub struct Said {
     /// Broker addresses; empty if unset.
-    pub(crate) brokers: Vec<String>,
-    pub(crate) tls: TlsOptions,
-    pub(crate) login: LoginOptions,
+    pub brokers: Vec<String>,
+    /// With TLS or without.
+    pub tls: TlsOptions,
+    /// As whom.
+    pub login: LoginOptions,
 }
 
 /// How brokers are reached.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Connection {
+pub struct Connection {
     /// Addresses of brokers.
     pub(crate) brokers: Vec<String>,
     pub(crate) tls: TlsOptions,
@@ -92,7 +96,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// A client with its TLS and its credentials, still to be connected.
-    pub(crate) fn client(&self) -> Result<ClientBuilder, Failure> {
+    pub fn client(&self) -> Result<ClientBuilder, Failure> {
         let mut client = Client::builder();
         if let Some(tls) = self.tls.read()? {
             client = client.tls(tls);
@@ -108,7 +112,7 @@ impl Given {
     /// Asks, in this order: flags, the profile that is named on the command line, the environment,
     /// the profile that is named there or in use; for brokers at last the default. The profiles are
     /// read only if they are needed.
-    pub(crate) fn complete(
+    pub fn complete(
         &self,
         profiles: impl FnOnce() -> Result<Profiles, Failure>,
     ) -> Result<Connection, Failure> {
@@ -256,7 +260,7 @@ impl Profiles {
     }
 
     /// Reads what [`Profiles::to_text`] wrote, or a person.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         toml::from_str(text).map_err(|error| {
             let line = error.span().map(|span| {
                 let before = text.as_bytes().get(..span.start).unwrap_or_default();

@@ -5,7 +5,7 @@ use clap_complete::ArgValueCompleter;
 use crate::completer;
 
 /// Completes arguments that name a topic.
-pub(crate) fn completer() -> ArgValueCompleter {
+pub fn completer() -> ArgValueCompleter {
     completer::of(|client| async move {
         let topics = client.admin().topology(&[]).await?.topics;
         Ok(topics.into_iter().map(|topic| topic.name).collect())

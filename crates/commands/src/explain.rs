@@ -1,14 +1,14 @@
 //! Explains client errors to the user: the cause in plain words, and what to do.
 
-use highwater_broker::controller::is_topic_name;
 use highwater_client::question::without_error_number;
 use highwater_client::{ApiError, Error, GROUPS_TOPIC, Reason, TlsProblem};
+use highwater_controller::is_topic_name;
 use highwater_terminal::near_names;
 
 use crate::failure::Failure;
 
 /// The failure to do `what` because of `error`.
-pub(crate) fn explain(what: impl Into<String>, error: &Error) -> Failure {
+pub fn explain(what: impl Into<String>, error: &Error) -> Failure {
     match error {
         Error::Connect { addresses, .. } => explain_connect(what, addresses, error),
         Error::Tls { addresses, problem } => explain_tls(what, addresses, problem),

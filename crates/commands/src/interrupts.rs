@@ -7,14 +7,14 @@ use crate::failure::Failure;
 
 /// Listens for termination signals. Once this is created, they no longer end the process.
 #[derive(Debug)]
-pub(crate) struct Interrupts {
+pub struct Interrupts {
     interrupt: Signal,
     terminate: Signal,
 }
 
 impl Interrupts {
     /// Begins to listen.
-    pub(crate) fn listen() -> Result<Self, Failure> {
+    pub fn listen() -> Result<Self, Failure> {
         let signals = signal(SignalKind::interrupt())
             .and_then(|interrupt| Ok((interrupt, signal(SignalKind::terminate())?)));
         match signals {
@@ -27,7 +27,7 @@ impl Interrupts {
     }
 
     /// Waits for the next of them, and says how the process ends for it.
-    pub(crate) async fn next(&mut self) -> ExitStatus {
+    pub async fn next(&mut self) -> ExitStatus {
         tokio::select! {
             _ = self.interrupt.recv() => ExitStatus::Interrupted,
             _ = self.terminate.recv() => ExitStatus::Terminated,

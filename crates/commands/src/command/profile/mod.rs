@@ -92,7 +92,7 @@ fn variables_before(given: &Given, name: &str, profile: &Profile) -> Option<Stri
 }
 
 /// Completes arguments that name a profile.
-pub(crate) fn completer() -> ArgValueCompleter {
+pub fn completer() -> ArgValueCompleter {
     ArgValueCompleter::new(|current: &OsStr| {
         let beginning = current.to_string_lossy();
         let profiles = file::read().unwrap_or_default();

@@ -128,8 +128,7 @@ fn said(tls: bool, value: impl Fn(&str, &str) -> Option<String>) -> Said {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::arguments::DEFAULT_BROKERS;
-    use crate::profile::Profiles;
+    use crate::profile::{DEFAULT_BROKERS, Profiles};
 
     fn given(line: &str, variable: Option<&str>) -> Given {
         let variable = variable.map(str::to_owned);

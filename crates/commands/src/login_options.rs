@@ -18,10 +18,10 @@ const CANNOT_LOG_IN: &str = "cannot log in";
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[command(next_help_heading = "Global options")]
 #[serde(deny_unknown_fields)]
-pub(crate) struct LoginOptions {
+pub struct LoginOptions {
     /// Log in as this user, with a password
     #[arg(long, global = true, value_name = "NAME", env = "HIGHWATER_USER")]
-    pub(crate) user: Option<String>,
+    pub user: Option<String>,
 
     /// File with that user's password [default: the variable HIGHWATER_PASSWORD]
     #[arg(
@@ -57,7 +57,7 @@ impl LoginOptions {
     }
 
     /// The options whose names `is_wanted` accepts.
-    pub(crate) fn filter(&self, is_wanted: &dyn Fn(&str) -> bool) -> Self {
+    pub fn filter(&self, is_wanted: &dyn Fn(&str) -> bool) -> Self {
         let all = self.clone();
         Self {
             user: all.user.filter(|_| is_wanted("user")),
@@ -98,7 +98,7 @@ impl LoginOptions {
     }
 
     /// Refuses options that contradict each other.
-    pub(crate) fn check(&self) -> Result<(), Failure> {
+    pub fn check(&self) -> Result<(), Failure> {
         let named = [
             self.user.is_some(),
             self.token_file.is_some(),
@@ -113,7 +113,7 @@ impl LoginOptions {
     }
 
     /// What the options ask for; `None`: no login, or one by a certificate.
-    pub(crate) fn read(&self) -> Result<Option<Credentials>, Failure> {
+    pub fn read(&self) -> Result<Option<Credentials>, Failure> {
         self.check()?;
         if let Some(user) = self.user.clone() {
             return Ok(Some(self.with_password()?(user, self.password()?)));

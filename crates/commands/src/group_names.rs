@@ -6,7 +6,7 @@ use clap_complete::ArgValueCompleter;
 use crate::completer;
 
 /// Completes arguments that name a group.
-pub(crate) fn completer() -> ArgValueCompleter {
+pub fn completer() -> ArgValueCompleter {
     completer::of(|client| async move {
         let groups = client.admin().groups().await?;
         Ok(groups.into_iter().map(|group| group.id).collect())

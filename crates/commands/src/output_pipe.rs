@@ -9,7 +9,7 @@ use tokio::net::unix::pipe::Sender;
 
 /// Waits until the reader closes the stdout pipe, as `head` does when it has its lines. Never
 /// returns if stdout is not a pipe.
-pub(crate) async fn reader_gone() {
+pub async fn reader_gone() {
     if let Ok(pipe) = watched_stdout()
         && pipe.ready(Interest::ERROR).await.is_ok()
     {
@@ -19,7 +19,7 @@ pub(crate) async fn reader_gone() {
 }
 
 /// Whether stdout is a regular file, which has no live reader.
-pub(crate) fn is_stdout_a_file() -> bool {
+pub fn is_stdout_a_file() -> bool {
     let stdout = io::stdout().as_fd().try_clone_to_owned();
     stdout
         .and_then(|stdout| File::from(stdout).metadata())

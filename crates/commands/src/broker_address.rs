@@ -4,10 +4,10 @@
 const DEFAULT_PORT: u16 = 7410;
 
 /// Addresses, each as `HOST:PORT`.
-pub(crate) type Addresses = Vec<String>;
+pub type Addresses = Vec<String>;
 
 /// Reads at least one address. Spaces and a comma at the end do not matter, and ports are optional.
-pub(crate) fn parse_list(text: &str) -> Result<Addresses, String> {
+pub fn parse_list(text: &str) -> Result<Addresses, String> {
     let parse_one = |address: &str| {
         if address.contains([';', ' ']) {
             let parts: Vec<_> = text
@@ -30,7 +30,7 @@ pub(crate) fn parse_list(text: &str) -> Result<Addresses, String> {
 
 /// Validates an address, with specific messages for common mistakes. The host is resolved only when
 /// connecting.
-pub(crate) fn parse(text: &str) -> Result<String, String> {
+pub fn parse(text: &str) -> Result<String, String> {
     const FORM: &str = "use HOST:PORT, such as 127.0.0.1:7410";
     if let Some((scheme, rest)) = text.split_once("://") {
         let rest = rest.trim_end_matches('/');

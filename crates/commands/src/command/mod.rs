@@ -1,0 +1,105 @@
+//! The commands, one file each: its options, `run`, and what it prints.
+
+mod access;
+mod app;
+mod cluster;
+mod declared;
+mod group;
+mod mirror;
+pub(crate) mod profile;
+mod tls;
+mod top;
+mod topic;
+mod transaction;
+mod whoami;
+
+use clap::Subcommand;
+use declared::{apply, diff};
+use futures::future::LocalBoxFuture;
+
+use crate::context::CommandContext;
+use crate::failure::Failure;
+use crate::profile::Given;
+
+/// A command that administers a cluster.
+#[derive(Debug, Subcommand)]
+#[expect(private_interfaces, reason = "only this crate looks at the options")]
+pub enum Command {
+    /// Create, list, describe, alter, delete, extend and trim topics
+    #[command(subcommand)]
+    Topic(topic::Command),
+    /// Show how topics differ from their declarations in files
+    Diff(diff::Options),
+    /// Create and alter topics to match their declarations in files
+    Apply(apply::Options),
+    /// Copy topics and their groups' offsets from a Kafka cluster
+    Import(mirror::ImportOptions),
+    /// Copy topics and their groups' offsets to a Kafka cluster
+    Export(mirror::ExportOptions),
+    /// List, describe, seek and delete consumer groups
+    #[command(subcommand)]
+    Group(group::Command),
+    /// List, describe and abort transactions
+    #[command(subcommand)]
+    Transaction(transaction::Command),
+    /// List, describe, reset and delete stream processing apps
+    #[command(subcommand)]
+    App(app::Command),
+    /// Show the cluster, its health and its brokers
+    #[command(subcommand)]
+    Cluster(cluster::Command),
+    /// Users, access rules and quotas.
+    #[command(flatten)]
+    Access(access::Command),
+    /// Watch throughput, lag and leaders
+    Top(top::Options),
+    /// Show the user that you are authenticated as
+    Whoami,
+    /// Manage named connection settings for clusters
+    #[command(subcommand)]
+    Profile(profile::Command),
+    /// Make certificates for development
+    #[command(subcommand)]
+    Tls(tls::Command),
+}
+
+impl Command {
+    /// Runs the command. Boxed, so that it is compiled in this crate.
+    pub fn run(
+        self,
+        given: Given,
+        context: &CommandContext,
+    ) -> LocalBoxFuture<'_, Result<(), Failure>> {
+        match self {
+            Self::Topic(command) => Box::pin(topic::run(command, context)),
+            Self::Diff(options) => Box::pin(diff::run(options, context)),
+            Self::Apply(options) => Box::pin(apply::run(options, context)),
+            Self::Import(options) => Box::pin(mirror::import(options, context)),
+            Self::Export(options) => Box::pin(mirror::export(options, context)),
+            Self::Group(command) => Box::pin(group::run(command, context)),
+            Self::Transaction(command) => Box::pin(transaction::run(command, context)),
+            Self::App(command) => Box::pin(app::run(command, context)),
+            Self::Cluster(command) => Box::pin(cluster::run(command, context)),
+            Self::Access(command) => Box::pin(access::run(command, context)),
+            Self::Top(options) => Box::pin(top::run(options, context)),
+            Self::Whoami => Box::pin(whoami::run(context)),
+            Self::Profile(command) => Box::pin(async { profile::run(command, given, context) }),
+            Self::Tls(command) => Box::pin(async { tls::run(command, context) }),
+        }
+    }
+
+    /// Whether the command is a short query, whose user expects an immediate answer.
+    #[must_use]
+    pub fn is_brief(&self) -> bool {
+        self.needs_brokers() && !matches!(self, Self::Import(_) | Self::Export(_) | Self::Top(_))
+    }
+
+    /// Whether the command connects to running brokers.
+    #[must_use]
+    pub fn needs_brokers(&self) -> bool {
+        !matches!(
+            self,
+            Self::Profile(_) | Self::Tls(_) | Self::Cluster(cluster::Command::Init(_))
+        )
+    }
+}
