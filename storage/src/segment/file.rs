@@ -296,13 +296,7 @@ impl Segment {
     }
 
     fn check_file(&self, file: &dyn File, path: &Path) -> Result<()> {
-        if file.len() != self.spec.file_bytes {
-            return Err(self.damaged(format!(
-                "the file has {} bytes instead of {}",
-                file.len(),
-                self.spec.file_bytes
-            )));
-        }
+        self.check_len(file.len())?;
         let mut fields = [0; header::FIELD_BYTES];
         file.read_exact_at(&mut fields, 0)?;
         if header::decode(&fields) != Some((self.log, self.spec)) {
@@ -312,6 +306,14 @@ impl Segment {
                 log = %self.log,
                 "the header block of a segment is damaged"
             );
+        }
+        Ok(())
+    }
+
+    fn check_len(&self, len: u64) -> Result<()> {
+        let expected = self.spec.file_bytes;
+        if len != expected {
+            return Err(self.damaged(format!("the file has {len} bytes instead of {expected}")));
         }
         Ok(())
     }
@@ -350,6 +352,8 @@ impl Segment {
     pub(super) fn mapped(self: &Arc<Self>) -> Result<Mapped> {
         let opened = self.open()?;
         let map = opened.map(|new| lock(&self.place).note_map(new))?;
+        // The file may have been cut short after it was opened.
+        self.check_len(map.len())?;
         Ok(Mapped { opened, map })
     }
 
@@ -364,6 +368,7 @@ impl Segment {
         };
         let map = opened.map(|new| place.note_map(new))?;
         drop(place);
+        self.check_len(map.len())?;
         self.note_use();
         Ok(Some(Mapped { opened, map }))
     }
