@@ -31,6 +31,10 @@ pub struct RangeRepair {
     segment: Arc<Segment>,
     /// What is still to be fetched.
     lost: VecDeque<Lost>,
+    /// What was passed over, because no other replica has it.
+    left: Vec<Lost>,
+    /// Whether one of the damaged ranges has all of its frames.
+    has_filled_one: bool,
     /// Made when the first frames arrive.
     replacement: Option<Replacement>,
 }
@@ -74,6 +78,8 @@ impl LogReader {
                     shared: Arc::clone(&self.shared),
                     segment: Arc::clone(segment),
                     lost: lost.into(),
+                    left: Vec::new(),
+                    has_filled_one: false,
                     replacement: None,
                 }));
             }
@@ -127,21 +133,44 @@ impl RangeRepair {
         let written = replacement.write(&bytes, wanted.range.start);
         written.map_err(of_copy)?;
         *wanted = rest;
-        self.lost.pop_front_if(|lost| lost.range.is_empty());
+        let filled = self.lost.pop_front_if(|lost| lost.range.is_empty());
+        self.has_filled_one |= filled.is_some();
         Ok(())
     }
 
-    /// Verifies the repaired file, puts it in place durably, and forgets the segment's damage.
-    /// Blocks.
+    /// Leaves the wanted frames damaged, and goes on with the segment's next damage.
+    pub fn pass_over(&mut self) {
+        self.left.extend(self.lost.pop_front());
+    }
+
+    /// Wants again what was passed over.
+    pub fn start_over(&mut self) {
+        for lost in self.left.drain(..).rev() {
+            self.lost.push_front(lost);
+        }
+    }
+
+    /// Whether [`RangeRepair::finish`] would mend a range.
+    pub fn can_finish(&self) -> bool {
+        self.lost.is_empty() && self.has_filled_one
+    }
+
+    /// Verifies the repaired file, puts it in place durably, and forgets the segment's damage but
+    /// for what was passed over. Blocks.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if it is not whole; those of the disk. The damage is still known then.
+    /// [`Error::Invalid`] if it lacks other frames; those of the disk. The damage is still known then.
     pub fn finish(self) -> Result<()> {
         let replacement = self.replacement.filter(|_| self.lost.is_empty());
         let replacement = replacement.ok_or_else(|| Error::invalid("frames are still wanted"))?;
-        self.segment.replace_file(replacement).map_err(of_copy)?;
+        let replaced = self.segment.replace_file(replacement, &self.left);
+        replaced.map_err(of_copy)?;
         self.shared.forget_damage(|known| {
-            known.kind != DamageKind::Refilled && self.segment.holds(known.missing.from)
+            let MissingFrames { from, to, .. } = known.missing;
+            let mut left = self.left.iter().map(|lost| lost.hole);
+            known.kind != DamageKind::Refilled
+                && self.segment.holds(from)
+                && !left.any(|hole| hole.from < to && from < hole.to)
         });
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::check::Lost;
 use super::error::{Error, Result};
 use super::file::Segment;
 use super::files::SegmentFiles;
@@ -68,12 +69,17 @@ impl Segment {
     /// Blocks.
     ///
     /// # Errors
-    /// [`Error::Damaged`] if the copy is not whole; those of the disk.
-    pub(crate) fn replace_file(self: &Arc<Self>, copy: Replacement) -> Result<()> {
+    /// [`Error::Damaged`] if the copy lacks more than the frames in `left`; those of the disk.
+    pub(crate) fn replace_file(self: &Arc<Self>, copy: Replacement, left: &[Lost]) -> Result<()> {
         copy.file.sync_data()?;
         let (files, path) = (Arc::clone(&self.files), copy.path.clone());
         let trial = Arc::new(Self::new(files, self.log(), path, *self.spec(), self.end()));
-        if let Some(lost) = trial.check(RaftIndex(0), u64::MAX)?.lost.pop() {
+        let is_left = |lost: &Lost| {
+            let mut holes = left.iter().map(|left| left.hole);
+            holes.any(|hole| hole.from <= lost.hole.from && lost.hole.to <= hole.to)
+        };
+        let mut lacking = trial.check(RaftIndex(0), u64::MAX)?.lost.into_iter();
+        if let Some(lost) = lacking.find(|lost| !is_left(lost)) {
             let (hole, reason) = (lost.hole, lost.reason);
             return Err(Error::Damaged { hole, reason });
         }

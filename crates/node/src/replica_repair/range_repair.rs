@@ -68,6 +68,14 @@ enum Setback {
     Here(String),
 }
 
+impl Setback {
+    /// Whether all other replicas have answered, and none with frames.
+    fn has_no_source(&self) -> bool {
+        matches!(self, Self::Sources { sources, is_misfit: false, .. }
+            if sources.iter().all(|(_, at)| *at != Source::Unreachable))
+    }
+}
+
 impl RangeRepairs {
     /// Runs until the stop, and leaves no thread behind that writes to the data directory.
     pub(crate) async fn run(self) {
@@ -203,7 +211,15 @@ impl RangeRepairs {
         let mut left = None;
         for range in ranges {
             // An earlier one may have been in the same segment.
-            if self.stop.is_cancelled() || !here.reader.damaged_ranges().contains(&range) {
+            let has_failed = left.is_some()
+                && progress
+                    .repairs
+                    .last()
+                    .is_some_and(|last| last.covers(&range));
+            if has_failed
+                || self.stop.is_cancelled()
+                || !here.reader.damaged_ranges().contains(&range)
+            {
                 continue;
             }
             if let Err(setback) = self.repair(here, partition, &range, progress).await {
@@ -256,6 +272,12 @@ impl RangeRepairs {
             };
         }
         if fetched.is_err() {
+            if let SegmentRepair::Patch(patch) = &mut repair {
+                if patch.can_finish() {
+                    return install(here, repair, progress).await.and(fetched);
+                }
+                patch.start_over();
+            }
             progress.repairs.push(repair);
             return fetched;
         }

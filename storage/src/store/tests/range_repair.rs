@@ -154,6 +154,34 @@ fn a_crash_at_any_step_of_a_repair_leaves_the_damaged_segment_or_the_whole_one()
 }
 
 #[test]
+fn a_range_that_no_replica_has_holds_up_no_other_in_its_segment() {
+    let (_source_store, source) = started(&stopped());
+    let fs = stopped();
+    assert_eq!(place_of(&fs, 20).0, place_of(&fs, 22).0);
+    flip_payload(&fs, 20);
+    flip_header(&fs, 22);
+    let (_store, log) = started(&fs);
+    let reader = log.reader();
+    assert_eq!(scrub(&reader), [(20, 21), (22, 23)]);
+    let begun = reader.begin_repair(&reader.damaged_ranges()[0]);
+    let mut patch = begun.unwrap().unwrap();
+    patch.pass_over();
+    patch.pass_over();
+    assert!(!patch.can_finish());
+    patch.start_over();
+    assert_eq!(patch.wanted().unwrap().from, RaftIndex(20));
+    patch.pass_over();
+    let wanted = patch.wanted().unwrap();
+    let exported = source.reader().export(wanted.from..wanted.to, 1);
+    patch.take(&exported.unwrap()).unwrap();
+    assert!(patch.can_finish());
+    patch.finish().unwrap();
+    assert_eq!(reader.damaged_ranges().len(), 1);
+    let (_store, log) = started(&crash(&fs, CrashMode::PowerDropped));
+    assert_eq!(scrub(&log.reader()), [(20, 21)]);
+}
+
+#[test]
 fn compacted_entries_are_taken_only_if_the_own_header_vouches_for_them() {
     let (_source_store, mut source) = started(&stopped());
     compact(&mut source, |index| index % 2 == 0);

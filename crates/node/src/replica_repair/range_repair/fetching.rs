@@ -20,7 +20,7 @@ impl RangeRepairs {
         commit: RaftIndex,
         progress: &mut Progress,
     ) -> Result<(SegmentRepair, Result<(), Setback>), Setback> {
-        let mut fetched = Ok(());
+        let (mut fetched, mut passed_over) = (Ok(()), Ok(()));
         while fetched.is_ok()
             && let Some(wanted) = repair.wanted()
         {
@@ -31,8 +31,16 @@ impl RangeRepairs {
                 let why = "they are not committed yet".to_owned();
                 (repair, Err(Setback::Here(why)))
             };
+            // What no replica has must not hold up the segment's other damage: an operator who
+            // accepts the loss would give that up too.
+            if let SegmentRepair::Patch(patch) = &mut repair
+                && fetched.as_ref().is_err_and(Setback::has_no_source)
+            {
+                patch.pass_over();
+                passed_over = passed_over.and(std::mem::replace(&mut fetched, Ok(())));
+            }
         }
-        Ok((repair, fetched))
+        Ok((repair, passed_over.and(fetched)))
     }
 
     /// Asks one replica after the other for the next piece. The repair is lost with the outer
