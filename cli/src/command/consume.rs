@@ -349,9 +349,9 @@ fn note_what_is_not_held(context: &CommandContext, topic: &str, position: &Posit
 pub(super) fn explain_reading(what: String, error: &highwater_client::Error) -> Failure {
     let failure = explain(what, error);
     match error.unreadable() {
-        Some(_) => {
-            failure.remedy("later records can be read: add --skip-unreadable to skip such batches")
-        }
+        Some(_) => failure
+            .remedy("if a disk has damaged it, this repairs it: highwater cluster scrub TOPIC")
+            .remedy("later records can be read: add --skip-unreadable to skip such batches"),
         None => failure,
     }
 }
@@ -496,6 +496,7 @@ mod tests {
         for part in [
             "partition 3 of topic t cannot be read at offset 7",
             "begins at offset 7, what follows it at offset 9",
+            "highwater cluster scrub",
             "--skip-unreadable",
         ] {
             assert!(told.contains(part), "{told}");

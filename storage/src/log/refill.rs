@@ -15,10 +15,10 @@ use std::sync::Arc;
 
 use super::export::Compaction;
 use super::log::Log;
-use super::output::{Output, SYNC_BYTES};
+use super::output::{Output, SYNC_BYTES, of_copy};
 use super::{Cleaned, DamageKind, DamagedRange, ExportedFrames, MissingFrames};
 use crate::error::{Error, Result};
-use crate::segment::{Segment, SegmentEnd};
+use crate::segment::{self, Segment, SegmentEnd};
 use crate::{Format, Frame, FrameKind, RaftIndex, Term};
 
 /// Files of one refill at most. A longer gap takes several refills.
@@ -173,7 +173,8 @@ impl Refill {
             (end.next_index, end.next_offset) = (first, frames[0].base_offset);
         }
         let start = end;
-        let frames = frames.into_iter().map(|frame| self.fit(frame, &mut end));
+        let frames = frames.into_iter().map(|frame| self.unless_lost(frame));
+        let frames = frames.map(|frame| self.fit(frame?, &mut end));
         let frames = frames.collect::<Result<Vec<_>>>()?;
         let is_compacted = |frame: &Frame| frame.index < compaction.rewritten_below;
         if (frames.iter()).any(|frame| frame.kind == FrameKind::Filler && !is_compacted(frame)) {
@@ -198,6 +199,25 @@ impl Refill {
             }
         }
         self.output.flush(SYNC_BYTES)
+    }
+
+    /// The frame, or this log's own if the other replica has accepted the loss of an entry that is
+    /// intact here.
+    fn unless_lost(&self, frame: Frame) -> Result<Frame> {
+        let Some(original) = self
+            .original
+            .as_ref()
+            .filter(|_| frame.kind == FrameKind::Lost)
+        else {
+            return Ok(frame);
+        };
+        let own = match original.read_entries(frame.index, frame.index.next(), 0) {
+            Err(segment::Error::Damaged { .. }) => None,
+            own => own.map_err(of_copy)?.pop(),
+        };
+        let place = |one: &Frame| (one.index, one.term, one.base_offset, one.offset_count);
+        let is_same = |own: &Frame| own.kind != FrameKind::Filler && place(own) == place(&frame);
+        Ok(own.filter(is_same).unwrap_or(frame))
     }
 
     /// Cuts a filler to the target, checks that the frame follows `end`, and moves `end` on.

@@ -94,8 +94,8 @@ impl RangeFinding<'_> {
                      may still hold these records. To save them, let one of those lead \
                      (`highwater cluster transfer-leader {topic} {partition} --to BROKER`) and \
                      read them (`highwater consume {topic} -p {partition} -o {from} -n {count}`). \
-                     The last resort, which deletes them on those brokers too: stop this broker \
-                     and run `{repair_command} --include-replicated --log {log}`",
+                     The last resort, after which this replica serves none of them: stop this \
+                     broker and run `{repair_command} --include-replicated --log {log}`",
                     numbers(brokers)
                 ))
             }
