@@ -49,23 +49,35 @@ impl GroupConsumer {
     ///
     /// # Errors
     /// A record cannot be produced. Nothing is committed, and the call can be repeated with other
-    /// records. After [`Error::Fenced`], or if the future is dropped before it completes, all later
-    /// calls fail, because the consumer cannot tell which input is committed: close it.
-    pub async fn commit_and_produce<'a>(
+    /// records. The input is not delivered again, and the next call commits it with whatever
+    /// records it is given: a loop that ignores the error skips that input.
+    ///
+    /// After [`Error::Fenced`], or if the future is dropped before it completes, all later calls
+    /// fail, because the consumer cannot tell which input is committed: close it.
+    pub fn commit_and_produce<'a>(
         &mut self,
         records: impl IntoIterator<Item = Record<'a>>,
-    ) -> Result<bool, Error> {
-        let state = self.exactly_once()?;
-        if state.is_in_doubt {
-            let problem = "the outcome of an earlier call is unknown; build a new consumer";
-            return Err(Error::config("commit_and_produce", problem));
+    ) -> impl Future<Output = Result<bool, Error>> {
+        // Before the first poll, which may never come: the next call would commit this input.
+        let state = self.exactly_once();
+        let was_in_doubt = state.map(|state| std::mem::replace(&mut state.is_in_doubt, true));
+        async move {
+            if was_in_doubt? {
+                let problem = "the outcome of an earlier call is unknown; build a new consumer";
+                return Err(Error::config("commit_and_produce", problem));
+            }
+            self.commit_with(records.into_iter().collect()).await
         }
+    }
+
+    async fn commit_with(&mut self, records: Vec<Record<'_>>) -> Result<bool, Error> {
+        let state = self.exactly_once()?;
         if std::mem::take(&mut state.is_stale) {
+            state.is_in_doubt = false;
             return self.rewind().map(|()| false);
         }
-        state.is_in_doubt = true;
         let offsets = self.received();
-        let committed = self.transact(records.into_iter().collect(), &offsets).await;
+        let committed = self.transact(records, &offsets).await;
         // After a removal, the next owners of the partitions find the outcome in the offsets.
         self.exactly_once()?.is_in_doubt =
             matches!(&committed, Err(Error::Fenced(cause)) if !is_removal(cause.reason()));

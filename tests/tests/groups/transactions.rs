@@ -353,6 +353,21 @@ async fn commit_and_produce_commits_input_and_output_together() {
 }
 
 #[tokio::test]
+async fn no_call_commits_the_input_of_one_that_was_dropped_before_its_first_poll() {
+    let stage = Stage::filled(1, &["a", "b"]).await;
+    stage.topic(OUTPUT, 1).await;
+    let mut consumer = stage.group().exactly_once().build().await.unwrap();
+    receive(&mut consumer, 1).await;
+    drop(consumer.commit_and_produce([Record::to(OUTPUT).value("a")]));
+    receive(&mut consumer, 1).await;
+    let next = consumer.commit_and_produce([Record::to(OUTPUT).value("b")]);
+    let refusal = next.await.unwrap_err().to_string();
+    assert!(refusal.contains("an earlier call is unknown"), "{refusal}");
+    consumer.close().await.unwrap();
+    assert_eq!(stage.committed().await, []);
+}
+
+#[tokio::test]
 async fn results_of_a_partition_that_was_revoked_meanwhile_are_not_committed() {
     let stage = Stage::filled(2, &["a"]).await;
     stage.topic(OUTPUT, 1).await;
