@@ -245,6 +245,38 @@ async fn every_event_goes_back_to_an_aggregate_with_a_compacted_output() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_branch_to_a_plain_topic_withholds_no_event_from_an_aggregate() {
+    let stage = Stage::with(&["in", "more", COMPACTED_OUT]).await;
+    let branches = |read: Read<'_>| {
+        let events = read("in");
+        events.to(&Topic::text("more"));
+        events.count().to(&Topic::json("out"));
+    };
+    stage.send("in", &["a=!old", "a=new"]).await;
+    stage.run(true, branches).await;
+    stage.replay([1, 0, 0], &[]).await;
+    stage.run(false, branches).await;
+    assert_eq!(stage.output().await, "a=2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_result_of_an_aggregate_overwrites_no_row_of_another_writer() {
+    let stage = Stage::with(&["in", "more", COMPACTED_OUT]).await;
+    let both = |read: Read<'_>| {
+        read("in").count().to(&Topic::json("out"));
+        read("more").to(&Topic::text("out"));
+    };
+    stage.send("in", &["a=!old"]).await;
+    stage.send("more", &["a=new"]).await;
+    stage.run(true, both).await;
+    stage
+        .replay([0, 0, 1], &["skipped 1 record (in/0@0)"])
+        .await;
+    stage.run(false, both).await;
+    assert_eq!(stage.output().await, "a=new");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_window_or_join_gets_a_warning_and_keeps_its_result_in_a_compacted_output() {
     const DAY: Duration = Duration::from_hours(24);
     let windows: fn(Read<'_>) = |read| {

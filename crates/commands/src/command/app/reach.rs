@@ -1,7 +1,7 @@
 //! What the events of an input can overwrite, as far as the app's plan shows.
 //!
-//! An event is taken to pass all steps of its stage and to reach all its outputs, unless every way
-//! to them leads through an aggregate.
+//! An event is taken to pass all steps of its stage. It can overwrite the rows of a compacted
+//! output unless all that is written there has passed an aggregate.
 
 use std::collections::BTreeSet;
 
@@ -39,16 +39,18 @@ impl Reach {
         } else if plan.keeps_last_value(topic) {
             reach.overwrites = Overwrites::OwnKey;
         }
+        let holds_rows = |name: &String| {
+            let mut stages = plan.stages.iter();
+            compacted.contains(name)
+                && stages.any(|stage| Direct::of(plan, stage).outputs.contains(&&**name))
+        };
         let (mut pending, mut reached) = (vec![(topic, false)], BTreeSet::new());
         while let Some((read, was_timed)) = pending.pop() {
             for stage in plan.stages.iter().filter(|stage| has_events(stage, read)) {
                 let is_timed = was_timed || definitions(plan, stage).flatten().any(closes);
                 reach.is_timed |= is_timed;
-                if writes_only_aggregates(plan, stage) {
-                    continue;
-                }
-                let writes_rows = stage.outputs.iter().any(|name| compacted.contains(name));
-                if writes_rows || definitions(plan, stage).any(|kind| kind == Some(LATEST)) {
+                let direct = Direct::of(plan, stage);
+                if direct.keeps_rows || stage.outputs.iter().any(holds_rows) {
                     let overwrites = if is_timed {
                         Overwrites::TimedResult
                     } else if read != topic || writers(plan, stage, compacted).any(rekeys) {
@@ -63,7 +65,7 @@ impl Reach {
                     };
                     reach.overwrites = reach.overwrites.max(overwrites);
                 }
-                let outputs = stage.outputs.iter().map(|output| (&**output, is_timed));
+                let outputs = direct.outputs.iter().map(|output| (*output, is_timed));
                 pending.extend(outputs.filter(|output| reached.insert(*output)));
             }
         }
@@ -109,23 +111,40 @@ fn closes(definition: &str) -> bool {
     matches!(kind, Some("windows" | "sessions" | "join" | "pattern"))
 }
 
-/// Whether all that the stage writes or keeps as rows has passed an aggregate. An aggregate adds an
-/// old event to what it has, so its next result is the newest. So is that of a join of tables.
-fn writes_only_aggregates(plan: &Plan, stage: &Stage) -> bool {
-    let mut is_newest: Vec<bool> = Vec::new();
-    for (definition, kind) in definitions(plan, stage).zip(stage.step_kinds()) {
-        let sources = stage.sources(is_newest.len());
-        let gets_newest = !sources.is_empty() && sources.iter().all(|from| is_newest[*from]);
-        if !gets_newest && (is_sink(kind) || definition == Some(LATEST)) {
-            return false;
+/// What events reach in a stage without passing an aggregate. An aggregate adds an old event to
+/// what it has, so its next result is the newest. So is that of a join of tables.
+#[derive(Default)]
+struct Direct<'a> {
+    outputs: Vec<&'a str>,
+    /// They reach `latest()`.
+    keeps_rows: bool,
+}
+
+impl<'a> Direct<'a> {
+    fn of(plan: &Plan, stage: &'a Stage) -> Self {
+        let kinds = stage.step_kinds();
+        // There is one output for each sink, in order. An old plan hides the kinds of some steps.
+        let is_paired = kinds.iter().filter(|kind| is_sink(kind)).count() == stage.outputs.len();
+        let (mut direct, mut outputs) = (Self::default(), stage.outputs.iter().map(String::as_str));
+        let mut is_newest: Vec<bool> = Vec::new();
+        for (definition, kind) in definitions(plan, stage).zip(kinds) {
+            let sources = stage.sources(is_newest.len());
+            let gets_newest = !sources.is_empty() && sources.iter().all(|from| is_newest[*from]);
+            direct.keeps_rows |= !gets_newest && definition == Some(LATEST);
+            if is_sink(kind) && is_paired {
+                direct
+                    .outputs
+                    .extend(outputs.next().filter(|_| !gets_newest));
+            }
+            is_newest.push(match definition {
+                Some("aggregate" | "regroup" | "table_join") => true,
+                None | Some("at_most_every" | LATEST) => gets_newest,
+                Some(_) => false,
+            });
         }
-        is_newest.push(match definition {
-            Some("aggregate" | "regroup" | "table_join") => true,
-            None | Some("at_most_every" | LATEST) => gets_newest,
-            Some(_) => false,
-        });
+        direct.outputs.extend(outputs);
+        direct
     }
-    true
 }
 
 /// The stages that write to one of the compacted outputs of `stage`, which is among them.
