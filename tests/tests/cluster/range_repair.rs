@@ -425,6 +425,47 @@ fn a_loss_that_was_accepted_in_one_log_spreads_to_no_other() {
 }
 
 #[test]
+fn a_loss_on_all_replicas_costs_no_other_record_of_its_segment() {
+    let mut filled = Filled::new(setup(), 3);
+    let file = |number| filled.find(1, number).unwrap().0;
+    assert_eq!(file(0), file(EARLY));
+    filled.damage(1, EARLY);
+    for broker in 1..=3 {
+        filled.damage(broker, 0);
+    }
+    for broker in 1..=3 {
+        assert_eq!(filled.scrub(broker)[0].start, 0);
+    }
+    let restored = || filled.find(1, EARLY);
+    wait_for("the record to be back", restored);
+
+    // The others take over the accepted loss only where they lack the records too.
+    filled.while_stopped(1, |filled| {
+        filled.damage(1, EARLY);
+        filled.accept_loss(1, &[]).unwrap();
+    });
+    for broker in [2, 3] {
+        let is_repaired = || filled.scrub(broker).is_empty().then_some(());
+        wait_for("a repair", is_repaired);
+        assert!(filled.find(broker, EARLY).is_some(), "broker {broker}");
+    }
+}
+
+#[test]
+fn a_segment_that_is_cut_short_before_its_first_read_is_fetched() {
+    let mut filled = Filled::new(setup(), 3);
+    filled.lead(1);
+    let (path, at) = filled.find(1, EARLY).unwrap();
+    let file = OpenOptions::new().write(true).open(path).unwrap();
+    file.set_len(at as u64).unwrap();
+    filled.scrub(1);
+    filled.read().unwrap();
+    let restored = || filled.find(1, EARLY);
+    wait_for("the record to be back", restored);
+    filled.assert_back();
+}
+
+#[test]
 fn health_names_the_replica_that_holds_a_part_of_what_all_lack() {
     let mut filled = Filled::new(setup(), 3);
     for broker in 1..=3 {
