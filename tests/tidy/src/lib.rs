@@ -43,21 +43,6 @@ const SAYS_WHO_CALLS: &[&str] = &[
     "broker/src/server/rights.rs",
 ];
 
-/// Licences that a dependency may offer.
-const LICENCES: &[&str] = &[
-    "Apache-2.0",
-    "Apache-2.0 WITH LLVM-exception",
-    "MIT",
-    "BSD-2-Clause",
-    "BSD-3-Clause",
-    "BSL-1.0",
-    "ISC",
-    "Unicode-3.0",
-    "Zlib",
-    "0BSD",
-    "Unlicense",
-];
-
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .ancestors()
@@ -283,12 +268,15 @@ fn dependencies_have_licences_that_we_accept() {
     );
 }
 
-/// An SPDX expression is acceptable when every `AND` part offers at least one licence of the list.
+/// An SPDX expression is acceptable when every `AND` part offers at least one licence that `deny.toml`
+/// allows.
 fn is_acceptable(expression: &str) -> bool {
+    let policy = std::fs::read_to_string(root().join("deny.toml")).expect("deny.toml");
+    let policy: toml::Table = policy.parse().expect("TOML");
+    let allowed = policy["licenses"]["allow"].as_array().expect("a list");
     expression.replace('/', " OR ").split(" AND ").all(|part| {
-        part.split(" OR ").any(|licence| {
-            LICENCES.contains(&licence.trim().trim_matches(|c| c == '(' || c == ')'))
-        })
+        part.split(" OR ")
+            .any(|licence| allowed.contains(&licence.trim().trim_matches(['(', ')']).into()))
     })
 }
 
@@ -298,16 +286,6 @@ fn licence_expressions_are_read_as_spdx() {
     assert!(is_acceptable("(MIT OR Apache-2.0) AND Unicode-3.0"));
     assert!(!is_acceptable("MIT AND GPL-3.0"));
     assert!(!is_acceptable("none"));
-}
-
-#[test]
-fn the_policy_file_lists_the_same_licences() {
-    let policy = std::fs::read_to_string(root().join("deny.toml")).expect("deny.toml");
-    let missing: Vec<_> = LICENCES
-        .iter()
-        .filter(|licence| !policy.contains(&format!("\"{licence}\"")))
-        .collect();
-    assert!(missing.is_empty(), "not in deny.toml: {missing:?}");
 }
 
 /// The pages of the documentation with their texts.
