@@ -112,7 +112,10 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let lost = verified_plan(&admin, &options, context).await?;
     let others = stuck_otherwise(&admin, &options.topics, &lost).await;
     if lost.is_empty() && others.is_none() {
-        context.note("every partition has a leader, or enough replicas to elect one");
+        context.note(
+            "every partition has a leader, or enough replicas to elect one. For other problems, \
+             such as damaged records: highwater cluster health",
+        );
     }
     tell(others, context);
     if options.dry_run || lost.is_empty() {
