@@ -910,6 +910,28 @@ mod tests {
     }
 
     #[test]
+    fn a_stall_has_the_refusal_of_the_leader_until_another_failure_follows() {
+        let mut core = core(&[at(5)]);
+        let mut now = Instant::now();
+        assigned(&mut core, now);
+        push(
+            &mut core,
+            now,
+            1,
+            0,
+            Err(error(Reason::NotLeaderOrFollower)),
+        );
+        let (_, _, refusal) = core.stall(now).unwrap();
+        assert_eq!(refusal.unwrap().reason, Reason::NotLeaderOrFollower);
+        core.refreshed(&metadata());
+        now += Duration::from_secs(2);
+        assigned(&mut core, now).unwrap();
+        let subscription = SubscriptionId(core.next_subscription - 1);
+        core.ended(now, subscription, &error(Reason::NetworkException));
+        assert!(matches!(core.stall(now), Some((_, 0, None))));
+    }
+
+    #[test]
     fn failures_long_ago_do_not_count() {
         let mut core = core(&[at(5)]);
         let mut now = Instant::now();

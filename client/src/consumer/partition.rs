@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use highwater_proto::{Offset, TopicId};
+use highwater_proto::{ApiError, Offset, TopicId};
 
 use super::broker_subscription::SubscriptionId;
 use crate::StartOffset;
@@ -52,6 +52,8 @@ pub(super) struct Partition {
     pub(super) failures: u32,
     /// How many of the last failures in a row said that it does not exist.
     pub(super) not_found: u32,
+    /// The last failure, if it was the leader's answer.
+    pub(super) refusal: Option<ApiError>,
     /// The newest epoch of a leader that was asked.
     pub(super) epoch: u64,
     /// A nearby follower failed to serve it in this epoch, so it is read from the leader.
@@ -72,15 +74,16 @@ impl Partition {
             started_at: None,
             failures: 0,
             not_found: 0,
+            refusal: None,
             epoch: 0,
             avoids_near: false,
             retry_at: None,
         }
     }
 
-    /// Resets the failure counts.
+    /// Forgets the failures.
     pub(super) fn is_well(&mut self) {
-        (self.failures, self.not_found) = (0, 0);
+        (self.failures, self.not_found, self.refusal) = (0, 0, None);
     }
 
     /// The state in which it continues from `start`.

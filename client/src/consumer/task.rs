@@ -77,13 +77,18 @@ impl Task {
     }
 
     fn stall(&self) -> Option<Problem> {
-        let (topic, partition) = self.shared.core().stall(Instant::now())?;
-        let (reason, cause) = match self.cluster.metadata().leader(&topic, partition) {
-            Some((_, address)) => (
+        let (topic, partition, refusal) = self.shared.core().stall(Instant::now())?;
+        let metadata = self.cluster.metadata();
+        let (reason, cause) = match (metadata.leader(&topic, partition), refusal) {
+            (Some((_, address)), Some(refusal)) => (
+                refusal.reason,
+                format!("its leader at {address} answers \"{}\"", refusal.message),
+            ),
+            (Some((_, address)), None) => (
                 Reason::BrokerNotAvailable,
                 format!("its leader at {address} does not serve it"),
             ),
-            None => (Reason::LeaderNotAvailable, "it has no leader".to_owned()),
+            (None, _) => (Reason::LeaderNotAvailable, "it has no leader".to_owned()),
         };
         Some(Problem::new(
             ProblemKind::ReadingStalled,

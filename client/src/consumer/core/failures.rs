@@ -60,7 +60,8 @@ impl Core {
             }
             None => {
                 let random = (self.random)();
-                self.failed(now, self.cursor(place), error, random);
+                self.failed(now, self.cursor(place), error.clone(), random);
+                self.partitions[place].refusal = Some(error);
             }
         }
     }
@@ -83,6 +84,7 @@ impl Core {
             state => state,
         };
         partition.failures += 1;
+        partition.refusal = None;
         partition.not_found = match error.code() {
             tonic::Code::NotFound => partition.not_found + 1,
             _ => 0,

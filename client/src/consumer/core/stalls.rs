@@ -3,13 +3,16 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use highwater_proto::ApiError;
+
 use super::Core;
 use crate::consumer::partition::State;
 use crate::monitor::CHECK_INTERVAL;
 
 impl Core {
-    /// The first partition that should be read, and that no broker serves.
-    pub(crate) fn stall(&self, now: Instant) -> Option<(Arc<str>, u32)> {
+    /// The first partition that should be read, and that no broker serves; with the leader's
+    /// reason if it has given one.
+    pub(crate) fn stall(&self, now: Instant) -> Option<(Arc<str>, u32, Option<ApiError>)> {
         let stalled = self
             .partitions
             .iter()
@@ -21,7 +24,8 @@ impl Core {
                 }
                 State::Paused(_) | State::Halted => false,
             })?;
-        Some((Arc::clone(&stalled.topic), stalled.partition))
+        let refusal = stalled.refusal.clone();
+        Some((Arc::clone(&stalled.topic), stalled.partition, refusal))
     }
 
     /// Whether a partition is paused or has failed, so that it is no longer fetched.
