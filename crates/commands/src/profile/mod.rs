@@ -259,7 +259,7 @@ impl Profiles {
         })
     }
 
-    /// Reads what [`Profiles::to_text`] wrote, or a person.
+    /// Reads what `Profiles::to_text` wrote, or a person.
     pub fn parse(text: &str) -> Result<Self, String> {
         toml::from_str(text).map_err(|error| {
             let line = error.span().map(|span| {
