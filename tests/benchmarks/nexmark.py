@@ -7,10 +7,9 @@ import resource
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
-from benchmarks.figures import Figure, Withheld, report
+from benchmarks.compare import report
 from harness.brokers import Highwater, binary
 from harness.processes import INSTALLED, Process, run
 
@@ -76,37 +75,25 @@ def kafka_streams(broker: Highwater, query: str, app: str, folder: Path) -> floa
         return program.cpu_seconds()
 
 
-def compare(
-    folder: Path, engine: str, pairs: int, events: int, queries: list[str]
-) -> Iterator[Figure]:
+def compare(folder: Path, engine: str, pairs: int, events: int, queries: list[str]) -> None:
     other = {"streams": kafka_streams, "flink": flink}[engine]
     with Highwater(folder, settings=SETTINGS) as broker:
         example(broker, folder, "--feed", events=events)
         for query in queries:
-            ours: list[float] = []
-            theirs: list[float] = []
-            withheld = []
+            ours, theirs = [], []
             for pair in range(pairs):
                 app = f"{query}-{pair}"
                 broker.cli(f"topic create java-{app}-results")
-                for side, program, name in (
-                    (ours, highwater_streams, app),
-                    (theirs, other, f"java-{app}"),
-                ):
-                    during = Withheld()
-                    side.append(events / 1000 / program(broker, query, name, folder))
-                    withheld.append(during.cores())
+                ours.append(events / 1000 / highwater_streams(broker, query, app, folder))
+                theirs.append(events / 1000 / other(broker, query, f"java-{app}", folder))
                 # Kafka Streams writes updates too, and leaves the last windows open.
                 if other is flink:
                     counts = results(broker, app), results(broker, f"java-{app}")
                     assert counts[0] == counts[1] > 0, f"{query} has {counts} results"
                 broker.cli(f"topic delete {app}-results java-{app}-results")
-            name = f"{query} of {events:,} events, thousand per CPU second"
-            yield Figure(name, ours, theirs, withheld=withheld)
+            report(f"{query}, thousand events per CPU second", ours, theirs)
 
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory(dir=INSTALLED) as scratch:
-        report(
-            compare(Path(scratch), sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:])
-        )
+        compare(Path(scratch), sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:])

@@ -7,15 +7,12 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
 from confluent_kafka import Producer
 
-from benchmarks.compare import in_turn, paired
-from benchmarks.figures import Figure, report, spread
+from benchmarks.compare import in_turn, report, spread
 from benchmarks.scram import log_in, steady_logins, tls_context
 from harness.brokers import Highwater, binary
 from harness.half_open import half_open_connections
@@ -28,8 +25,7 @@ SETTINGS: dict[str, object] = {
     "upkeep.retention_check_ms": 50,
 }
 CREATE = "topic create load -c retention.bytes=256MiB -c segment.bytes=32MiB"
-RUN_S = 2
-BENCH = f"bench {{}} --topic load --duration {RUN_S}s --warmup 200ms --format json"
+BENCH = "bench {} --topic load --duration 2s --warmup 200ms --format json"
 STEADY = BENCH.format("produce --rate 5000")
 LOGINS = 1000
 LOGINS_PER_SECOND = 200
@@ -52,22 +48,17 @@ def add_rules(broker: Secured) -> None:
     cli(broker, "admin", "grant app read,write topic load")
 
 
-def cost_of_tls(plain: Highwater, broker: Secured, pairs: int) -> Iterator[Figure]:
-    for verb in ("produce", "consume"):
-        bench = BENCH.format(verb)
-        runs = in_turn(pairs, partial(cli, broker, "app", bench), partial(plain.cli, bench))
-        yield paired(
-            f"{verb}, MB/s with TLS and a login, and without", runs, "megabytes_per_second"
-        )
-
-
-def cost_of_rules(broker: Secured, process: Process, pairs: int) -> Iterator[Figure]:
+def compare(plain: Highwater, broker: Secured, process: Process, pairs: int) -> None:
     """No rule is looked at for an administrator."""
     for verb in ("produce", "consume"):
         bench = f"{BENCH.format(verb)} --broker-pid {process.pid}"
-        runs = in_turn(pairs, *(partial(cli, broker, user, bench) for user in ("app", "admin")))
-        name = f"{verb}, broker s/GB with 10,000 rules, and without"
-        yield paired(name, runs, "broker_cpu_seconds_per_gb")
+        app, admin = (partial(cli, broker, user, bench) for user in ("app", "admin"))
+        for name, field, other in (
+            ("MB/s with TLS and a login", "megabytes_per_second", partial(plain.cli, bench)),
+            ("broker s/GB with 10,000 rules", "broker_cpu_seconds_per_gb", admin),
+        ):
+            figures = ([one[field] for one in side] for side in in_turn(pairs, app, other))
+            report(f"{verb}, {name}, and without", *figures)
 
 
 def login_cpu_ms(broker: Secured, process: Process, tls: ssl.SSLContext | None) -> float:
@@ -98,8 +89,8 @@ def disturb_producer(broker: Secured, process: Process, pairs: int) -> None:
     for name, disturbed in (("logins", beside_logins), ("half-open connections", beside_half_open)):
         sides = in_turn(pairs, disturbed, produce)
         for rank in ("p50", "p99"):
-            title = f"produce, {rank} in ms beside {name}, and alone"
-            report([paired(title, sides, "latency_us", rank, unit=1000)])
+            figures = ([one["latency_us"][rank] / 1000 for one in side] for side in sides)
+            report(f"produce, {rank} in ms beside {name}, and alone", *figures)
     print(f"logins a second: {spread(rates)}")
     print(f"beside half-open connections: whoami {spread(whoami_ms)} ms, +{max(added_mib):.0f} MiB")
 
@@ -128,20 +119,13 @@ def revocation_ms(broker: Secured) -> float:
     return took * 1000
 
 
-@contextmanager
-def plain_and_secured(folder: Path) -> Iterator[tuple[Highwater, Secured, Process]]:
+def on_disk(folder: Path, pairs: int) -> None:
     broker = Secured(folder / "secured")
     with Highwater(folder, settings=SETTINGS) as plain, broker.running(SETTINGS) as process:
         plain.cli(CREATE)
         cli(broker, "admin", CREATE)
         add_rules(broker)
-        yield plain, broker, process
-
-
-def on_disk(folder: Path, pairs: int) -> None:
-    with plain_and_secured(folder) as (plain, broker, process):
-        report(cost_of_tls(plain, broker, pairs))
-        report(cost_of_rules(broker, process, pairs))
+        compare(plain, broker, process, pairs)
         times = [revocation_ms(broker) for _ in range(20)]
         print(f"revocation, ms: median {statistics.median(times):.0f}, worst {max(times):.0f}")
 
