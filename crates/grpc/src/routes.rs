@@ -41,13 +41,17 @@ use crate::unary::{ANY_SIZE, Method};
 
 /// Adds methods to routes. The traits of the protos hold the types of each to its `.proto` file.
 macro_rules! table {
-    ($routes:expr; $($api:ident for $service:expr => { $($name:ident: $call:ident),+ $(,)? })+) => {{
+    (
+        $routes:expr;
+        $($api:ident for $service:expr => { $($name:ident: $call:ident),+ $(,)? })+
+    ) => {{
         let mut routes = $routes;
         $(
             let service = Arc::new($service);
             $(
                 let path = concat!("/highwater.v1.", stringify!($api), "/", stringify!($name));
-                let method = Method::new(&service, |service, request| $api::$call(service, request));
+                let method =
+                    Method::new(&service, |service, request| $api::$call(service, request));
                 routes = method.add_to(routes, path);
             )+
         )+

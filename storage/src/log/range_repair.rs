@@ -159,7 +159,8 @@ impl RangeRepair {
     /// for what was passed over. Blocks.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if it lacks other frames; those of the disk. The damage is still known then.
+    /// [`Error::Invalid`] if it lacks other frames; those of the disk. The damage is still known
+    /// then.
     pub fn finish(self) -> Result<()> {
         let replacement = self.replacement.filter(|_| self.lost.is_empty());
         let replacement = replacement.ok_or_else(|| Error::invalid("frames are still wanted"))?;

@@ -268,8 +268,8 @@ fn dependencies_have_licences_that_we_accept() {
     );
 }
 
-/// An SPDX expression is acceptable when every `AND` part offers at least one licence that `deny.toml`
-/// allows.
+/// An SPDX expression is acceptable when every `AND` part offers at least one licence that
+/// `deny.toml` allows.
 fn is_acceptable(expression: &str) -> bool {
     let policy = std::fs::read_to_string(root().join("deny.toml")).expect("deny.toml");
     let policy: toml::Table = policy.parse().expect("TOML");
