@@ -7,20 +7,21 @@ import json
 import os
 import re
 import resource
-import statistics
 import struct
 import sys
 import tempfile
 import time
-from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import partial, reduce
+from operator import getitem
 from pathlib import Path
 from typing import Any
 
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
+from benchmarks.figures import Figure, Withheld, report
 from harness.brokers import binary, format_apache_kafka
 from harness.processes import INSTALLED, Process, allow_many_connections, connect, free_address, run
 from harness.rdkafka import Client, result
@@ -28,6 +29,7 @@ from harness.rdkafka import Client, result
 RECORDS = 500_000
 RECORD_BYTES = 1024
 MEGABYTES = RECORDS * RECORD_BYTES / 1e6
+JAVA_PRODUCER, NATIVE_PRODUCER = "Java, produce", "librdkafka, produce"
 IDLE_CONNECTIONS = 5000
 IN_FLIGHT = 64
 JAVA = ["java", "-Dorg.slf4j.simpleLogger.logFile=System.out", "-cp", f"{INSTALLED}/kafka/jars/*"]
@@ -41,6 +43,10 @@ PROMPT_RETENTION = [
     "--override=log.retention.check.interval.ms=100",
     "--override=log.initial.task.delay.ms=0",
 ]
+# Kafka's JVM needs this long under a load of many requests before it is at its best.
+JVM_WARM_UP_S = 60
+# Large batches make few requests, and fill the disk quickly.
+LARGE_BATCHES_SHARE_OF_WARM_UP = 1 / 6
 
 
 @dataclass
@@ -56,6 +62,16 @@ def kafka_server(folder: Path, *options: str) -> Iterator[Broker]:
     command = [*JAVA, *SERVER_OPTIONS, "kafka.Kafka", config, *options]
     with Process(folder / "kafka.log", *command) as process:
         process.wait_for_output("Kafka Server started")
+        yield Broker(address, process)
+
+
+@contextmanager
+def highwater_server(folder: Path, grpc: str) -> Iterator[Broker]:
+    """A `highwater dev` with Kafka's port, and gRPC at `grpc`."""
+    address = free_address()
+    dev = f"dev --data-dir {folder}/data --listen {grpc} --kafka-listen {address}"
+    with Process(folder / "highwater.log", binary("highwater"), *dev.split()) as process:
+        process.wait_for_output("ready 127.0.0.1:")
         yield Broker(address, process)
 
 
@@ -86,21 +102,23 @@ def librdkafka(verb: str) -> Workload:
 
 
 def in_turn(pairs: int, *sides: Callable[[], str], warm_up: int = 1) -> list[list[Any]]:
-    """The JSON that two sides return after `warm_up` pairs. They take turns at going first."""
+    """The JSON objects that two sides return after `warm_up` pairs. They take turns at going first.
+
+    An object that does not say what the host `withheld` gets that of its whole call.
+    """
     results: list[list[Any]] = [[], []]
     for pair in range(warm_up + pairs):
         for side in (pair % 2, 1 - pair % 2):
-            results[side].append(json.loads(sides[side]()))
+            withheld = Withheld()
+            measured = json.loads(sides[side]())
+            results[side].append({"withheld": withheld.cores(), **measured})
     return [side[warm_up:] for side in results]
 
 
-def spread(values: list[float]) -> str:
-    return f"{statistics.median(values):.2f} ({min(values):.2f}-{max(values):.2f})"
-
-
-def report(name: str, ours: list[float], theirs: list[float]) -> None:
-    ratios = [one / other for one, other in zip(ours, theirs, strict=True)]
-    print(f"| {name} | {spread(ours)} | {spread(theirs)} | {spread(ratios)} |", flush=True)
+def paired(name: str, runs: list[list[Any]], *path: str, unit: float = 1) -> Figure:
+    """The field at `path` in the results of `in_turn`, as a multiple of `unit`."""
+    ours, theirs = ([reduce(getitem, path, one) / unit for one in side] for side in runs)
+    return Figure(name, ours, theirs, withheld=[one["withheld"] for side in runs for one in side])
 
 
 def new_topic(broker: Broker, config: dict[str, str]) -> str:
@@ -126,22 +144,47 @@ def measure(broker: Broker, workload: Workload, topic: str) -> dict[str, float]:
 
 
 def compare(
-    brokers: list[Broker], pairs: int, workloads: dict[str, Workload], keep: list[str] | None = None
-) -> None:
-    """Each run has a new topic, unless `keep` names one for each broker."""
-    figures: dict[str, list[list[float]]] = defaultdict(lambda: [[], []])
-    for _ in range(1 + pairs):
-        for side, broker in enumerate(brokers):
-            topic = keep[side] if keep else new_topic(broker, {})
-            for name, workload in workloads.items():
-                for unit, value in measure(broker, workload, topic).items():
-                    figures[f"{name}, {unit}"][side].append(value)
-            if not keep:
-                client = Client(broker.address)
-                result(client.admin.delete_topics([topic]))
-    for name, (ours, theirs) in figures.items():
-        # The first pair warms up.
-        report(name, ours[1:], theirs[1:])
+    brokers: list[Broker],
+    pairs: int,
+    warm_up: float,
+    workloads: Mapping[str, Workload],
+    keep: list[str] | None = None,
+) -> Iterator[Figure]:
+    """Each run has a new topic, unless `keep` names one for each broker.
+
+    Highwater has one run first, and Kafka as many as it takes to fill `warm_up` seconds.
+    """
+
+    def one_run(side: int) -> str:
+        broker = brokers[side]
+        topic = keep[side] if keep else new_topic(broker, {})
+        figures = {name: measure(broker, workload, topic) for name, workload in workloads.items()}
+        if not keep:
+            client = Client(broker.address)
+            result(client.admin.delete_topics([topic]))
+        return json.dumps(figures)
+
+    ours, kafka = partial(one_run, 0), partial(one_run, 1)
+    warm = time.monotonic() + warm_up
+    while time.monotonic() < warm:
+        kafka()
+    ours()
+    runs = in_turn(pairs, ours, kafka, warm_up=0)
+    for name in workloads:
+        for unit in runs[0][0][name]:
+            yield paired(f"{name}, {unit}", runs, name, unit)
+
+
+def with_defaults(both: list[Broker], pairs: int, warm_up: int) -> Iterator[Figure]:
+    """Both brokers have their default durability: Highwater syncs, Kafka does not."""
+    java = {JAVA_PRODUCER: java_producer, "Java, consume": java_consumer}
+    yield from compare(both, pairs, warm_up, java)
+    shorter = warm_up * LARGE_BATCHES_SHARE_OF_WARM_UP
+    native = {NATIVE_PRODUCER: librdkafka("produce"), "librdkafka, consume": librdkafka("consume")}
+    yield from compare(both, pairs, shorter, native)
+    limited = [new_topic(one, RETENTION) for one in both]
+    at_limit = {f"{NATIVE_PRODUCER} at the retention limit": librdkafka("produce")}
+    yield from compare(both, pairs, shorter, at_limit, limited)
 
 
 def frame(api: int, version: int, body: bytes) -> bytes:
@@ -178,37 +221,30 @@ def raw_producer(broker: Broker, seconds: int) -> float:
     return acknowledged * records * RECORD_BYTES / 1e6 / seconds
 
 
-def compare_protocols(broker: Broker, grpc: str, pairs: int) -> None:
+def compare_protocols(broker: Broker, grpc: str, pairs: int) -> Iterator[Figure]:
     def cli(arguments: str) -> str:
         return run(binary("highwater"), "--brokers", grpc, *arguments.split())
 
     cli("topic create raw -c retention.bytes=512MiB -c segment.bytes=64MiB")
-    by_kafka, by_grpc = [], []
-    for _ in range(1 + pairs):
-        by_kafka.append(raw_producer(broker, 2))
-        figures = cli("bench produce --raw --topic raw --duration 2s --warmup 0s --format json")
-        by_grpc.append(json.loads(figures)["megabytes_per_second"])
-    report("Kafka's protocol against gRPC, MB/s", by_kafka[1:], by_grpc[1:])
+    runs = in_turn(
+        pairs,
+        lambda: json.dumps({"megabytes_per_second": raw_producer(broker, 2)}),
+        lambda: cli("bench produce --raw --topic raw --duration 2s --warmup 0s --format json"),
+    )
+    yield paired("Kafka's protocol against gRPC, MB/s", runs, "megabytes_per_second")
 
 
 def main(folder: Path, pairs: int) -> None:
-    grpc, address = free_address(), free_address()
-    dev = f"dev --data-dir {folder}/data --listen {grpc} --kafka-listen {address}"
-    with Process(folder / "highwater.log", binary("highwater"), *dev.split()) as process:
-        process.wait_for_output("ready 127.0.0.1:")
-        ours = Broker(address, process)
+    grpc = free_address()
+    with highwater_server(folder, grpc) as ours:
         print(f"{IDLE_CONNECTIONS} idle connections: {idle_kib(ours):.1f} KiB each")
-        compare_protocols(ours, grpc, pairs)
+        report(compare_protocols(ours, grpc, pairs))
         with kafka_server(folder, *PROMPT_RETENTION) as kafka:
             both = [ours, kafka]
-            compare(both, pairs, {"Java, produce": java_producer, "Java, consume": java_consumer})
-            verbs = ("produce", "consume")
-            compare(both, pairs, {f"librdkafka, {verb}": librdkafka(verb) for verb in verbs})
-            limited = [new_topic(one, RETENTION) for one in both]
-            compare(both, pairs, {"librdkafka, at retention": librdkafka("produce")}, limited)
+            report(with_defaults(both, pairs, JVM_WARM_UP_S))
             synced = [new_topic(ours, {}), new_topic(kafka, {"flush.messages": "1"})]
-            # A run against Kafka takes half a minute here.
-            compare(both, min(pairs, 3), {"Java, both synced": java_producer}, synced)
+            # A run against Kafka takes half a minute here, so one warms it up.
+            report(compare(both, min(pairs, 3), 1, {"Java, both synced": java_producer}, synced))
 
 
 if __name__ == "__main__":

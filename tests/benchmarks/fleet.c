@@ -93,13 +93,14 @@ int main(int argc, char **argv) {
     begin_us = start + warmup * 1000000L;
     end_us = begin_us + seconds * 1000000L;
     int begun = 0;
-    for (long n = 0;; n++) {
-        long now = now_us(), due = rate ? start + n * 1000000 / rate : now;
+    long sent = 0;
+    for (;; sent++) {
+        long now = now_us(), due = rate ? start + sent * 1000000 / rate : now;
         if (!begun && now >= begin_us) begun = 1, puts("begin"), fflush(stdout);
         if (now >= end_us) break;
         if (due > now) usleep(due - now);
         memcpy(value, &due, sizeof due);
-        rd_kafka_t *k = p[n % producers];
+        rd_kafka_t *k = p[sent % producers];
         unsigned key = rand();
         while (rd_kafka_producev(k, RD_KAFKA_V_TOPIC(topic), RD_KAFKA_V_KEY(&key, sizeof key), RD_KAFKA_V_VALUE(value, bytes),
                                  RD_KAFKA_V_MSGFLAGS(RD_KAFKA_MSG_F_COPY), RD_KAFKA_V_END) == RD_KAFKA_RESP_ERR__QUEUE_FULL)
@@ -108,10 +109,11 @@ int main(int argc, char **argv) {
     }
     puts("end"), fflush(stdout);
     for (int i = 0; i < producers; i++) rd_kafka_flush(p[i], 20000);
-    sleep(2), stop = 1;
+    if (consumers) sleep(2);
+    stop = 1;
     for (int i = 0; i < consumers; i++) pthread_join(threads[i], NULL);
     long n = counted < SAMPLES ? counted : SAMPLES;
     qsort(samples, n, sizeof(int), ascending);
-    printf("{\"records\": %ld, \"failed\": %ld, \"p50_ms\": %.1f, \"p99_ms\": %.1f}\n", (long)counted, (long)failed, samples[n / 2] / 1e3, samples[n * 99 / 100] / 1e3);
+    printf("{\"sent\": %ld, \"records\": %ld, \"failed\": %ld, \"p50_ms\": %.1f, \"p99_ms\": %.1f}\n", sent, (long)counted, (long)failed, samples[n / 2] / 1e3, samples[n * 99 / 100] / 1e3);
     fflush(stdout), _exit(0);
 }

@@ -7,9 +7,10 @@ import resource
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
-from benchmarks.compare import report
+from benchmarks.figures import Figure, Withheld, report
 from harness.brokers import Highwater, binary
 from harness.processes import INSTALLED, Process, run
 
@@ -75,25 +76,37 @@ def kafka_streams(broker: Highwater, query: str, app: str, folder: Path) -> floa
         return program.cpu_seconds()
 
 
-def compare(folder: Path, engine: str, pairs: int, events: int, queries: list[str]) -> None:
+def compare(
+    folder: Path, engine: str, pairs: int, events: int, queries: list[str]
+) -> Iterator[Figure]:
     other = {"streams": kafka_streams, "flink": flink}[engine]
     with Highwater(folder, settings=SETTINGS) as broker:
         example(broker, folder, "--feed", events=events)
         for query in queries:
-            ours, theirs = [], []
+            ours: list[float] = []
+            theirs: list[float] = []
+            withheld = []
             for pair in range(pairs):
                 app = f"{query}-{pair}"
                 broker.cli(f"topic create java-{app}-results")
-                ours.append(events / 1000 / highwater_streams(broker, query, app, folder))
-                theirs.append(events / 1000 / other(broker, query, f"java-{app}", folder))
+                for side, program, name in (
+                    (ours, highwater_streams, app),
+                    (theirs, other, f"java-{app}"),
+                ):
+                    during = Withheld()
+                    side.append(events / 1000 / program(broker, query, name, folder))
+                    withheld.append(during.cores())
                 # Kafka Streams writes updates too, and leaves the last windows open.
                 if other is flink:
                     counts = results(broker, app), results(broker, f"java-{app}")
                     assert counts[0] == counts[1] > 0, f"{query} has {counts} results"
                 broker.cli(f"topic delete {app}-results java-{app}-results")
-            report(f"{query}, thousand events per CPU second", ours, theirs)
+            name = f"{query} of {events:,} events, thousand per CPU second"
+            yield Figure(name, ours, theirs, withheld=withheld)
 
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory(dir=INSTALLED) as scratch:
-        compare(Path(scratch), sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:])
+        report(
+            compare(Path(scratch), sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:])
+        )

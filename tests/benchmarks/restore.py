@@ -12,7 +12,8 @@ from pathlib import Path
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from benchmarks.compare import JAVA_CLIENT, kafka_server, report
+from benchmarks.compare import JAVA_CLIENT, kafka_server
+from benchmarks.figures import Figure, Withheld, report
 from harness.brokers import Highwater, binary
 from harness.processes import INSTALLED, run, wait_for
 
@@ -50,12 +51,14 @@ def compare(ours: Highwater, kafka: str, pairs: int, keys: int = 1_000_000) -> N
 
     fill(ours.bootstrap, keys)
     fill(kafka, keys)
-    crate, java = [], []
+    crate, java, withheld = [], [], Withheld()
     for _ in range(pairs):
         crate.extend(rates(run(binary("examples/restore_figures"), ours.grpc, TOPIC)))
         java.append(rates(with_java(kafka, 3)))
-    report("million keys/s, first read of a JVM", crate, [rounds[0] for rounds in java])
-    report("million keys/s, third read of a JVM", crate, [rounds[-1] for rounds in java])
+    for name, read in (("first", 0), ("third", -1)):
+        theirs = [rounds[read] for rounds in java]
+        title = f"million keys/s, {name} read of a JVM"
+        report([Figure(title, crate, theirs, withheld=[withheld.cores()])])
 
 
 def main(folder: Path) -> None:

@@ -7,12 +7,15 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
 from confluent_kafka import Producer
 
-from benchmarks.compare import in_turn, report, spread
+from benchmarks.compare import in_turn, paired
+from benchmarks.figures import Figure, report, spread
 from benchmarks.scram import log_in, steady_logins, tls_context
 from harness.brokers import Highwater, binary
 from harness.half_open import half_open_connections
@@ -25,7 +28,8 @@ SETTINGS: dict[str, object] = {
     "upkeep.retention_check_ms": 50,
 }
 CREATE = "topic create load -c retention.bytes=256MiB -c segment.bytes=32MiB"
-BENCH = "bench {} --topic load --duration 2s --warmup 200ms --format json"
+RUN_S = 2
+BENCH = f"bench {{}} --topic load --duration {RUN_S}s --warmup 200ms --format json"
 STEADY = BENCH.format("produce --rate 5000")
 LOGINS = 1000
 LOGINS_PER_SECOND = 200
@@ -48,17 +52,22 @@ def add_rules(broker: Secured) -> None:
     cli(broker, "admin", "grant app read,write topic load")
 
 
-def compare(plain: Highwater, broker: Secured, process: Process, pairs: int) -> None:
+def cost_of_tls(plain: Highwater, broker: Secured, pairs: int) -> Iterator[Figure]:
+    for verb in ("produce", "consume"):
+        bench = BENCH.format(verb)
+        runs = in_turn(pairs, partial(cli, broker, "app", bench), partial(plain.cli, bench))
+        yield paired(
+            f"{verb}, MB/s with TLS and a login, and without", runs, "megabytes_per_second"
+        )
+
+
+def cost_of_rules(broker: Secured, process: Process, pairs: int) -> Iterator[Figure]:
     """No rule is looked at for an administrator."""
     for verb in ("produce", "consume"):
         bench = f"{BENCH.format(verb)} --broker-pid {process.pid}"
-        app, admin = (partial(cli, broker, user, bench) for user in ("app", "admin"))
-        for name, field, other in (
-            ("MB/s with TLS and a login", "megabytes_per_second", partial(plain.cli, bench)),
-            ("broker s/GB with 10,000 rules", "broker_cpu_seconds_per_gb", admin),
-        ):
-            figures = ([one[field] for one in side] for side in in_turn(pairs, app, other))
-            report(f"{verb}, {name}, and without", *figures)
+        runs = in_turn(pairs, *(partial(cli, broker, user, bench) for user in ("app", "admin")))
+        name = f"{verb}, broker s/GB with 10,000 rules, and without"
+        yield paired(name, runs, "broker_cpu_seconds_per_gb")
 
 
 def login_cpu_ms(broker: Secured, process: Process, tls: ssl.SSLContext | None) -> float:
@@ -89,8 +98,8 @@ def disturb_producer(broker: Secured, process: Process, pairs: int) -> None:
     for name, disturbed in (("logins", beside_logins), ("half-open connections", beside_half_open)):
         sides = in_turn(pairs, disturbed, produce)
         for rank in ("p50", "p99"):
-            figures = ([one["latency_us"][rank] / 1000 for one in side] for side in sides)
-            report(f"produce, {rank} in ms beside {name}, and alone", *figures)
+            title = f"produce, {rank} in ms beside {name}, and alone"
+            report([paired(title, sides, "latency_us", rank, unit=1000)])
     print(f"logins a second: {spread(rates)}")
     print(f"beside half-open connections: whoami {spread(whoami_ms)} ms, +{max(added_mib):.0f} MiB")
 
@@ -119,13 +128,20 @@ def revocation_ms(broker: Secured) -> float:
     return took * 1000
 
 
-def on_disk(folder: Path, pairs: int) -> None:
+@contextmanager
+def plain_and_secured(folder: Path) -> Iterator[tuple[Highwater, Secured, Process]]:
     broker = Secured(folder / "secured")
     with Highwater(folder, settings=SETTINGS) as plain, broker.running(SETTINGS) as process:
         plain.cli(CREATE)
         cli(broker, "admin", CREATE)
         add_rules(broker)
-        compare(plain, broker, process, pairs)
+        yield plain, broker, process
+
+
+def on_disk(folder: Path, pairs: int) -> None:
+    with plain_and_secured(folder) as (plain, broker, process):
+        report(cost_of_tls(plain, broker, pairs))
+        report(cost_of_rules(broker, process, pairs))
         times = [revocation_ms(broker) for _ in range(20)]
         print(f"revocation, ms: median {statistics.median(times):.0f}, worst {max(times):.0f}")
 

@@ -16,14 +16,17 @@ from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
-from benchmarks.compare import JAVA_CLIENT, kafka_server, spread
+from benchmarks.compare import JAVA_CLIENT, kafka_server
 from benchmarks.dev import RECYCLING, scratch
+from benchmarks.figures import Figure, Withheld, report
 from harness.brokers import Highwater, binary
 from harness.java import tool
 from harness.processes import run
 
 Figures = dict[str, float]
 COLD_RECORDS_PER_SECOND = 20_000
+SHORT_PROBE = "--probe-time 200ms --probe-size 4MiB"
+ABOVE_LIMITS = "one in flight above a sync and a round trip, us"
 
 
 @contextmanager
@@ -60,7 +63,7 @@ def stalls(spikes: list[Any]) -> Figures:
 
 
 def probe_disk(folder: Path, seconds: int) -> Any:
-    probe = f"--probe-time 200ms --probe-size 4MiB --probe-tail-time {min(seconds // 2, 20)}"
+    probe = f"{SHORT_PROBE} --probe-tail-time {min(max(seconds // 2, 1), 20)}"
     return highwater(f"bench disk --data-dir {folder} {probe}")
 
 
@@ -75,7 +78,7 @@ def end_to_end(disk: Any, brokers: Highwater, options: str, seconds: int) -> Fig
         **stalls(steady["spikes"]),
         **tail("disk", disk["steady_sync_us"]),
         "disk, 64 KiB synced, MB/s": limits["overwrite_sync_64k_mb_s"],
-        "one in flight above a sync and a round trip, us": measured["latency_us"]["p50"] - least,
+        ABOVE_LIMITS: measured["latency_us"]["p50"] - least,
     }
 
 
@@ -204,27 +207,23 @@ CASES = {
 }
 
 
-def stolen_seconds() -> float:
-    """The CPU time that the host has withheld from this virtual machine."""
-    return int(Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
-
-
-def main(runs: int, seconds: int, names: list[str]) -> None:
-    for name in names or CASES:
-        figures = defaultdict(list)
-        # Deleting files keeps the disk busy, so it waits until all runs are over.
-        with scratch() as folder:
-            for number in range(runs):
-                (folder / str(number)).mkdir()
-                began, stolen = time.monotonic(), stolen_seconds()
-                for figure, value in CASES[name](folder / str(number), seconds).items():
-                    figures[figure].append(value)
-                stolen = (stolen_seconds() - stolen) / (time.monotonic() - began)
-                figures["stolen by the host, % of a core"].append(100 * stolen)
-                os.sync()
-        for figure, values in figures.items():
-            print(f"| {name}: {figure} | {spread(values)} |", flush=True)
+def measure(name: str, runs: int, seconds: int) -> dict[str, Figure]:
+    figures, withheld = defaultdict(list), []
+    # Deleting files keeps the disk busy, so it waits until all runs are over.
+    with scratch() as folder:
+        for number in range(runs):
+            (folder / str(number)).mkdir()
+            during = Withheld()
+            for figure, value in CASES[name](folder / str(number), seconds).items():
+                figures[figure].append(value)
+            withheld.append(during.cores())
+            os.sync()
+    return {
+        figure: Figure(f"{name}: {figure}", values, withheld=withheld)
+        for figure, values in figures.items()
+    }
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]), int(sys.argv[2]), sys.argv[3:])
+    for case in sys.argv[3:] or CASES:
+        report(measure(case, int(sys.argv[1]), int(sys.argv[2])).values())

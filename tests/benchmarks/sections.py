@@ -1,0 +1,215 @@
+"""The tables of docs/reference/benchmarks.md and of the README, and how long each is measured."""
+
+import ctypes
+import shutil
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from benchmarks import against, alone, compare, fleet, nexmark, security, tails, transactions
+from benchmarks.dev import scratch
+from benchmarks.figures import Figure, Withheld, median, spread, table, withheld_cell
+from harness.brokers import binary
+from harness.processes import INSTALLED, free_address, run
+
+# Markdown, by the name of the marked block that it fills.
+Blocks = dict[str, str]
+# Room for the logs of `flood` at scale 1, where the brokers take 400 MB/s.
+FLOOD_GB = 30
+
+
+@dataclass(frozen=True)
+class Plan:
+    """What a section is told."""
+
+    command: str
+    scale: float
+    commit: str
+    host: str
+    # The name and the program of the release to compare with.
+    previous: tuple[str, Path] | None
+
+    def scaled(self, amount: int) -> int:
+        return max(1, round(amount * self.scale))
+
+    def at_most(self, amount: int) -> int:
+        """For warm-ups and inputs, which only a trial shortens."""
+        return min(amount, self.scaled(amount))
+
+    def block(self, method: str, *tables: str) -> str:
+        return "\n\n".join([f"`{self.command}` at `{self.commit}`: {method}", *tables])
+
+
+def compared(ours: str, theirs: str, figures: Iterable[Figure]) -> str:
+    return table(["", ours, theirs, "ratio", "withheld"], map(Figure.cells, figures))
+
+
+def kafka_version(project: str = "kafka") -> str:
+    [jar] = (INSTALLED / project / "jars").glob("kafka-clients-*[0-9].jar")
+    return jar.stem.removeprefix("kafka-clients-")
+
+
+def librdkafka_version() -> str:
+    version = ctypes.CDLL("librdkafka.so.1").rd_kafka_version_str
+    version.restype = ctypes.c_char_p
+    return str(version().decode())
+
+
+def host(plan: Plan) -> Blocks:
+    names = {
+        "sync_4k_us_p50": "4 KiB overwritten and synced, us",
+        "overwrite_sync_64k_mb_s": "64 KiB overwritten and synced, MB/s",
+        "overwrite_sync_1m_mb_s": "1 MiB overwritten and synced, MB/s",
+        "sequential_write_mb_s": "a file that grows, MB/s",
+        "loopback_rtt_us_p50": "a round trip over loopback, us",
+    }
+    runs, limits, withheld = plan.scaled(3), [], []
+    for _ in range(runs):
+        with scratch() as folder:
+            during = Withheld()
+            probe = tails.highwater(f"bench disk --data-dir {folder} --probe-time 300ms")
+            limits.append(probe["limits"])
+            withheld.append(during.cores())
+    rows = [[name, spread([one[key] for one in limits])] for key, name in names.items()]
+    rows.append(["withheld", withheld_cell(withheld)])
+    java = run("java", "--version").splitlines()[0]
+    method = f"{runs} runs of `highwater bench disk`.\nThe host has {plan.host}. Java is {java}."
+    return {"host": plan.block(method, table(["limit of the machine", ""], rows))}
+
+
+def everyday_loads(plan: Plan) -> Blocks:
+    free_gb, needed_gb = shutil.disk_usage(INSTALLED).free / 1e9, FLOOD_GB * plan.scale**2
+    assert free_gb > needed_gb, f"free {needed_gb - free_gb:.0f} GB more under {INSTALLED}"
+    pairs, seconds, warm_up = plan.scaled(5), plan.scaled(4), plan.at_most(compare.JVM_WARM_UP_S)
+    loads = dict(fleet.compare(warm_up, seconds, pairs, ["keyed", "services", "bulk", "flood"]))
+    headline, figures = [], list[Figure]()
+    for name, of_load in loads.items():
+        load, shown = fleet.LOADS[name], dict(zip(fleet.UNITS, of_load, strict=True))
+        if not load.records_per_second:
+            # It would only tell how long the producer's queue is.
+            del shown["p99 ms"]
+        cells = {unit: f"{median(one.ours)} / {median(one.theirs)}" for unit, one in shown.items()}
+        medians = [cells.get(unit, "") for unit in fleet.UNITS]
+        headline.append([f"`{name}`: {load}", *medians, withheld_cell(of_load[0].withheld)])
+        figures += shown.values()
+    kafka = f"Kafka {kafka_version()}"
+    runs = f"{pairs} pairs of {seconds} s with librdkafka {librdkafka_version()}"
+    warmed = ", ".join(f"{fleet.LOADS[name].warm_up(warm_up)} s of `{name}`" for name in loads)
+    method = f"{runs}.\nBefore the pairs of each load, Kafka had {warmed}."
+    described = table(["load", ""], ([f"`{name}`", str(fleet.LOADS[name])] for name in loads))
+    return {
+        "fleet": plan.block(method, described, compared("Highwater", kafka, figures)),
+        "fleet-headline": plan.block(
+            f"medians of {runs}, as Highwater / {kafka}.\nThe host has {plan.host}.",
+            table(["load", *fleet.UNITS, "withheld"], headline),
+        ),
+    }
+
+
+def previous_release(plan: Plan) -> Blocks:
+    assert plan.previous, "name the release to compare with: --previous NAME PROGRAM"
+    (name, program), pairs = plan.previous, plan.scaled(10)
+    figures = [
+        figure
+        for workload in ("durable", "consume")
+        for figure in against.compare(program, pairs, workload)
+    ]
+    method = f"{pairs} pairs of {against.RUN_MS} ms, after {against.WARM_UP_PAIRS} that warm up."
+    return {"previous": plan.block(method, compared("this build", f"`{name}`", figures))}
+
+
+def kafkas_clients(plan: Plan) -> Blocks:
+    pairs, warm_up = plan.scaled(3), plan.at_most(compare.JVM_WARM_UP_S // 2)
+    with (
+        scratch() as folder,
+        compare.highwater_server(folder, free_address()) as ours,
+        compare.kafka_server(folder, *compare.PROMPT_RETENTION) as kafka,
+    ):
+        figures = {one.name: one for one in compare.with_defaults([ours, kafka], pairs, warm_up)}
+    shorter = warm_up * compare.LARGE_BATCHES_SHARE_OF_WARM_UP
+    method = (
+        f"{pairs} pairs, with librdkafka {librdkafka_version()}.\nKafka first had at least "
+        f"{warm_up} s of Java's runs, and {shorter:.0f} s of each kind of librdkafka's."
+    )
+    sides = "Highwater", f"Kafka {kafka_version()}"
+    names = compare.JAVA_PRODUCER, compare.NATIVE_PRODUCER
+    producers = [figures[f"{name}, MB/s"] for name in names]
+    return {
+        "clients": plan.block(method, compared(*sides, figures.values())),
+        "clients-headline": plan.block(
+            f"{pairs} pairs on one new partition, median (least-most).", compared(*sides, producers)
+        ),
+    }
+
+
+def own_client(plan: Plan) -> Blocks:
+    runs, seconds = plan.scaled(3), plan.scaled(2)
+    measured = alone.one_broker(runs, seconds)
+    rows = [[name, f"`{alone.WORKLOADS[name]}`", *cells] for name, cells in measured.items()]
+    headline = [[name, *measured[name]] for name in (alone.GROWING, alone.RECYCLING)]
+    method = f"{runs} runs of {seconds} s, each after {alone.WARM_UP_S} s of warm-up."
+    replicated = compared("3 replicas", "1 replica", alone.three_brokers(runs, seconds))
+    return {
+        "alone": plan.block(method, table(["", "`bench --embedded`", *alone.COLUMNS], rows)),
+        "alone-replicated": plan.block(f"{runs} pairs of {seconds} s.", replicated),
+        "alone-headline": plan.block(
+            method, table(["one partition, records of 1 KiB", *alone.COLUMNS], headline)
+        ),
+    }
+
+
+def latency_tails(plan: Plan) -> Blocks:
+    runs, seconds = plan.scaled(3), plan.scaled(6)
+    cases = [tails.measure(case, runs, seconds) for case in ("steady", "replicated")]
+    names = {
+        "records/s": "records/s",
+        "end to end p50, ms": "p50 ms",
+        "end to end p99, ms": "p99 ms",
+        "end to end p999, ms": "p99.9 ms",
+        "disk p99, ms": "the disk's p99 ms",
+        "disk p999, ms": "the disk's p99.9 ms",
+        tails.ABOVE_LIMITS: "one record in flight: p50 above a sync and a round trip, us",
+    }
+    rows = [[name, *(spread(case[key].ours) for case in cases)] for key, name in names.items()]
+    rows.append(["withheld", *(withheld_cell(case["records/s"].withheld) for case in cases)])
+    columns = ["", "`steady`: one broker", "`replicated`: three brokers"]
+    return {"tails": plan.block(f"{runs} runs of {seconds} s.", table(columns, rows))}
+
+
+def transaction_rates(plan: Plan) -> Blocks:
+    runs, warm_up = plan.scaled(3), plan.at_most(transactions.WARM_UP_ROUNDS)
+    figures = compared("Highwater", "the other side", transactions.compare(runs, warm_up))
+    method = f"{runs} runs of 1 s; Java's client and Kafka {kafka_version()} had {warm_up} first."
+    return {"transactions": plan.block(method, figures)}
+
+
+def stream_processing(plan: Plan) -> Blocks:
+    program = binary("examples/nexmark")
+    assert program.exists(), f"{program} is missing: cargo build --release --example nexmark"
+    pairs, events = plan.scaled(1), plan.at_most(10_000_000)
+    with scratch() as folder:
+        figures = list(nexmark.compare(folder, "streams", pairs, events, ["q0"]))
+    sides = "`highwater-streams`", f"Kafka Streams {kafka_version('streams')}"
+    method = "one pair." if pairs == 1 else f"{pairs} pairs."
+    return {"streams": plan.block(method, compared(*sides, figures))}
+
+
+def tls_and_logins(plan: Plan) -> Blocks:
+    pairs = plan.scaled(3)
+    with scratch() as folder, security.plain_and_secured(folder) as (plain, secured, _):
+        figures = compared("secured", "plain", security.cost_of_tls(plain, secured, pairs))
+    return {"security": plan.block(f"{pairs} pairs of {security.RUN_S} s.", figures)}
+
+
+# The most important first, so that a run which is cut short has those.
+SECTIONS: dict[str, Callable[[Plan], Blocks]] = {
+    "host": host,
+    "fleet": everyday_loads,
+    "previous": previous_release,
+    "alone": own_client,
+    "clients": kafkas_clients,
+    "tails": latency_tails,
+    "transactions": transaction_rates,
+    "streams": stream_processing,
+    "security": tls_and_logins,
+}
