@@ -26,6 +26,7 @@ pub struct Catalog {
     version: u64,
     topics: BTreeMap<TopicId, CatalogTopic>,
     by_name: BTreeMap<String, TopicId>,
+    owners: BTreeSet<String>,
 }
 
 impl Catalog {
@@ -40,7 +41,18 @@ impl Catalog {
             version,
             topics,
             by_name,
+            owners: BTreeSet::new(),
         }
+    }
+
+    /// With the groups that are the owner of a topic.
+    #[must_use]
+    pub fn with_owners(self, owners: BTreeSet<String>) -> Self {
+        Self { owners, ..self }
+    }
+
+    pub(super) fn is_owner(&self, group: &str) -> bool {
+        self.owners.contains(group)
     }
 
     /// Version of the metadata. Catalogs of one version are equal; a higher one is newer.

@@ -63,7 +63,10 @@ fn catalog_of(image: &ClusterImage) -> Catalog {
         };
         (topic.id, named)
     };
-    Catalog::new(image.version(), image.client_topics().map(topic))
+    let owners = image
+        .client_topics()
+        .filter_map(|it| it.config.owner.clone());
+    Catalog::new(image.version(), image.client_topics().map(topic)).with_owners(owners.collect())
 }
 
 /// Which of `count` coordinators owns the group. The result never changes, because `count` is

@@ -23,13 +23,17 @@ impl CoordinatorMachine {
     ) -> Decision<Response> {
         let retention_ms = i64::try_from(retention_ms).unwrap_or(i64::MAX);
         let until_ms = now.0.saturating_sub(retention_ms);
-        let expired = self.applied.groups.iter().filter_map(|(id, entry)| {
-            let change = self
-                .expire_unused_group(id, &entry.offsets, until_ms)
-                .or_else(|| self.expire_unread_topics(id, &entry.offsets, catalog, until_ms))?;
-            let group = Arc::clone(id);
-            Some(Event { group, change })
-        });
+        // The state in a group's own topics is worthless without the offsets that it was made at.
+        let groups = self.applied.groups.iter();
+        let expired = groups
+            .filter(|(id, _)| !catalog.is_owner(id))
+            .filter_map(|(id, entry)| {
+                let change = self
+                    .expire_unused_group(id, &entry.offsets, until_ms)
+                    .or_else(|| self.expire_unread_topics(id, &entry.offsets, catalog, until_ms))?;
+                let group = Arc::clone(id);
+                Some(Event { group, change })
+            });
         let events: Vec<_> = expired.take(GROUPS_PER_ENTRY).collect();
         let response = if events.len() == GROUPS_PER_ENTRY {
             Response::More

@@ -86,10 +86,11 @@ impl script::Stage for Coordinator {
             "expire-offsets" => {
                 let retention_ms = command.number(0)?;
                 let trusted = self.now();
+                let owners = command.argument(1).into_iter().map(String::from).collect();
                 self.say_or_fail(Command::ExpireOffsets {
                     retention_ms,
                     trusted,
-                    catalog: self.catalog(),
+                    catalog: Arc::new(Arc::unwrap_or_clone(self.catalog()).with_owners(owners)),
                 })
             }
             "delete" => {
