@@ -60,9 +60,27 @@ impl Admin {
         group: &str,
         offsets: &[(String, u32, Offset)],
     ) -> Result<(), Error> {
-        let to_commit = |(topic, partition, offset): &(String, u32, Offset)| v1::OffsetToCommit {
-            partition: Some(named(topic, *partition)),
-            offset: offset.0,
+        let commits = offsets.iter().map(|(topic, partition, offset)| {
+            let (topic, partition) = (topic.as_str().into(), *partition);
+            (crate::TopicPartition { topic, partition }, *offset).into()
+        });
+        self.set_group_commits(group, &Vec::from_iter(commits))
+            .await
+    }
+
+    /// Like [`Admin::set_group_offsets`], with the metadata of each offset.
+    ///
+    /// # Errors
+    /// As [`Admin::set_group_offsets`].
+    pub async fn set_group_commits(
+        &self,
+        group: &str,
+        offsets: &[crate::OffsetCommit],
+    ) -> Result<(), Error> {
+        let to_commit = |commit: &crate::OffsetCommit| v1::OffsetToCommit {
+            partition: Some(named(&commit.partition.topic, commit.partition.partition)),
+            offset: commit.offset.0,
+            metadata: commit.metadata.clone(),
             ..Default::default()
         };
         let request = v1::CommitOffsetsRequest {
