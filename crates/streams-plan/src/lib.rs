@@ -2,12 +2,14 @@
 //!
 //! Tools use this crate to inspect an app without building the stream processor. An app's consumer
 //! group has the app's name. Its plan topic is compacted, has one partition and holds JSON: a
-//! [`Plan`] under [`PLAN_KEY`], and a [`TaskStatus`] under each [`task_key`].
+//! [`Plan`] under [`PLAN_KEY`], and a [`TaskReport`] under each [`task_key`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+pub mod state_log;
 
 /// The names of the topics that an app creates.
 pub mod topics {
@@ -34,6 +36,18 @@ pub mod topics {
     /// Events that are repartitioned for a step.
     pub fn moved(app: &str, step: &str) -> String {
         format!("{app}-{step}-moved")
+    }
+
+    /// How far the app has written an output topic, as [`super::OutputWatermarks`] in JSON.
+    pub fn watermarks(app: &str, output: &str) -> String {
+        format!("{app}-watermarks.{output}")
+    }
+
+    /// The app and the output that a name of [`watermarks`] stands for.
+    pub fn parse_watermarks(name: &str) -> Option<(&str, &str)> {
+        // The name of an app has no dot.
+        let (first, output) = name.split_once('.')?;
+        Some((first.strip_suffix("-watermarks")?, output))
     }
 }
 
@@ -62,6 +76,8 @@ pub mod headers {
     pub const ENCODING: &str = "highwater.app.encoding";
     /// On a record that a replay has sent back. Its value is empty.
     pub const REPLAYED: &str = "highwater.app.replayed";
+    /// On a record of a moved topic: `TOPIC/PARTITION/OFFSET` of the record that it stems from.
+    pub const PLACE: &str = "highwater.app.place";
     /// The time of a late event, in milliseconds since 1970.
     pub const TIME: &str = "highwater.app.time";
     /// The watermark that a late event met, in milliseconds since 1970.
@@ -70,6 +86,9 @@ pub mod headers {
 
 /// The version of [`Plan`] and of the records in an app's other topics.
 pub const VERSION: u32 = 1;
+
+/// The [`Plan::version`] while a savepoint is restored. No program starts on it.
+pub const RESTORING: u32 = u32::MAX;
 
 /// The key of the [`Plan`]. Without this record the app starts as a new one.
 pub const PLAN_KEY: &str = "plan";
@@ -108,6 +127,20 @@ pub struct Plan {
     /// The topics that each copy holds whole, as a table. Empty in a plan of 0.1.1.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub everywhere: BTreeSet<String>,
+    /// The upgrades that have added steps which need old records, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fills: Vec<Fill>,
+}
+
+/// An upgrade after which tasks read old records once more, for the new steps alone.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fill {
+    /// Higher than that of each earlier upgrade. A task commits it when it has read the records.
+    pub epoch: u64,
+    /// The steps that need the records.
+    pub steps: BTreeSet<String>,
+    /// All steps with state, and all moved topics, that the upgrade has added.
+    pub added: BTreeSet<String>,
 }
 
 impl Plan {
@@ -250,6 +283,47 @@ pub struct StepState {
     pub formats: Vec<BTreeSet<u32>>,
     /// False if the program no longer has the step. The state is kept.
     pub is_used: bool,
+    /// The stores whose keys are pairs that end in the event's key. `None` in a plan of 0.1.1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paired_stores: Option<BTreeSet<u8>>,
+}
+
+/// What the tasks of one copy promise about a topic that they write.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OutputWatermarks {
+    /// The id of that topic.
+    pub topic_id: String,
+    /// The number of tasks of each stage that writes it.
+    pub stages: BTreeMap<String, u32>,
+    /// For each of its partitions an offset. What a task writes from there on is not older than the
+    /// task's watermark, except for events that were out of order already.
+    pub ends: Vec<u64>,
+    /// The copy's tasks.
+    pub tasks: Vec<TaskWatermark>,
+}
+
+/// A part of [`OutputWatermarks`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskWatermark {
+    /// The task's stage.
+    pub stage: String,
+    /// The task's partition number.
+    pub partition: u32,
+    /// Its watermark at the output, in milliseconds since 1970.
+    pub watermark_ms: i64,
+    /// Its inputs are idle. That holds for a few seconds, so an idle task repeats it.
+    pub is_idle: bool,
+}
+
+/// The record under a [`task_key`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskReport {
+    /// The task's figures.
+    #[serde(flatten)]
+    pub status: TaskStatus,
+    /// Sentences about what an operator should know, such as a function that does not return.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// What the owner of a task reported last.
@@ -296,7 +370,7 @@ pub enum HoldReason {
     Oldest,
     /// Nothing arrives, and its leader has not confirmed that there is nothing to read.
     Unconfirmed,
-    /// All inputs are quiet, and none had a recent event.
+    /// It is quiet and has had no recent event, so its time does not follow the clock.
     NoRecentEvents,
     /// It belongs to a moved topic, and a task that writes to it is behind.
     Upstream {
@@ -312,10 +386,7 @@ impl fmt::Display for HoldReason {
             Self::Unconfirmed => {
                 f.write_str("its leader does not answer, or a transaction is open in it")
             }
-            Self::NoRecentEvents => f.write_str(
-                "all inputs are quiet and none had a recent event, so time does not follow the \
-                 clock",
-            ),
+            Self::NoRecentEvents => f.write_str("it is quiet and has had no recent event"),
             Self::Upstream { task } => write!(f, "it waits for task {task} of the stage before"),
         }
     }

@@ -1,0 +1,91 @@
+//! The keys of a state log.
+//!
+//! ```text
+//! an entry:           step name | '/' | store, one digit | '/' and the key, unless it is null
+//! a part of one:      "/part/" | number | '/' | the entry's key
+//! of the task itself: any other that begins with '/'
+//! ```
+
+use crate::Plan;
+
+/// The task's watermark in milliseconds since 1970, as text. A task begins with it if none of its
+/// inputs has one, as after an upgrade that has put a moved topic before its steps.
+pub const WATERMARK_KEY: &[u8] = b"/watermark";
+
+/// What a record of a state log belongs to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Owner {
+    /// The task that wrote it.
+    Task,
+    /// The events with this key, which is `None` if it is null.
+    Key(Option<Vec<u8>>),
+}
+
+/// `None` if the plan does not tell, because a program of 0.1.1 wrote the step last.
+pub fn owner(plan: &Plan, mut key: &[u8]) -> Option<Owner> {
+    if let Some(numbered) = key.strip_prefix(b"/part/") {
+        key = split(numbered, b'/')?.1;
+    }
+    let (step, rest) = split(key, b'/')?;
+    if step.is_empty() {
+        return Some(Owner::Task);
+    }
+    let state = plan.state.get(str::from_utf8(step).ok()?)?;
+    let store = rest.first()?.checked_sub(b'0')?;
+    let key = rest.get(2..);
+    if !state.paired_stores.as_ref()?.contains(&store) {
+        return Some(Owner::Key(key.map(Vec::from)));
+    }
+    Some(Owner::Key(second_of_pair(key?)))
+}
+
+fn split(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
+    let at = bytes.iter().position(|byte| *byte == separator)?;
+    Some((&bytes[..at], &bytes[at + 1..]))
+}
+
+/// A pair is its parts with `,` between them, `\` before a `,` or `\` in a part, and `\N` for null.
+fn second_of_pair(pair: &[u8]) -> Option<Vec<u8>> {
+    let (mut part, mut bytes) = (Some(Vec::new()), pair.iter().copied());
+    while let Some(byte) = bytes.next() {
+        match (byte, (byte == b'\\').then(|| bytes.next()).flatten()) {
+            (b',', _) => part = Some(Vec::new()),
+            (_, Some(b'N')) => part = None,
+            (byte, escaped) => part.get_or_insert_default().push(escaped.unwrap_or(byte)),
+        }
+    }
+    part
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::StepState;
+
+    #[test]
+    fn each_form_of_key_has_its_owner() {
+        let step = |paired_stores| StepState {
+            paired_stores,
+            ..StepState::default()
+        };
+        let steps = [("new", step(Some([1].into()))), ("old", step(None))];
+        let plan = Plan {
+            state: steps.map(|(name, state)| (name.to_owned(), state)).into(),
+            ..Plan::default()
+        };
+        let key = |text: &str| Some(Owner::Key(Some(text.into())));
+        for (stored, expected) in [
+            (r"new/0/a,b/c", key("a,b/c")),
+            (r"new/0/", key("")),
+            (r"new/0", Some(Owner::Key(None))),
+            (r"new/1/7,a\,\\N", key(r"a,\N")),
+            (r"new/1/x\,y,z", key("z")),
+            (r"new/1/7,\N", Some(Owner::Key(None))),
+            (r"/part/2/new/1/7,a", key("a")),
+            (r"/watermarks/topic", Some(Owner::Task)),
+            (r"old/0/a", None),
+        ] {
+            assert_eq!(owner(&plan, stored.as_bytes()), expected, "{stored}");
+        }
+    }
+}
