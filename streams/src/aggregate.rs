@@ -74,6 +74,61 @@ impl<V> Retract<V> for Count {
     }
 }
 
+/// Combines values with a function: the first with the second, the result with the third, and so
+/// on.
+pub fn reduce<V, F: Fn(V, V) -> V>(combine: F) -> Reduce<F> {
+    Reduce(combine)
+}
+
+/// See [`reduce`].
+pub struct Reduce<F>(F);
+
+impl<V: Value + Stored, F: Fn(V, V) -> V + Send + Sync + 'static> Aggregate<V> for Reduce<F> {
+    /// An `Option` would lose a value that is `None` itself.
+    type State = Vec<V>;
+    type Output = V;
+
+    fn start(&self) -> Vec<V> {
+        Vec::with_capacity(1)
+    }
+    fn add(&self, state: &mut Vec<V>, value: &V, _: Time) {
+        let reduced = match state.pop() {
+            Some(so_far) => self.0(so_far, value.clone()),
+            None => value.clone(),
+        };
+        state.push(reduced);
+    }
+    fn merge(&self, state: &mut Vec<V>, later: Vec<V>) {
+        for value in &later {
+            self.add(state, value, Time::MIN);
+        }
+    }
+    fn finish(&self, state: &Vec<V>) -> V {
+        state[0].clone()
+    }
+}
+
+/// An initial state and a function that adds a value to it. Sessions cannot use it.
+pub(crate) struct Fold<S, F>(pub(crate) S, pub(crate) F);
+
+impl<V, S: Value + Stored, F: Fn(&mut S, &V) + Send + Sync + 'static> Aggregate<V> for Fold<S, F> {
+    type State = S;
+    type Output = S;
+
+    fn start(&self) -> S {
+        self.0.clone()
+    }
+    fn add(&self, state: &mut S, value: &V, _: Time) {
+        self.1(state, value);
+    }
+    fn merge(&self, _: &mut S, _: S) {
+        unreachable!("`Windowing::fold` refuses sessions")
+    }
+    fn finish(&self, state: &S) -> S {
+        state.clone()
+    }
+}
+
 /// The sum of a number in each value.
 pub fn sum<V, N, F: Fn(&V) -> N>(number: F) -> Sum<F> {
     Sum(number)

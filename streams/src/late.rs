@@ -19,7 +19,7 @@ pub struct Late<V> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LateReason {
-    /// All its windows had closed.
+    /// All its windows had closed, or `sort_by_time` had passed on later events.
     WindowClosed,
     /// Some of its sliding windows had closed. It counts in the others.
     SomeWindowsClosed,

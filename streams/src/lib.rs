@@ -27,9 +27,12 @@
 //! ```
 
 pub mod aggregate;
+mod calls;
 mod dsl;
 mod error;
+mod host;
 mod late;
+mod metadata;
 mod runtime;
 mod state;
 mod steps;
@@ -40,21 +43,35 @@ mod topic;
 mod topology;
 
 pub use aggregate::{Aggregate, Retract};
+pub use calls::{Calls, Failed};
 pub use dsl::{App, Everywhere, Found, Join, OnUnreadable, Regrouped, Stream, Table, Windowing};
 pub use error::{BoxError, Error};
-pub use highwater_client::Client;
+pub use highwater_client::{Client, Compression, Credentials, Header, Tls};
 pub use highwater_streams_plan::{Hold, HoldReason, TaskStatus};
 pub use late::{Late, LateReason};
-pub use runtime::{Backend, Delivery, Running, Status, Summary};
+pub use metadata::{Metadata, Place};
+pub use runtime::{Backend, Delivery, Running, Status, StepStatus, Summary, TableReader};
 pub use state::Stored;
 pub use steps::join::Within;
 pub use steps::pattern::{Match, Pattern};
 pub use steps::process::{Context, Process};
-pub use steps::window::{Session, Sliding, Tumbling, Windowed, Windows};
+pub use steps::window::{Calendar, Session, Sliding, Tumbling, Windowed, Windows};
 pub use testing::{SetAside, TestDriver, TestInput, TestOutput, at};
 pub use time::Time;
-pub use topic::{Codec, Key, Start, Topic, Value};
+pub use topic::{Codec, Fetch, Key, Start, Topic, Value};
 
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/build/streams.md")]
 mod guide {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/build/streams-steps.md")]
+mod steps_guide {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/build/streams-time.md")]
+mod time_guide {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/run/streams-upgrades.md")]
+mod upgrades_guide {}

@@ -22,7 +22,8 @@ pub(crate) async fn measure(name: &str, count: u64) -> Result<(), BoxError> {
     let (input, output) = (format!("{name}-bids"), format!("{name}-results"));
     client.admin().create_topic(NewTopic::new(&input)).await?;
     let app = App::new(name).workers(1);
-    app.stream(&Topic::<u64, Offer>::json(&input).disorder(Duration::ZERO))
+    let events = Topic::<u64, Offer>::json(&input).disorder(Duration::ZERO);
+    app.stream(&events.max_delay(Duration::from_secs(1)))
         .window(Tumbling::of(WINDOW))
         .aggregate(max(|offer: &Offer| offer.price))
         .to(&Topic::json(&output));

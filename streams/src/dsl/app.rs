@@ -7,7 +7,10 @@ use super::{Everywhere, SharedGraph, Stream, Table};
 use crate::runtime::{self, Settings, Until};
 use crate::steps::source;
 use crate::topology::{Graph, Node};
-use crate::{Backend, Client, Delivery, Error, Key, Running, Summary, TestDriver, Topic, Value};
+use crate::{
+    Backend, Client, Compression, Credentials, Delivery, Error, Key, Running, Summary, TestDriver,
+    Tls, Topic, Value,
+};
 
 /// What happens to a record that cannot be decoded, or for which a function fails or panics.
 ///
@@ -107,10 +110,45 @@ impl App {
         self
     }
 
+    /// How long one call of a function may take. A longer one ends this copy with an error that
+    /// names the step, and other copies take its tasks. One minute unless set. For calls that wait
+    /// for something, use [`Stream::map_async`].
+    pub fn max_call_time(mut self, time: Duration) -> Self {
+        self.settings.max_call_time = time;
+        self
+    }
+
+    /// How all that the app writes is compressed: results, moved events and state. Not at all unless
+    /// set.
+    pub fn compression(mut self, compression: Compression) -> Self {
+        self.settings.compression = compression;
+        self
+    }
+
+    /// Serves `/metrics`, `/livez` and `/readyz` over HTTP at an address such as `"0.0.0.0:9400"`.
+    /// They need no login.
+    pub fn http(mut self, address: &str) -> Self {
+        self.settings.http = Some(address.to_owned());
+        self
+    }
+
+    /// Lets [`App::run`] and [`App::run_to_end`] connect with TLS.
+    pub fn tls(mut self, tls: Tls) -> Self {
+        self.settings.tls = Some(tls);
+        self
+    }
+
+    /// Lets [`App::run`] and [`App::run_to_end`] log in.
+    pub fn credentials(mut self, credentials: Credentials) -> Self {
+        self.settings.credentials = Some(credentials);
+        self
+    }
+
     /// Reads each record of a topic as an event.
     ///
-    /// Steps that work by key expect the topic to be partitioned by key, as producers do by
-    /// default. If it is not, call [`Stream::key_by`] first.
+    /// Steps that work by key expect each record in the partition that murmur2 gives for its key,
+    /// as with Highwater's and Kafka's Java producer. The app warns of records that are elsewhere.
+    /// See [`Topic::repartition`].
     ///
     /// A record whose value is null goes to the dead topic, unless the topic has
     /// [`Topic::skip_nulls`].
@@ -159,9 +197,9 @@ impl App {
     }
 
     /// Runs a copy of the app until Ctrl-C or SIGTERM. `brokers` is one or more addresses with
-    /// commas between them. For TLS or a login, use [`App::start`].
+    /// commas between them.
     pub async fn run(self, brokers: &str) -> Result<(), Error> {
-        let client = Client::connect(brokers).await?;
+        let client = self.settings.connect(brokers).await?;
         self.start(&client).await?.until_signal().await.map(drop)
     }
 
@@ -177,7 +215,8 @@ impl App {
     /// A later run continues with the same tables. If it has events for a window that was closed
     /// early in this way, that window gives a second result for them.
     pub async fn run_to_end(self, brokers: &str) -> Result<Summary, Error> {
-        self.run_to_end_on(&Client::connect(brokers).await?).await
+        let client = self.settings.connect(brokers).await?;
+        self.run_to_end_on(&client).await
     }
 
     /// Like [`App::run_to_end`], with a client that is already connected.

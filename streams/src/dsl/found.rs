@@ -33,4 +33,9 @@ impl<K: Key, V: Value> Found<K, V> {
     pub fn named(self, name: &str) -> Self {
         Self(self.0.named(name))
     }
+
+    /// Lets a step that an upgrade adds begin with history. See [`Stream::from_history`].
+    pub fn from_history(self) -> Self {
+        Self(self.0.from_history())
+    }
 }

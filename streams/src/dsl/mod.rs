@@ -4,6 +4,7 @@ mod app;
 mod everywhere;
 mod found;
 mod join;
+mod keyed;
 mod stream;
 mod table;
 mod windowing;

@@ -2,19 +2,15 @@
 
 use std::fmt::Display;
 use std::marker::PhantomData;
-use std::sync::Arc;
 
-use highwater_streams_plan::LATEST;
-
-use super::{Everywhere, Found, Join, SharedGraph, Table, Windowing};
+use super::{Everywhere, SharedGraph};
 use crate::error::Result;
 use crate::state::Upgrade;
-use crate::steps::{
-    RESULTS, fold, join, lookup, moved, pattern, process, sink, stateless, versioned,
-};
+use crate::steps::{RESULTS, moved, sink, stateless};
 use crate::task::{Event, Pass};
+use crate::topic::pattern::is_pattern;
 use crate::topology::{Edge, Node, Port};
-use crate::{Aggregate, Key, Pattern, Process, Stored, Time, Topic, Value, Windows, Within};
+use crate::{Key, Metadata, Stored, Time, Topic, Value};
 
 /// Events, each with a key, a value and a time. Any number of steps may use one stream.
 ///
@@ -60,6 +56,33 @@ impl<K: Key, V: Value> Stream<K, V> {
     ) -> Stream<K, W> {
         self.each("try_map", move |_, value| {
             map(value).map(Some).map_err(|error| error.to_string())
+        })
+    }
+
+    /// Replaces each value, and drops the events for which the function returns `None`.
+    pub fn filter_map<W: Value>(
+        &self,
+        map: impl Fn(V) -> Option<W> + Send + Sync + 'static,
+    ) -> Stream<K, W> {
+        self.each("filter_map", move |_, value| Ok(map(value)))
+    }
+
+    /// Replaces each value, with a function that sees the topic, partition and offset of the event's
+    /// record, and can read and change its headers.
+    ///
+    /// An event keeps these through all steps that make it of one record. A pair of a join has those
+    /// of the event that arrived last. Results of windows and patterns and changes of tables have
+    /// none.
+    pub fn map_with_metadata<W: Value>(
+        &self,
+        map: impl Fn(&K, V, &mut Metadata) -> W + Send + Sync + 'static,
+    ) -> Stream<K, W> {
+        let node = stateless::node("map", vec![self.edge()], move |pass| {
+            stateless::with_metadata::<K, V, W>(pass, &map)
+        });
+        self.add(Node {
+            shows_place: true,
+            ..node
         })
     }
 
@@ -160,26 +183,51 @@ impl<K: Key, V: Value> Stream<K, V> {
         self.clone()
     }
 
-    /// Writes each event to a topic, which is created if it does not exist. The record's timestamp
-    /// is the event's time, or the clock's if the topic would refuse that as too far ahead.
-    pub fn to(&self, topic: &Topic<K, V>) {
-        self.add::<K, V>(sink::node(self.edge(), topic, |value: &V| Some(value)));
+    /// If an upgrade adds the step that made this stream, that step first gets the events that the
+    /// app has read already and that its inputs still have. So do the new steps with state before
+    /// it. The other steps do not see them again, and wait meanwhile.
+    ///
+    /// The step must work by key, and no older step with state may be before it. It gets a moved
+    /// topic of its own.
+    pub fn from_history(&self) -> Self {
+        let mut graph = self.graph.lock();
+        let node = &mut graph.nodes[self.subject];
+        node.wants_history = true;
+        let problem = format!(
+            "`from_history` must directly follow a step that works by key, and follows `{}`",
+            node.name
+        );
+        let is_wrong = !node.is_keyed;
+        graph.problems.extend(is_wrong.then_some(problem));
+        self.clone()
     }
 
-    /// The last value of each key.
-    pub fn latest(&self) -> Table<K, V>
-    where
-        V: Stored,
-    {
-        // Keyed, so that one task decides which value of a key is the last.
-        let node = stateless::node(LATEST, vec![self.movable(false)], |pass| {
-            stateless::each(
-                pass,
-                |_: &Event<K, ()>, value: V| Ok(Some(Some(value))),
-                Event::with,
-            )
-        });
-        Table::new(self.add(node.keyed()))
+    /// Writes each event to a topic, which is created if it does not exist. The record has the
+    /// event's headers. Its timestamp is the event's time, or the clock's if the topic would refuse
+    /// that as too far ahead.
+    pub fn to(&self, topic: &Topic<K, V>) {
+        self.write(topic, |value: &V| Some(value));
+    }
+
+    /// Writes each event to the topic that `choose` names, as [`Stream::to`] does. `topics` has a
+    /// name such as `orders-*`, which those names must match. A step writes at most 1,000 topics.
+    pub fn to_each(
+        &self,
+        topics: &Topic<K, V>,
+        choose: impl Fn(&K, &V) -> String + Send + Sync + 'static,
+    ) {
+        self.add::<K, V>(sink::chosen(self.edge(), topics, choose));
+    }
+
+    pub(super) fn write<W: Value>(
+        &self,
+        topic: &Topic<K, W>,
+        value_of: impl Fn(&V) -> Option<&W> + Send + Sync + 'static,
+    ) {
+        let name = topic.name();
+        let problem = || format!("it writes to the pattern {name}, which only `to_each` can");
+        self.graph.refuse(is_pattern(name).then(problem));
+        self.add::<K, V>(sink::node(self.edge(), topic, value_of));
     }
 
     pub(super) fn new(graph: &SharedGraph, node: usize) -> Self {
@@ -255,77 +303,10 @@ impl<K: Key, V: Value> Stream<K, V> {
     }
 }
 
-/// Steps that may have to repartition or store the values.
-impl<K: Key, V: Value + Stored> Stream<K, V> {
-    /// The events of both streams.
-    pub fn merge(&self, other: &Self) -> Self {
-        self.graph.require_same(&other.graph);
-        let inputs = vec![self.movable(false), other.movable(false)];
-        self.add(stateless::node("merge", inputs, stateless::merge::<K, V>))
-    }
-
-    /// The number of events of each key.
-    pub fn count(&self) -> Table<K, u64> {
-        self.aggregate(crate::aggregate::count()).named("count")
-    }
-
-    /// An aggregate of all values of each key.
-    pub fn aggregate<A: Aggregate<V>>(&self, aggregate: A) -> Table<K, A::Output> {
-        let add = |aggregate: &A, state: &mut A::State, value: &V, time| {
-            aggregate.add(state, value, time);
-            1
-        };
-        Table::new(self.add(fold::node::<K, V, V, A>(
-            "aggregate",
-            self.movable(false),
-            aggregate,
-            add,
-        )))
-    }
-
-    /// Groups the events of each key by time.
-    pub fn window(&self, windows: Windows) -> Windowing<K, V> {
-        self.graph.refuse(windows.problem());
-        Windowing::new(self, windows)
-    }
-
-    /// Pairs events of two streams that have the same key and are close in time.
-    pub fn join<R: Value + Stored>(&self, right: &Stream<K, R>, within: Within) -> Join<K, V, R> {
-        self.graph.require_same(&right.graph);
-        Join(self.add(join::node::<K, V, R>(
-            self.movable(false),
-            right.movable(false),
-            within,
-        )))
-    }
-
-    /// Looks for a pattern among the events of each key.
-    pub fn find(&self, pattern: Pattern<V>) -> Found<K, V> {
-        self.graph.refuse(pattern.problem());
-        Found(self.add(pattern::node::<K, V>(self.movable(false), pattern)))
-    }
-
-    /// Combines each event with the table's value for its key. A result of `None` drops the event.
-    ///
-    /// Of the events and table changes that have arrived, the oldest is handled first. For results
-    /// that do not depend on arrival, use a [`Table::versioned`].
-    pub fn with_table<R: Value + Stored, W: Value>(
-        &self,
-        table: &Table<K, R>,
-        combine: impl Fn(V, Option<&R>) -> Option<W> + Send + Sync + 'static,
-    ) -> Stream<K, W> {
-        self.graph.require_same(&table.updates.graph);
-        let (events, combine) = (self.movable(false), Arc::new(combine));
-        self.add(match &table.versions {
-            Some((versions, history)) => {
-                versioned::lookup::<K, V, R, W>(events, versions.movable(true), *history, combine)
-            }
-            None => lookup::node::<K, V, R, W>(events, table.updates.movable(true), combine),
-        })
-    }
-
-    /// Runs code with its own state and timers for each key.
-    pub fn process<P: Process<K, V>>(&self, process: P) -> Stream<K, P::Out> {
-        self.add(process::node(self.movable(false), process))
+impl<K: Key, V: Value> Stream<K, Option<V>> {
+    /// Like [`Stream::to`], but `None` is written as a null value, which deletes the key from a
+    /// compacted topic.
+    pub fn to_with_nulls(&self, topic: &Topic<K, V>) {
+        self.write(topic, Option::as_ref);
     }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::Stream;
 use crate::steps::regroup::{self, Exchange};
-use crate::steps::{fold, sink, suppress, table_join, versioned};
+use crate::steps::{expiry, fold, foreign_key, suppress, table_join, versioned};
+use crate::topology::Rows;
 use crate::{Key, Retract, Stored, Topic, Value};
 
 /// The newest value of each key.
@@ -17,8 +18,8 @@ pub struct Table<K, V> {
     pub(super) updates: Stream<K, Option<V>>,
     /// All changes of a versioned table, and how long they are kept.
     pub(super) versions: Option<(Stream<K, Option<V>>, Duration)>,
-    /// The node that keeps the rows of a `regroup`. It is named along with the aggregate.
-    rows: Option<usize>,
+    /// Further nodes of the step that made it, each with the end of its name.
+    parts: Vec<(usize, &'static str)>,
 }
 
 impl<K: Key, V: Value> Table<K, V> {
@@ -26,7 +27,7 @@ impl<K: Key, V: Value> Table<K, V> {
         Self {
             updates,
             versions: None,
-            rows: None,
+            parts: Vec::new(),
         }
     }
 
@@ -85,20 +86,25 @@ impl<K: Key, V: Value> Table<K, V> {
             .add(suppress::until_commit::<K, V>(self.updates.edge()))
     }
 
-    /// Writes the changes to a topic, as [`Stream::to`] does. A delete is a null value.
+    /// Writes the changes to a topic, as [`Stream::to`] does. A delete is a null value. If the app
+    /// creates the topic, that is compacted, unless keys can be null.
     pub fn to(&self, topic: &Topic<K, V>) {
-        self.updates.add::<K, V>(sink::node(
-            self.changes().edge(),
-            topic,
-            Option::<V>::as_ref,
-        ));
+        let mut topic = topic.clone();
+        topic.settings.is_compacted = K::DECIDES_PARTITION;
+        self.changes().to_with_nulls(&topic);
+    }
+
+    /// Lets a step that an upgrade adds begin with history. See [`Stream::from_history`].
+    pub fn from_history(&self) -> Self {
+        self.updates.from_history();
+        self.clone()
     }
 
     /// Names the step that made this table. See [`Stream::named`].
     pub fn named(&self, name: &str) -> Self {
         self.updates.named(name);
-        if let Some(rows) = self.rows {
-            self.updates.graph.lock().nodes[rows].name = format!("{name}-rows");
+        for (part, ending) in &self.parts {
+            self.updates.graph.lock().nodes[*part].name = format!("{name}-{ending}");
         }
         self.clone()
     }
@@ -109,9 +115,9 @@ impl<K: Key, V: Value> Table<K, V> {
         convert: impl Fn(Old) -> New + Send + Sync + 'static,
     ) -> Self {
         self.updates.state_from(convert);
-        if let Some(rows) = self.rows {
+        for (part, _) in &self.parts {
             let nodes = &mut self.updates.graph.lock().nodes;
-            nodes[rows].upgrades = nodes[self.updates.subject].upgrades.clone();
+            nodes[*part].upgrades = nodes[self.updates.subject].upgrades.clone();
         }
         self.clone()
     }
@@ -143,10 +149,62 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
         )))
     }
 
+    /// Joins each row with the row of `right` whose key it names, and again when either changes.
+    /// The result has this table's keys, except where `combine` returns `None`.
+    ///
+    /// It passes two moved topics, and keeps a few bytes for each key that was ever in this table.
+    pub fn join_on<J: Key, R: Value + Stored, W: Value + Stored>(
+        &self,
+        right: &Table<J, R>,
+        foreign_key: impl Fn(&V) -> J + Send + Sync + 'static,
+        combine: impl Fn(&V, Option<&R>) -> Option<W> + Send + Sync + 'static,
+    ) -> Table<K, W> {
+        self.updates.graph.require_same(&right.updates.graph);
+        let rows = self.each("join_on", move |_, row| {
+            Some(regroup::membership((foreign_key(&row), row)))
+        });
+        let requests: Stream<J, foreign_key::Request<V>> = (self.updates).add(
+            foreign_key::subscribe::<K, J, V>(rows.updates.movable(true)),
+        );
+        let answers: Stream<K, foreign_key::Answer<W>> =
+            self.updates.add(foreign_key::answer::<K, J, V, R, W>(
+                requests.movable(true),
+                right.updates.movable(true),
+                Arc::new(combine),
+            ));
+        Table {
+            parts: vec![(requests.subject, "left"), (answers.subject, "right")],
+            ..Table::new(
+                self.updates
+                    .add(foreign_key::collect::<K, W>(answers.movable(true))),
+            )
+        }
+    }
+
+    /// Deletes a row when the watermark is `time_to_live` past its last change, also from the steps
+    /// that keep the table's rows.
+    ///
+    /// Directly after `count`, `aggregate`, `reduce` or `fold` it deletes their state, for all steps
+    /// that use the table. The key then begins anew.
+    pub fn expire_after(&self, time_to_live: Duration) -> Self {
+        {
+            let node = &mut self.updates.graph.lock().nodes[self.updates.subject];
+            if node.rows == Rows::Aggregates && self.parts.is_empty() {
+                (node.time_to_live, node.uses_time) = (Some(time_to_live), true);
+                return self.clone();
+            }
+        }
+        let problem = || "a versioned table cannot have `expire_after`".to_owned();
+        (self.updates.graph).refuse(self.versions.is_some().then(problem));
+        let node = expiry::rows::<K, V>(self.updates.movable(true), time_to_live);
+        Self::new(self.updates.add(node))
+    }
+
     /// Lets the change with the newest time win, instead of the last in the log.
     ///
     /// [`Stream::with_table`] then uses the value as of each event's time, once the watermark has
-    /// passed it. Changes and events more than `history` behind the watermark go to the late topic.
+    /// passed it. Events more than `history` behind the watermark go to the late topic, and so do
+    /// such changes unless they are the newest of their key.
     pub fn versioned(&self, history: Duration) -> Self {
         let newest = self.updates.add(versioned::table::<K, V>(
             self.updates.movable(true),
@@ -185,7 +243,7 @@ impl<J: Key, W: Value + Stored> Regrouped<J, W> {
         };
         let node = fold::node::<J, _, W, A>("regroup", self.0.movable(true), aggregate, exchange);
         Table {
-            rows: Some(self.0.subject),
+            parts: vec![(self.0.subject, "rows")],
             ..Table::new(self.0.add(node))
         }
     }

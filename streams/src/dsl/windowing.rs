@@ -2,11 +2,11 @@
 
 use std::cell::Cell;
 
-use super::Stream;
-use crate::aggregate::count;
+use super::{Stream, Table};
+use crate::aggregate::{Fold, count, reduce};
 use crate::steps::{LATE, RESULTS, window};
 use crate::topology::Edge;
-use crate::{Aggregate, Key, Late, Stored, Value, Windowed, Windows};
+use crate::{Aggregate, Key, Late, Stored, Time, Value, Windowed, Windows};
 
 /// A stream whose events are grouped by key and time. See [`Stream::window`].
 #[must_use]
@@ -45,6 +45,40 @@ impl<K: Key, V: Value + Stored> Windowing<K, V> {
         }
         self.late.graph.lock().nodes[self.late.subject].work = node.work;
         self.late.output(RESULTS)
+    }
+
+    /// The values in each window, combined by a function. See [`reduce`].
+    pub fn reduce(
+        &self,
+        combine: impl Fn(V, V) -> V + Send + Sync + 'static,
+    ) -> Stream<K, Windowed<V>> {
+        self.aggregate(reduce(combine))
+    }
+
+    /// For each window, `initial` after `add` has changed it for each value. Sessions merge, so they
+    /// need [`Windowing::reduce`] or an [`Aggregate`].
+    pub fn fold<S: Value + Stored>(
+        &self,
+        initial: S,
+        add: impl Fn(&mut S, &V) + Send + Sync + 'static,
+    ) -> Stream<K, Windowed<S>> {
+        let problem = || "`fold` cannot merge sessions. Use `reduce` or `aggregate`".to_owned();
+        self.late
+            .graph
+            .refuse(self.windows.can_merge().then(problem));
+        self.aggregate(Fold(initial, add))
+    }
+
+    /// Like [`Windowing::aggregate`], as a table by key and start. With [`Windows::early`] a result
+    /// replaces the last one of its window, and a session is deleted when it merges into an earlier
+    /// one or gets an earlier start.
+    pub fn table<A: Aggregate<V>>(&self, aggregate: A) -> Table<(K, Time), Windowed<A::Output>> {
+        let results = self.aggregate(aggregate);
+        let withdrawn = results.output::<Time>(window::WITHDRAWN);
+        let node = window::table::<K, A::Output>(results.edge(), withdrawn.edge());
+        let mut rows = results.add(node);
+        rows.subject = results.subject;
+        Table::new(rows)
     }
 
     /// The events whose window had closed. If no step uses them, they go to the topic `<app>-late`.

@@ -7,8 +7,9 @@ use std::time::Instant;
 use highwater_client::{
     Error as ClientError, Offset, OffsetCommit, Producer, Transaction, TransactionalProducer,
 };
+use highwater_streams_plan::topics;
 
-use super::deployment::set_aside_topic;
+use super::deployment::{create_chosen, set_aside_topic};
 use super::session::Session;
 use super::{Delivery, partition_of};
 use crate::error::Result;
@@ -30,8 +31,10 @@ pub(super) type StateOffsets = BTreeMap<TaskId, u64>;
 pub(super) struct Committer {
     session: Arc<Session>,
     lane: Lane,
-    /// The late and dead topics that are known to exist.
+    /// The topics that it has created or found when it first wrote to them.
     created: BTreeSet<Arc<str>>,
+    /// The inputs in which keys are misplaced although they have not grown.
+    misplaced: BTreeSet<Arc<str>>,
 }
 
 impl Committer {
@@ -49,6 +52,7 @@ impl Committer {
             session: Arc::clone(session),
             lane,
             created: BTreeSet::new(),
+            misplaced: BTreeSet::new(),
         })
     }
 
@@ -60,6 +64,7 @@ impl Committer {
         let started = Instant::now();
         let (mut output, mut state, mut offsets) = (Vec::new(), Vec::new(), Vec::new());
         for (task, commit) in commits {
+            self.check_growth(commit).await?;
             output.extend(commit.output.drain(..).map(|batch| (None, batch)));
             state.extend(commit.state.drain(..).map(|batch| (Some(*task), batch)));
             offsets.extend(
@@ -104,18 +109,34 @@ impl Committer {
         Ok(state_offsets)
     }
 
+    /// A key in the wrong partition may be the first sign that its topic has grown.
+    async fn check_growth(&mut self, commit: &Commit) -> Result<()> {
+        let session = &self.session;
+        for topic in commit.counts.misplaced.keys() {
+            if self.misplaced.insert(Arc::clone(topic))
+                && !session.deployment.is_current(&session.instance).await?
+            {
+                return session.give_up_plan().await;
+            }
+        }
+        Ok(())
+    }
+
     async fn create_if_needed(&mut self, topic: &Arc<str>) -> Result<()> {
-        let Session {
-            instance,
-            deployment,
-            ..
-        } = &*self.session;
-        if !deployment.topics.contains_key(&**topic) && self.created.insert(Arc::clone(topic)) {
-            instance
-                .client
-                .admin()
-                .ensure_topic(set_aside_topic(&instance.settings.name, topic))
+        let (session, plan) = (&self.session, self.session.plan());
+        if session.deployment.topics.contains_key(&**topic) || !self.created.insert(topic.clone()) {
+            return Ok(());
+        }
+        let admin = session.instance.client.admin();
+        if [topics::late, topics::dead]
+            .iter()
+            .any(|it| it(&plan.app) == **topic)
+        {
+            admin
+                .ensure_topic(set_aside_topic(&plan.app, topic))
                 .await?;
+        } else if !create_chosen(&admin, plan, topic).await? {
+            return session.give_up_plan().await;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Fits a program to the cluster: checks its inputs and its stored plan, and creates its topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use highwater_client::{Admin, NewTopic, StartOffset, TopicDescription, TopicId};
 use highwater_streams_plan::{self as stored, topics};
 
 use super::plan_topic::{self, PlanWriter};
-use super::{Instance, MAX_WRITE_BYTES, leftovers};
+use super::{Instance, MAX_WRITE_BYTES, leftovers, published};
 use crate::Start;
 use crate::error::{Error, Result};
 use crate::task::Limits;
-use crate::topic::Clock;
+use crate::topic::{Clock, pattern};
 use crate::topology::Plan;
 
 /// How long a state log keeps deletes. An older checkpoint could miss one.
@@ -21,6 +21,11 @@ const SET_ASIDE_RETENTION: Duration = Duration::from_hours(7 * 24);
 /// Only closed segments are compacted or deleted.
 const SEGMENT_BYTES: u64 = 64 << 20;
 const PLAN_SEGMENT_BYTES: u64 = 1 << 20;
+/// An app whose input has no watermark yet looks for new writers more often than this.
+const READERS_NOTICE: Duration = Duration::from_secs(1);
+/// What a topic that `to_each` creates is taken to accept, until it is known.
+const DEFAULT_BATCH_BYTES: usize = 1_000_000;
+const DEFAULT_AHEAD_MS: i64 = 3_600_000;
 
 /// The id and the number of partitions of topics.
 pub(super) type Catalog = BTreeMap<String, (TopicId, u32)>;
@@ -30,6 +35,8 @@ pub(super) struct Deployment {
     pub(super) stored: stored::Plan,
     /// The topics that the plan was made for.
     pub(super) topics: Catalog,
+    /// Those of them that the program does not name, but has found.
+    found: BTreeSet<String>,
 }
 
 impl Deployment {
@@ -47,34 +54,86 @@ impl Deployment {
             .iter()
             .map(|(name, (_, size))| (name.clone(), *size))
             .collect();
-        let mut plan = Plan::new(app, &instance.graph, &sizes, instance.settings.tolerance)?;
+        let mut plan = Plan::new(
+            app,
+            &instance.graph,
+            &sizes,
+            &old,
+            instance.settings.tolerance,
+        )?;
         let mut stored = plan.succeed(&old)?;
         leftovers::check(instance, &plan, &old, &existing).await?;
         for input in stored.stages.iter_mut().flat_map(|stage| &mut stage.inputs) {
-            pin_input(&admin, &plan, input, &existing).await?;
+            let is_newcomer = is_newcomer(instance, &input.topic, &old);
+            pin_input(&admin, &plan, input, &existing, is_newcomer).await?;
         }
+        published::find_writers(instance, &mut plan, &existing).await?;
         let mut topics = create_topics(&admin, &mut plan, &stored, &existing).await?;
-        for input in instance.graph.inputs() {
-            topics.insert(input.name.to_string(), existing[&*input.name]);
-        }
+        let found = found_topics(instance, &plan, &existing);
+        topics.extend(found.iter().map(|name| (name.clone(), existing[name])));
         if stored != old {
             PlanWriter::new(instance)?.write_plan(&stored).await?;
+            drop_watermarks(&admin, &plan, &existing).await?;
+        }
+        for warning in &plan.warnings {
+            instance.warn(warning, warning);
+        }
+        let is_news = |output: &Arc<str>| {
+            existing.contains_key(&**output)
+                && !existing.contains_key(&topics::watermarks(app, output))
+        };
+        if plan.published().keys().any(is_news) {
+            tokio::time::sleep(READERS_NOTICE).await;
         }
         Ok(Self {
             plan: Arc::new(plan),
             stored,
             topics,
+            found,
         })
     }
 
-    /// Whether no topic has grown, or been deleted.
+    /// Whether no topic has grown or been deleted, and no input has come.
     pub(super) async fn is_current(&self, instance: &Instance) -> Result<bool> {
         let existing = catalog(&instance.client.admin()).await?;
-        Ok(self
-            .topics
-            .iter()
-            .all(|(name, known)| existing.get(name) == Some(known)))
+        let mut known = self.topics.iter();
+        Ok(known.all(|(name, known)| existing.get(name) == Some(known))
+            && found_topics(instance, &self.plan, &existing) == self.found)
     }
+}
+
+/// The inputs, and the topics with their watermarks.
+fn found_topics(instance: &Instance, plan: &Plan, existing: &Catalog) -> BTreeSet<String> {
+    let graph = &instance.graph;
+    let inputs = graph
+        .inputs()
+        .flat_map(|it| graph.matching(&it.name, existing));
+    let all = inputs.chain(published::of_inputs(plan, existing));
+    all.cloned().collect()
+}
+
+/// Whether a topic matches a pattern that the app has read before. It is then read from its start.
+fn is_newcomer(instance: &Instance, topic: &str, old: &stored::Plan) -> bool {
+    instance.graph.inputs().any(|input| {
+        let mut read = old.stages.iter().flat_map(|stage| &stage.inputs);
+        pattern::matches(&input.name, topic)
+            && read.any(|other| pattern::matches(&input.name, &other.topic))
+    })
+}
+
+/// Readers of a topic that the app no longer writes must not wait for it.
+async fn drop_watermarks(admin: &Admin, plan: &Plan, existing: &Catalog) -> Result<()> {
+    let published = plan.published();
+    for (name, (id, _)) in existing {
+        if let Some((app, output)) = topics::parse_watermarks(name)
+            && app == plan.app
+            && !published.contains_key(output)
+            && describe(admin, name).await?.configs.get("owner") == Some(&plan.app)
+        {
+            admin.override_owner().delete_topic(name, Some(*id)).await?;
+        }
+    }
+    Ok(())
 }
 
 async fn catalog(admin: &Admin) -> Result<Catalog> {
@@ -90,6 +149,7 @@ async fn pin_input(
     plan: &Plan,
     input: &mut stored::Input,
     existing: &Catalog,
+    is_newcomer: bool,
 ) -> Result<()> {
     let name = &input.topic;
     let Some(reading) = plan
@@ -121,6 +181,7 @@ async fn pin_input(
     }
     input.id = id;
     let start = match reading.topic.start {
+        _ if is_newcomer => return Ok(()),
         Start::Earliest => return Ok(()),
         Start::Latest => StartOffset::Latest,
         Start::At(time) => StartOffset::Timestamp(time.as_millis().max(0)),
@@ -170,6 +231,10 @@ fn written_topics(plan: &Plan, stored: &stored::Plan) -> Vec<(String, u32, Optio
                 .map(|name| compacted(name, stage.tasks, SEGMENT_BYTES)),
         );
     }
+    let watermarks = plan.published().into_keys();
+    let watermarks = watermarks.map(|output| topics::watermarks(&plan.app, &output));
+    let watermarks = watermarks.filter(|name| pattern::is_valid_name(name));
+    written.extend(watermarks.map(|name| compacted(name, 1, PLAN_SEGMENT_BYTES)));
     for (name, partitions) in &plan.outputs {
         let topic = plan.is_moved(name).then(|| lasting(name, SEGMENT_BYTES));
         written.push((name.to_string(), *partitions, topic));
@@ -188,13 +253,11 @@ async fn create_topics(
     for (name, partitions, owned) in written_topics(plan, stored) {
         let is_owned = owned.is_some();
         if !existing.contains_key(&name) {
-            admin
-                .ensure_topic(
-                    owned
-                        .unwrap_or_else(|| NewTopic::new(&name))
-                        .partitions(partitions),
-                )
-                .await?;
+            let topic = owned.unwrap_or_else(|| match plan.is_compacted(&name) {
+                true => NewTopic::new(&name).config("cleanup.policy", "compact"),
+                false => NewTopic::new(&name),
+            });
+            admin.ensure_topic(topic.partitions(partitions)).await?;
         }
         let topic = describe(admin, &name).await?;
         if is_owned && topic.configs.get("owner") != Some(&plan.app) {
@@ -217,6 +280,14 @@ async fn create_topics(
             .entry(name.into())
             .or_insert(limits(&BTreeMap::new()));
     }
+    for pattern in Vec::from_iter(plan.output_patterns().cloned()) {
+        let assumed = Limits {
+            batch_bytes: DEFAULT_BATCH_BYTES,
+            ahead_ms: DEFAULT_AHEAD_MS / 10 * 9,
+            needs_key: false,
+        };
+        plan.limits.insert(pattern, assumed);
+    }
     Ok(created)
 }
 
@@ -235,6 +306,22 @@ fn limits(configs: &BTreeMap<String, String>) -> Limits {
             .get("cleanup.policy")
             .is_some_and(|policy| policy.contains("compact")),
     }
+}
+
+/// Creates a topic that the program has chosen for an event. Returns whether it is as the plan has
+/// assumed.
+pub(super) async fn create_chosen(admin: &Admin, plan: &Plan, name: &str) -> Result<bool> {
+    let partitions = plan.size_of(name);
+    let topic = NewTopic::new(name).partitions(partitions);
+    admin.ensure_topic(topic).await?;
+    let topic = describe(admin, name).await?;
+    let real = limits(&topic.configs);
+    let fits = |assumed: Limits| {
+        real.batch_bytes >= assumed.batch_bytes && real.ahead_ms >= assumed.ahead_ms
+    };
+    Ok(topic.partitions.len() == partitions as usize
+        && !real.needs_key
+        && plan.limits_of(name).is_some_and(fits))
 }
 
 /// Fails if the user may not see the topic's configs, which say what the app can write there.

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use highwater_client::{Offset, ProblemKind, TaskId};
-use highwater_streams_plan::TaskStatus;
+use highwater_streams_plan::TaskReport;
 
 use super::plan_topic::PlanWriter;
 use super::session::Session;
@@ -16,7 +16,7 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct Housekeeping<'a> {
     session: &'a Session,
     writer: PlanWriter,
-    published: Vec<TaskStatus>,
+    published: Vec<TaskReport>,
 }
 
 impl<'a> Housekeeping<'a> {
@@ -39,12 +39,14 @@ impl<'a> Housekeeping<'a> {
             tokio::time::sleep(TICK).await;
             self.check_instance_id()?;
             self.report_to_group();
-            if last_round.elapsed() < ROUND_INTERVAL && !self.have_tasks_changed() {
+            let is_due = last_round.elapsed() >= ROUND_INTERVAL || self.have_tasks_changed();
+            if !is_due && !self.may_get_a_writer() {
                 continue;
             }
-            last_round = Instant::now();
+            last_round = if is_due { Instant::now() } else { last_round };
             match deployment.is_current(instance).await {
-                Ok(true) => self.round().await,
+                Ok(true) if is_due => self.round().await,
+                Ok(true) => {}
                 Ok(false) => return Ok(()),
                 Err(error) => instance.warn("brokers", format_args!("{error}. The app waits")),
             }
@@ -53,7 +55,7 @@ impl<'a> Housekeeping<'a> {
 
     pub(super) async fn round(&mut self) {
         let instance = &self.session.instance;
-        self.published = instance.board().tasks.values().cloned().collect();
+        self.published = instance.board().reports().collect();
         if let Err(error) = self.writer.write_tasks(&self.published).await {
             instance.warn(
                 "status",
@@ -93,22 +95,22 @@ impl<'a> Housekeeping<'a> {
         Ok(())
     }
 
-    /// Whether a task has come, gone, or finished restoring since the last round.
+    /// Whether a task still waits for its first event, which an app may be about to write.
+    fn may_get_a_writer(&self) -> bool {
+        let is_waiting =
+            |task: &TaskReport| task.status.held_by.is_some() && task.status.watermark_ms.is_none();
+        self.session.instance.board().tasks.values().any(is_waiting)
+    }
+
+    /// Whether a task has come, gone, finished restoring, or got a note since the last round.
     fn have_tasks_changed(&self) -> bool {
-        fn phase(task: &TaskStatus) -> (&str, u32, bool) {
-            (
-                &task.stage,
-                task.partition,
-                task.restore_records_left.is_some(),
-            )
-        }
-        self.session
-            .instance
-            .board()
-            .tasks
-            .values()
-            .map(phase)
-            .ne(self.published.iter().map(phase))
+        let phase = |TaskReport { status, notes }| {
+            let is_restoring = status.restore_records_left.is_some();
+            (status.stage, status.partition, is_restoring, notes.len())
+        };
+        let published = self.published.iter().cloned();
+        let board = self.session.instance.board();
+        board.reports().map(phase).ne(published.map(phase))
     }
 
     fn report_to_group(&self) {

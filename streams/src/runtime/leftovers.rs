@@ -28,7 +28,7 @@ pub(super) async fn check(
         }
         if has_state_without_offsets(instance, log, stage.tasks).await? {
             return Err(Error::Incompatible(
-                "the offsets of its group have expired or were deleted, so it would process its \
+                "the offsets of its group were deleted, so it would process its \
                  input twice. To keep the state, set the offsets with `highwater group`"
                     .to_owned(),
             ));

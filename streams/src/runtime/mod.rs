@@ -12,13 +12,19 @@ mod deployment;
 mod disk;
 mod everywhere;
 mod housekeeping;
+mod http;
 mod leftovers;
+mod metrics;
 mod plan_topic;
+mod published;
+mod reader;
 mod running;
 mod session;
 mod settings;
 mod status;
 mod stores;
+mod topic_times;
+mod watchdog;
 mod worker;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,12 +33,13 @@ use std::time::Instant;
 use highwater_client::{Client, ProducerBuilder, TopicPartition};
 use tokio_util::sync::CancellationToken;
 
+pub use self::reader::TableReader;
 pub use self::running::Running;
 pub(crate) use self::running::{Until, start};
 pub(crate) use self::settings::Settings;
 pub use self::settings::{Backend, Delivery};
 use self::status::Board;
-pub use self::status::{Status, Summary};
+pub use self::status::{Status, StepStatus, Summary};
 use crate::Time;
 use crate::time::Now;
 use crate::topology::Graph;
@@ -64,8 +71,13 @@ impl Instance {
         self.board.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn status(&self) -> Status {
+        self.board().status(&self.settings.name)
+    }
+
     fn producer(&self) -> ProducerBuilder {
-        self.client.producer().max_batch_bytes(MAX_WRITE_BYTES)
+        let producer = self.client.producer().max_batch_bytes(MAX_WRITE_BYTES);
+        producer.compression(self.settings.compression)
     }
 
     /// Logs a warning, at most once a minute for each subject.

@@ -1,7 +1,7 @@
 //! Reads and writes the topic `<app>-plan`.
 
 use highwater_client::{BatchEvent, Producer, Record};
-use highwater_streams_plan::{PLAN_KEY, Plan, TaskStatus, task_key, topics};
+use highwater_streams_plan::{PLAN_KEY, Plan, TaskReport, task_key, topics};
 use serde::Serialize;
 
 use super::Instance;
@@ -46,9 +46,9 @@ impl PlanWriter {
         Ok(self.producer.flush().await?)
     }
 
-    pub(super) async fn write_tasks(&self, tasks: &[TaskStatus]) -> Result<()> {
+    pub(super) async fn write_tasks(&self, tasks: &[TaskReport]) -> Result<()> {
         for task in tasks {
-            self.send(&task_key(&task.stage, task.partition), task)
+            self.send(&task_key(&task.status.stage, task.status.partition), task)
                 .await?;
         }
         Ok(self.producer.flush().await?)

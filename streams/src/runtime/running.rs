@@ -1,5 +1,6 @@
 //! Starts a copy of an app, and begins a new session after each fault.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,7 @@ use highwater_client::{Client, Error as ClientError, Reason};
 use tokio::task::JoinHandle;
 
 use super::deployment::Deployment;
+use super::http::Server;
 use super::session::{self, End};
 use super::stores::Stores;
 use super::{Instance, Settings, Status, Summary, joined};
@@ -27,12 +29,18 @@ pub(crate) enum Until {
 pub struct Running {
     instance: Arc<Instance>,
     task: Option<JoinHandle<Result<()>>>,
+    http_address: Option<SocketAddr>,
 }
 
 impl Running {
     /// What this copy has done and is doing.
     pub fn status(&self) -> Status {
-        self.instance.board().status(&self.instance.settings.name)
+        self.instance.status()
+    }
+
+    /// Where it serves the pages of [`App::http`](crate::App::http), for a port of 0.
+    pub fn http_address(&self) -> Option<SocketAddr> {
+        self.http_address
     }
 
     /// Waits until the copy has ended, which it does by itself only with an error. The error is
@@ -46,8 +54,9 @@ impl Running {
         joined(result)
     }
 
-    /// Commits and leaves the group, so that other copies take over at once. If the brokers do not
-    /// answer within the session timeout, the next owners repeat the work since the last commit.
+    /// Commits and leaves the group, so that other copies take over at once. If the brokers or a
+    /// function do not answer within the session timeout, the next owners repeat the work since the
+    /// last commit.
     pub async fn stop(mut self) -> Result<Summary, Error> {
         self.instance.stop.cancel();
         self.wait().await?;
@@ -101,16 +110,26 @@ pub(crate) fn start(
             stop: Default::default(),
             board: Default::default(),
         });
+        let server = match &instance.settings.http {
+            Some(address) => Some(Server::start(&instance, address).await?),
+            None => None,
+        };
         let stores = Stores::open(&instance).await?;
-        let deployment = Deployment::new(&instance).await?;
-        let task = tokio::spawn(run_sessions(
-            Arc::clone(&instance),
-            Arc::new(deployment),
-            stores,
-        ));
+        let deployment = match Deployment::new(&instance).await {
+            // The client had the id of a topic that has been created anew, and has dropped it.
+            Err(Error::Client(error)) if error.reason() == Reason::UnknownTopicId => {
+                Deployment::new(&instance).await
+            }
+            deployed => deployed,
+        };
+        let sessions = run_sessions(Arc::clone(&instance), Arc::new(deployment?), stores);
         Ok(Running {
             instance,
-            task: Some(task),
+            http_address: server.as_ref().map(|server| server.address),
+            task: Some(tokio::spawn(async move {
+                let _server = server;
+                sessions.await
+            })),
         })
     })
 }
@@ -124,9 +143,10 @@ async fn run_sessions(
     loop {
         let ended = session::run(&instance, &deployment, &stores).await;
         instance.board().forget_tasks();
+        let kept = (!matches!(ended, Ok(End::Outdated))).then_some(deployment.clone());
         match ended {
             Ok(End::Stopped) => return Ok(()),
-            Ok(End::TopicsChanged) => {}
+            Ok(End::TopicsChanged | End::Outdated) => {}
             Ok(End::Removed) => warn_of_removal(&instance),
             Err(Error::Client(error)) if is_removal(&error) => warn_of_removal(&instance),
             Err(error @ Error::Store { is_damaged, .. }) if is_damaged && !has_rebuilt => {
@@ -144,7 +164,7 @@ async fn run_sessions(
         }
         match instance
             .stop
-            .run_until_cancelled(redeploy(&instance, deployment))
+            .run_until_cancelled(redeploy(&instance, kept))
             .await
         {
             Some(next) => deployment = next?,
@@ -181,16 +201,17 @@ fn is_stale_checkpoint(error: &ClientError, plan: &Plan) -> bool {
 }
 
 /// Waits for the brokers, and plans again if a topic has changed.
-async fn redeploy(instance: &Instance, deployment: Arc<Deployment>) -> Result<Arc<Deployment>> {
+async fn redeploy(instance: &Instance, kept: Option<Arc<Deployment>>) -> Result<Arc<Deployment>> {
     loop {
         tokio::time::sleep(RETRY_DELAY).await;
-        let next = match deployment.is_current(instance).await {
-            Ok(true) => return Ok(deployment),
-            Ok(false) => Deployment::new(instance).await,
-            Err(error) => Err(error),
+        let next = async {
+            match &kept {
+                Some(kept) if kept.is_current(instance).await? => Ok(Arc::clone(kept)),
+                _ => Deployment::new(instance).await.map(Arc::new),
+            }
         };
-        match next {
-            Ok(next) => return Ok(Arc::new(next)),
+        match next.await {
+            Ok(next) => return Ok(next),
             Err(error) => tolerate(instance, error)?,
         }
     }
@@ -203,7 +224,7 @@ fn tolerate(instance: &Instance, error: Error) -> Result<()> {
     };
     let is_explained_later = matches!(
         cause.reason(),
-        Reason::OffsetOutOfRange | Reason::UnknownTopicOrPartition
+        Reason::OffsetOutOfRange | Reason::UnknownTopicOrPartition | Reason::UnknownTopicId
     );
     if !cause.is_retriable() && !is_explained_later {
         return Err(error);

@@ -1,6 +1,7 @@
 //! One membership of the app's group, from joining to leaving.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -11,16 +12,24 @@ use super::assignment::Assignment;
 use super::deployment::Deployment;
 use super::everywhere::EverywhereReader;
 use super::housekeeping::Housekeeping;
+use super::published::{Publisher, follow_writers};
 use super::stores::Stores;
-use super::{Instance, Until, bounded, worker};
+use super::watchdog::Watchdog;
+use super::{Instance, Until, bounded, topic_times, worker};
 use crate::error::Result;
+use crate::host::Host;
 use crate::task::TaskId;
 use crate::topology::Plan;
+
+/// How long workers get to end before the copy leaves the group without them.
+const ABORT_TIME: Duration = Duration::from_secs(1);
 
 pub(super) enum End {
     Stopped,
     Removed,
     TopicsChanged,
+    /// What is not committed was made for topics that have changed.
+    Outdated,
 }
 
 /// What the workers of a session share.
@@ -35,11 +44,36 @@ pub(super) struct Session {
     pub(super) finish: CancellationToken,
     /// Ends the workers at once.
     pub(super) abort: CancellationToken,
+    outdated: CancellationToken,
 }
 
 impl Session {
+    fn new(
+        instance: &Arc<Instance>,
+        deployment: &Arc<Deployment>,
+        member: &GroupMember,
+    ) -> Arc<Self> {
+        let tasks = deployment.plan.tasks().count();
+        Arc::new(Self {
+            instance: Arc::clone(instance),
+            deployment: Arc::clone(deployment),
+            member: member.handle(),
+            member_id: member.handle().member_id(),
+            workers: instance.settings.workers.min(tasks),
+            finish: CancellationToken::new(),
+            abort: CancellationToken::new(),
+            outdated: CancellationToken::new(),
+        })
+    }
+
     pub(super) fn plan(&self) -> &Arc<Plan> {
         &self.deployment.plan
+    }
+
+    /// Ends the session without a commit, and has the app planned anew.
+    pub(super) async fn give_up_plan<T>(&self) -> T {
+        self.outdated.cancel();
+        std::future::pending().await
     }
 
     pub(super) fn topics_of(&self, task: TaskId) -> Vec<Arc<str>> {
@@ -50,7 +84,7 @@ impl Session {
     }
 }
 
-/// No worker runs any more when this returns.
+/// No worker runs any more when this returns, unless the app ends and one is in a call.
 pub(super) async fn run(
     instance: &Arc<Instance>,
     deployment: &Arc<Deployment>,
@@ -63,48 +97,57 @@ pub(super) async fn run(
     let mut everywhere = everywhere?;
     stores.remove_unused(deployment).await?;
     let mut member = join(instance, deployment)?;
-    let session = Arc::new(Session {
-        instance: Arc::clone(instance),
-        deployment: Arc::clone(deployment),
-        member: member.handle(),
-        member_id: member.handle().member_id(),
-        workers: instance
-            .settings
-            .workers
-            .min(deployment.plan.tasks().count()),
-        finish: CancellationToken::new(),
-        abort: CancellationToken::new(),
-    });
+    let session = Session::new(instance, deployment, &member);
     let abort = session.abort.drop_guard_ref();
-    let mut housekeeping = Housekeeping::new(&session)?;
-    let lanes = (0..).take(session.workers);
-    let (commands, mut workers): (Vec<_>, FuturesUnordered<_>) = lanes
-        .map(|lane| worker::spawn(&session, stores.clone(), lane))
+    let (mut housekeeping, mut publisher) =
+        (Housekeeping::new(&session)?, Publisher::new(&session)?);
+    let runtime = tokio::runtime::Handle::current();
+    let hosts = Vec::from_iter((0..session.workers).map(|_| Host::new(Some(runtime.clone()))));
+    let (commands, mut workers): (Vec<_>, FuturesUnordered<_>) = (0..)
+        .zip(&hosts)
+        .map(|(lane, host)| worker::spawn(&session, stores.clone(), lane, host))
         .unzip();
     let mut assignment = Assignment::new(&session, commands);
+    let mut watchdog = Watchdog::new(&session, &hosts);
 
     let mut end = tokio::select! {
         () = instance.stop.cancelled() => Ok(End::Stopped),
+        () = session.outdated.cancelled() => Ok(End::Outdated),
         end = follow_group(&session, &mut member, &mut assignment) => end,
         changed = housekeeping.run_until_topics_change() => changed.map(|()| End::TopicsChanged),
         Err(error) = everywhere.follow() => Err(error),
+        Err(error) = follow_writers(&session) => Err(error),
         Some(Err(error)) = workers.next() => Err(error),
+        error = watchdog.until_stuck() => Err(error),
+        never = publisher.run() => match never {},
+        never = topic_times::follow(&session) => match never {},
     };
     if matches!(end, Ok(End::Stopped | End::TopicsChanged)) {
         session.finish.cancel();
-        let finishing = async {
+        let finishing = session.outdated.run_until_cancelled(async {
             while workers.next().await.transpose()?.is_some() {}
-            housekeeping.round().await;
+            tokio::join!(housekeeping.round(), publisher.round());
             Ok(())
-        };
+        });
         match tokio::time::timeout(instance.settings.session_timeout, finishing).await {
-            Ok(finished) => end = finished.and(end),
+            Ok(Some(finished)) => end = finished.and(end),
+            Ok(None) if instance.stop.is_cancelled() => {}
+            Ok(None) => end = Ok(End::Outdated),
             Err(_) => instance.warn("stop", "the last commit took too long, and may be repeated"),
         }
     }
     drop(abort);
-    while workers.next().await.is_some() {}
+    // A worker that is in a call ends only after it, and the group must not wait for that.
+    let mut ending = std::pin::pin!(workers.count());
+    let has_ended = tokio::time::timeout(ABORT_TIME, &mut ending).await.is_ok();
     member.close().await;
+    if !has_ended {
+        tokio::select! {
+            _ = ending => {}
+            () = instance.stop.cancelled() => {}
+            error = watchdog.until_stuck() => return end.and(Err(error)),
+        }
+    }
     end
 }
 

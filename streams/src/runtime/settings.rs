@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::OnUnreadable;
 use crate::error::{Error, Result};
 use crate::task::Tolerance;
+use crate::{Client, Compression, Credentials, OnUnreadable, Tls};
 
 const MAX_WORKERS: usize = 256;
 
@@ -39,6 +39,11 @@ pub(crate) struct Settings {
     pub(crate) instance_id: Option<String>,
     pub(crate) delivery: Delivery,
     pub(crate) tolerance: Tolerance,
+    pub(crate) max_call_time: Duration,
+    pub(crate) compression: Compression,
+    pub(crate) http: Option<String>,
+    pub(crate) tls: Option<Tls>,
+    pub(crate) credentials: Option<Credentials>,
 }
 
 impl Settings {
@@ -59,7 +64,23 @@ impl Settings {
                 on_unreadable: OnUnreadable::Dead,
                 max_dead_per_thousand: 500,
             },
+            max_call_time: Duration::from_mins(1),
+            compression: Compression::None,
+            http: None,
+            tls: None,
+            credentials: None,
         }
+    }
+
+    pub(crate) async fn connect(&self, brokers: &str) -> Result<Client> {
+        let mut client = Client::builder();
+        if let Some(tls) = &self.tls {
+            client = client.tls(tls.clone());
+        }
+        if let Some(credentials) = &self.credentials {
+            client = client.credentials(credentials.clone());
+        }
+        Ok(client.connect(brokers).await?)
     }
 
     pub(super) fn validate(&self) -> Result<()> {

@@ -1,14 +1,16 @@
 //! What a copy reports about itself.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{self, Display};
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_client::TopicPartition;
-use highwater_streams_plan::TaskStatus;
+use highwater_streams_plan::{TaskReport, TaskStatus};
 
 use crate::LateReason;
 use crate::task::{Counts, TaskId};
+use crate::time::{Mark, TopicTime, WriterLog};
+use crate::topology::Stage;
 
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -46,107 +48,46 @@ pub struct Status {
     pub tasks: Vec<TaskStatus>,
     /// The number of other tasks whose state it follows and has caught up with.
     pub ready_standbys: usize,
+    /// What each step has done in this copy's commits.
+    pub steps: Vec<StepStatus>,
+    /// Records that a step by key got in another partition than that of their key.
+    pub misplaced: u64,
+    /// What `highwater app describe` says about this copy's tasks, such as a function that does not
+    /// return or a setting that would let time go on. The wording may change.
+    pub notes: Vec<String>,
 }
 
-impl Status {
-    /// The status in the text format of Prometheus, for the program's `/metrics` page.
-    pub fn prometheus(&self) -> String {
-        fmt::from_fn(|f| {
-            self.write_metrics(&mut Page {
-                f,
-                app: &self.app,
-                name: "",
-            })
-        })
-        .to_string()
-    }
-
-    fn write_metrics(&self, page: &mut Page<'_, '_>) -> fmt::Result {
-        page.family(
-            "records_total",
-            "counter",
-            "Records read from input topics.",
-        )?;
-        page.sample("", "", self.summary.records)?;
-        page.family("dead_total", "counter", "Records sent to the dead topic.")?;
-        page.sample("", "", self.summary.dead)?;
-        page.family("late_total", "counter", "Late events.")?;
-        for (reason, count) in &self.late {
-            page.sample("", &format!(",reason=\"{}\"", reason.as_str()), count)?;
-        }
-        page.family("commit_seconds", "summary", "Duration of commits.")?;
-        page.sample("_sum", "", self.commit_time.as_secs_f64())?;
-        page.sample("_count", "", self.commits)?;
-        page.family(
-            "busy_ratio",
-            "gauge",
-            "Share of time that workers spend processing.",
-        )?;
-        page.sample("", "", self.busy_ratio)?;
-        page.family("lag_records", "gauge", "Input records not processed yet.")?;
-        page.tasks(&self.tasks, |task| Some(task.lag))?;
-        page.family(
-            "state_bytes",
-            "gauge",
-            "Approximate size of a task's state.",
-        )?;
-        page.tasks(&self.tasks, |task| Some(task.state_bytes))?;
-        page.family(
-            "restore_records_left",
-            "gauge",
-            "State log records left to restore.",
-        )?;
-        page.tasks(&self.tasks, |task| task.restore_records_left.or(Some(0)))?;
-        page.family(
-            "watermark_lag_seconds",
-            "gauge",
-            "The clock less a task's watermark.",
-        )?;
-        page.tasks(&self.tasks, |task| {
-            Some(task.reported_at_ms.saturating_sub(task.watermark_ms?) as f64 / 1000.0)
-        })
-    }
-}
-
-/// Names of apps and stages have no characters that need escaping.
-struct Page<'a, 'f> {
-    f: &'a mut fmt::Formatter<'f>,
-    app: &'a str,
-    name: &'static str,
-}
-
-impl Page<'_, '_> {
-    fn family(&mut self, name: &'static str, kind: &str, help: &str) -> fmt::Result {
-        self.name = name;
-        writeln!(self.f, "# HELP highwater_app_{name} {help}")?;
-        writeln!(self.f, "# TYPE highwater_app_{name} {kind}")
-    }
-
-    fn sample(&mut self, suffix: &str, labels: &str, value: impl Display) -> fmt::Result {
-        let Self { f, app, name } = self;
-        writeln!(
-            f,
-            "highwater_app_{name}{suffix}{{app=\"{app}\"{labels}}} {value}"
-        )
-    }
-
-    fn tasks<T: Display>(
-        &mut self,
-        tasks: &[TaskStatus],
-        value: impl Fn(&TaskStatus) -> Option<T>,
-    ) -> fmt::Result {
-        tasks.iter().try_for_each(|task| {
-            let labels = format!(",stage=\"{}\",partition=\"{}\"", task.stage, task.partition);
-            value(task).map_or(Ok(()), |value| self.sample("", &labels, value))
-        })
-    }
+/// Totals of one step.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StepStatus {
+    /// Its stage.
+    pub stage: String,
+    /// Its place among the stage's steps.
+    pub index: usize,
+    /// Its name.
+    pub name: String,
+    /// The events that it took. The first `read` of a stage counts the records of all inputs.
+    pub events: u64,
+    /// The time that it ran.
+    pub busy_time: Duration,
 }
 
 /// State shared by the workers and the session. It is never touched for a single event.
 #[derive(Default)]
 pub(super) struct Board {
     pub(super) totals: Status,
-    pub(super) tasks: BTreeMap<TaskId, TaskStatus>,
+    pub(super) tasks: BTreeMap<TaskId, TaskReport>,
+    /// A sentence for each task in which a call is taking long. Its worker cannot report that.
+    pub(super) long_calls: BTreeMap<TaskId, String>,
+    /// The committed watermark of each task at each output.
+    pub(super) output_marks: BTreeMap<Arc<str>, BTreeMap<TaskId, Mark>>,
+    /// The outputs that have got records since their watermarks were published.
+    pub(super) written: BTreeSet<Arc<str>>,
+    /// By input topic and by the app that writes it.
+    pub(super) writers: BTreeMap<String, BTreeMap<String, WriterLog>>,
+    pub(super) topic_times: BTreeMap<Arc<str>, TopicTime>,
+    steps: BTreeMap<(String, usize), StepStatus>,
     /// How many records of its state log each store lacks.
     pub(super) behind: BTreeMap<TaskId, u64>,
     /// By worker.
@@ -173,13 +114,38 @@ impl Board {
                 .values()
                 .fold(0.0, |sum, ratio| sum + ratio)
                 / self.busy_ratios.len().max(1) as f64,
-            tasks: self.tasks.values().cloned().collect(),
+            tasks: self.tasks.values().map(|it| it.status.clone()).collect(),
+            steps: self.steps.values().cloned().collect(),
+            notes: Vec::from_iter(self.reports().flat_map(|TaskReport { status, notes }| {
+                let task = format!("{}/{}", status.stage, status.partition);
+                notes.into_iter().map(move |note| format!("{task}: {note}"))
+            })),
             ready_standbys: standbys.filter(|(_, behind)| **behind == 0).count(),
             ..self.totals.clone()
         }
     }
 
-    pub(super) fn count(&mut self, counts: &Counts) {
+    pub(super) fn reports(&self) -> impl Iterator<Item = TaskReport> {
+        self.tasks.iter().map(|(task, report)| {
+            let mut report = report.clone();
+            report.notes.extend(self.long_calls.get(task).cloned());
+            report
+        })
+    }
+
+    pub(super) fn count(&mut self, stage: &Stage, counts: &Counts) {
+        for (index, (events, time)) in counts.steps.iter().enumerate() {
+            let step = self.steps.entry((stage.name.clone(), index));
+            let step = step.or_insert_with(|| StepStatus {
+                stage: stage.name.clone(),
+                index,
+                name: stage.steps[index].node.name.clone(),
+                ..StepStatus::default()
+            });
+            step.events += events;
+            step.busy_time += *time;
+        }
+        self.totals.misplaced += counts.misplaced.values().sum::<u64>();
         self.totals.summary.records += counts.records;
         self.totals.summary.dead += counts.dead;
         for (reason, count) in &counts.late {
@@ -190,6 +156,9 @@ impl Board {
 
     pub(super) fn forget_tasks(&mut self) {
         self.tasks.clear();
+        self.long_calls.clear();
+        self.output_marks.clear();
+        self.writers.clear();
         self.behind.clear();
         self.busy_ratios.clear();
         self.trimmable.clear();

@@ -15,6 +15,10 @@ use crate::{BoxError, Key};
 /// What a task does with the caches of its steps.
 pub(crate) trait Persist {
     fn format(&self) -> u32;
+    /// Whether it can read values of another format without `state_from`.
+    fn reads(&self, format: u32) -> bool;
+    /// Its number, if its keys are pairs that end in the key of the events.
+    fn paired_store(&self) -> Option<u8>;
     /// Writes the changed entries to the state log.
     fn flush(&mut self, log: &mut StateLog) -> Result<()>;
     /// The store has applied everything that was flushed. With `evict`, unchanged entries that were
@@ -38,6 +42,7 @@ struct Slot<E> {
 pub(crate) struct Cache<K, M, V> {
     step: String,
     prefix: Vec<u8>,
+    paired_store: Option<u8>,
     format: Format<V>,
     slots: HashMap<K, Slot<(M, V)>>,
     changed: Vec<K>,
@@ -46,6 +51,17 @@ pub(crate) struct Cache<K, M, V> {
     /// Every entry has a slot, so a miss needs no read.
     is_complete: bool,
     stored_bytes: usize,
+    written: u64,
+}
+
+impl<P: Key, K: Key, M: Stored, V: Stored> Cache<(P, K), M, V> {
+    /// A cache with several entries for each key of the events.
+    pub(crate) fn paired(setup: &Setup<'_>, number: u8) -> Self {
+        Self {
+            paired_store: Some(number),
+            ..Self::new(setup, number)
+        }
+    }
 }
 
 impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
@@ -56,11 +72,13 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             step: setup.name.to_owned(),
             is_complete: !setup.store.may_have_prefix(&prefix),
             prefix,
+            paired_store: None,
             format: Format::new(setup.upgrades),
             slots: HashMap::default(),
             changed: Vec::new(),
             deleted: Vec::new(),
             stored_bytes: 0,
+            written: 0,
         }
     }
 
@@ -185,7 +203,13 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             };
             bytes.clear();
             postcard::to_io(meta, &mut bytes)?;
+            let start = bytes.len();
             self.format.write(value, &mut bytes)?;
+            // State that cannot be read back would show only at the next start.
+            self.written += 1;
+            if self.written.is_power_of_two() {
+                self.format.check(&bytes[start..])?;
+            }
             parts::write(log, &stored_key, Some(&bytes), old_bytes)?;
             slot.stored_bytes = stored_key.len() + bytes.len();
             self.stored_bytes += slot.stored_bytes;
@@ -206,6 +230,14 @@ fn write_key(prefix: &[u8], key: &impl Key, out: &mut Vec<u8>) {
 impl<K: Key, M: Stored, V: Stored> Persist for Cache<K, M, V> {
     fn format(&self) -> u32 {
         self.format.id
+    }
+
+    fn reads(&self, format: u32) -> bool {
+        self.format.reads(format)
+    }
+
+    fn paired_store(&self) -> Option<u8> {
+        self.paired_store
     }
 
     fn flush(&mut self, log: &mut StateLog) -> Result<()> {

@@ -4,15 +4,18 @@
 //! format id: u32, big-endian | the value in postcard, or in MessagePack if its type needs that
 //! ```
 
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use crc_fast::{CrcAlgorithm, Digest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::earlier::Earlier;
 use super::shape;
 use crate::BoxError;
+use crate::error::catch_panic;
 
 /// What an app can keep as state or move between partitions. Implemented for every type with these
 /// bounds, so deriving `Serialize` and `Deserialize` is enough.
@@ -25,11 +28,13 @@ pub(crate) struct Format<T> {
     pub(crate) id: u32,
     is_postcard: bool,
     upgrades: Vec<Upgrade>,
+    /// For each other id that was asked for, the earlier form of the type that has it.
+    earlier: Mutex<BTreeMap<u32, Option<Arc<Earlier>>>>,
     value: PhantomData<fn() -> T>,
 }
 
 /// The CRC-32C of a shape, continued from the checksum 1 for postcard and 0 otherwise.
-fn id_of(shape: &str, is_postcard: bool) -> u32 {
+pub(super) fn id_of(shape: &str, is_postcard: bool) -> u32 {
     let start = !u32::from(is_postcard);
     let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, start.into());
     digest.update(shape.as_bytes());
@@ -45,6 +50,7 @@ impl<T: Stored> Format<T> {
             id,
             is_postcard,
             upgrades: upgrades.cloned().collect(),
+            earlier: Mutex::default(),
             value: PhantomData,
         }
     }
@@ -63,18 +69,49 @@ impl<T: Stored> Format<T> {
     pub(crate) fn read(&self, bytes: &[u8]) -> Result<T, BoxError> {
         let (id, value) = bytes.split_first_chunk().ok_or("the value is cut off")?;
         let id = u32::from_be_bytes(*id);
-        if id != self.id {
-            let upgrade = self.upgrades.iter().find(|upgrade| upgrade.from == id);
-            let upgrade =
-                upgrade.ok_or("it was written as another type, which `state_from` can convert")?;
-            self.read(&(upgrade.convert)(bytes)?)
-        } else if self.is_postcard {
-            Ok(postcard::from_bytes(value)?)
-        } else {
-            let deserializer = rmp_serde::Deserializer::from_read_ref(value);
-            Ok(T::deserialize(&mut deserializer.with_human_readable())?)
+        if id == self.id {
+            return match self.is_postcard {
+                true => Ok(postcard::from_bytes(value)?),
+                false => from_message_pack(value),
+            };
+        }
+        if let Some(upgrade) = self.upgrades.iter().find(|upgrade| upgrade.from == id) {
+            return self.read(&(upgrade.convert)(bytes)?);
+        }
+        match self.earlier(id) {
+            Some(earlier) if earlier.is_postcard => Ok(earlier.read_postcard(value)?),
+            Some(_) => from_message_pack(value),
+            None => Err("it was written as another type, which `state_from` can convert".into()),
         }
     }
+
+    /// Fails if what [`Format::write`] has written cannot be read.
+    pub(crate) fn check(&self, bytes: &[u8]) -> Result<(), String> {
+        let read = catch_panic(|| self.read(bytes).map(drop).map_err(|it| it.to_string()));
+        read.flatten().map_err(|error| {
+            format!(
+                "its type cannot read what it writes ({error}). `Serialize` and `Deserialize` must \
+                 agree, so a `deserialize_with` needs a `serialize_with`"
+            )
+        })
+    }
+
+    /// Whether values with this id are of this type, or of it before it gained optional fields.
+    pub(crate) fn reads(&self, id: u32) -> bool {
+        id == self.id || self.earlier(id).is_some()
+    }
+
+    fn earlier(&self, id: u32) -> Option<Arc<Earlier>> {
+        let mut known = self.earlier.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = known.entry(id);
+        let found = found.or_insert_with(|| Earlier::find::<T>(id).map(Arc::new));
+        found.clone()
+    }
+}
+
+fn from_message_pack<T: Stored>(bytes: &[u8]) -> Result<T, BoxError> {
+    let deserializer = rmp_serde::Deserializer::from_read_ref(bytes);
+    Ok(T::deserialize(&mut deserializer.with_human_readable())?)
 }
 
 type Convert = dyn Fn(&[u8]) -> Result<Vec<u8>, BoxError> + Send + Sync;

@@ -5,6 +5,7 @@
 //! lacks, and dropping the caches is a rollback.
 
 mod cache;
+mod earlier;
 mod format;
 mod parts;
 mod shape;

@@ -4,7 +4,7 @@
 //! renaming a type keeps it. Its hash is stored with every value: a change to this file's output
 //! makes all stored state unreadable.
 
-use serde::de::value::{Error, U32Deserializer};
+use serde::de::value::{Error, StrDeserializer, U32Deserializer};
 use serde::de::{self, DeserializeSeed, Deserializer, Error as _, Visitor};
 
 use super::Stored;
@@ -19,20 +19,43 @@ const MAX_FIELDS: u32 = 256;
 
 /// The shape of `T`, and whether postcard reads back all samples of it.
 pub(super) fn trace<T: Stored>() -> (String, bool) {
-    let mut tracer = Tracer {
-        rounds: 1,
-        ..Tracer::default()
-    };
-    let mut fits_postcard = true;
-    while tracer.round < tracer.rounds {
-        for filled in 0..=MAX_FILLED {
-            (tracer.filled, tracer.enum_depth, tracer.choice) = (filled, 0, tracer.round);
-            fits_postcard &= T::deserialize(&mut tracer).is_ok_and(|sample| round_trips(&sample));
-        }
-        fits_postcard = fits_postcard && !has_optional_field::<T>(tracer.round);
-        tracer.round += 1;
-    }
+    let (mut tracer, mut fits_postcard) = (Tracer::default(), true);
+    tracer.sample::<T>(|round, sample| {
+        fits_postcard = fits_postcard
+            && sample.is_ok_and(|sample| round_trips(&sample))
+            && !round.is_some_and(has_optional_field::<T>);
+    });
     (tracer.shape, fits_postcard)
+}
+
+/// A field of a struct: the names of all its fields, and this one's.
+pub(super) type Field = (Names, &'static str);
+
+/// The shape that `T` would have without some fields.
+pub(super) fn trace_without<T: Stored>(absent: &[Field]) -> String {
+    let mut tracer = Tracer::without(absent);
+    tracer.sample::<T>(|_, _| {});
+    tracer.shape
+}
+
+/// The fields, at any depth, that a value of `T` can be read without.
+pub(super) fn optional_fields<T: Stored>() -> Vec<Field> {
+    let mut tracer = Tracer::default();
+    tracer.sample::<T>(|_, _| {});
+    tracer.seen.retain(|field| {
+        let (missing, mut is_optional) = (Error::missing_field(field.1), true);
+        Tracer::without(&[*field]).sample::<T>(|_, sample| {
+            is_optional &= sample.err().is_none_or(|error| error != missing);
+        });
+        is_optional
+    });
+    tracer.seen
+}
+
+/// Those of a struct's fields that are not absent.
+pub(super) fn present(fields: Names, absent: &[Field]) -> Vec<&'static str> {
+    let is_present = |name: &&str| !absent.iter().any(|it| it.0 == fields && it.1 == *name);
+    fields.iter().copied().filter(is_present).collect()
 }
 
 /// Whether some field has a default. It may then be skipped for values that no sample has.
@@ -73,10 +96,33 @@ struct Tracer {
     choice: u32,
     /// The product of the enclosing enums' numbers of variants, less one.
     combinations: u32,
+    /// The fields that it has met, and those that it leaves out.
+    seen: Vec<Field>,
+    absent: Vec<Field>,
 }
 
 impl Tracer {
     const MAX_ROUNDS: u32 = 256;
+
+    fn without(absent: &[Field]) -> Self {
+        Self {
+            absent: absent.to_vec(),
+            ..Self::default()
+        }
+    }
+
+    /// Makes all samples. The last of each round comes with the round's number.
+    fn sample<T: Stored>(&mut self, mut visit: impl FnMut(Option<u32>, Result<T, Error>)) {
+        self.rounds = 1;
+        while self.round < self.rounds {
+            for filled in 0..=MAX_FILLED {
+                (self.filled, self.enum_depth, self.choice) = (filled, 0, self.round);
+                let round = (filled == MAX_FILLED).then_some(self.round);
+                visit(round, T::deserialize(&mut *self));
+            }
+            self.round += 1;
+        }
+    }
 
     fn nested<T>(&mut self, label: &str, left: usize, visit: impl FnOnce(Items<'_>) -> T) -> T {
         self.shape.extend([label, "("]);
@@ -107,7 +153,7 @@ macro_rules! primitives {
     )*};
 }
 
-type Names = &'static [&'static str];
+pub(super) type Names = &'static [&'static str];
 
 impl<'de> Deserializer<'de> for &mut Tracer {
     type Error = Error;
@@ -191,6 +237,20 @@ impl<'de> Deserializer<'de> for &mut Tracer {
         fields: Names,
         visitor: V,
     ) -> Result<V::Value, Error> {
+        for name in fields {
+            if !self.seen.contains(&(fields, name)) {
+                self.seen.push((fields, name));
+            }
+        }
+        let names = present(fields, &self.absent);
+        if names.len() < fields.len() {
+            return self.nested(&names.join(","), 0, |items| {
+                visitor.visit_map(Named {
+                    names: names.iter(),
+                    values: items.tracer,
+                })
+            });
+        }
         self.nested(&fields.join(","), fields.len(), |items| {
             visitor.visit_seq(Items {
                 are_fields: true,
@@ -263,6 +323,28 @@ impl<'de> de::MapAccess<'de> for Items<'_> {
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
         seed.deserialize(&mut *self.tracer)
+    }
+}
+
+/// The fields of a struct by name, so that it notices which are absent.
+pub(super) struct Named<'a, D> {
+    pub(super) names: std::slice::Iter<'a, &'static str>,
+    pub(super) values: &'a mut D,
+}
+
+impl<'de, D, E: de::Error> de::MapAccess<'de> for Named<'_, D>
+where
+    for<'a> &'a mut D: Deserializer<'de, Error = E>,
+{
+    type Error = E;
+
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, E> {
+        let name = self.names.next().copied().map(StrDeserializer::new);
+        name.map(|name| seed.deserialize(name)).transpose()
+    }
+
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, E> {
+        seed.deserialize(&mut *self.values)
     }
 }
 

@@ -7,7 +7,8 @@ use super::RESULTS;
 use crate::error::Result;
 use crate::state::{Cache, Persist};
 use crate::task::{Event, Occasion, Pass, Step};
-use crate::topology::{Edge, Node};
+use crate::time::{Expiry, Timers};
+use crate::topology::{Edge, FillRole, Node, Rows};
 use crate::{Aggregate, Key, Time, Value};
 
 /// `apply` changes the state by an event, and returns by how much the number of values changed.
@@ -19,15 +20,21 @@ pub(crate) fn node<K: Key, E: Value, V: Value, A: Aggregate<V>>(
 ) -> Node {
     let aggregate = Arc::new(aggregate);
     let node = Node::step(kind, vec![input], move |setup| {
-        Ok(Fold::<K, E, V, A, _> {
+        let mut step = Fold::<K, E, V, A, _> {
             aggregate: Arc::clone(&aggregate),
             apply: apply.clone(),
             states: Cache::new(setup, 0),
+            expiry: setup.time_to_live.map(Expiry::new),
             newest: Time::MIN,
+            to_give: None,
             events: PhantomData,
-        })
+        };
+        if let Some(expiry) = &mut step.expiry {
+            (step.states).scan(setup.store, |key, (time, _)| expiry.watch(key, time))?;
+        }
+        Ok(step)
     });
-    node.keyed()
+    node.keyed().with_rows(Rows::Aggregates)
 }
 
 struct Fold<K, E, V, A: Aggregate<V>, F> {
@@ -37,7 +44,53 @@ struct Fold<K, E, V, A: Aggregate<V>, F> {
     states: Cache<K, (Time, i64), A::State>,
     /// The time of the newest event of any key, which deletes get.
     newest: Time,
+    expiry: Option<Expiry<K>>,
+    /// The keys whose rows a fill still needs.
+    to_give: Option<Timers<K>>,
     events: PhantomData<E>,
+}
+
+impl<K: Key, E, V, A: Aggregate<V>, F> Fold<K, E, V, A, F> {
+    /// Gives each row once, with its time.
+    fn give_rows(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let keys = match &mut self.to_give {
+            Some(keys) => keys,
+            None => {
+                let mut keys = Timers::new();
+                (self.states).scan(pass.store, |key, (time, _)| {
+                    keys.add(time, key);
+                })?;
+                self.to_give.insert(keys)
+            }
+        };
+        let mut out = Vec::new();
+        while let Some((time, _, key)) = pass.fire(keys, Time::MAX) {
+            let entry = self.states.get(pass.store, &key)?;
+            let event = Event::computed(key, (), time);
+            let finish = || Ok(entry.map(|(_, state)| self.aggregate.finish(state)));
+            out.extend(pass.attempt(&event, finish)?.map(|row| event.with(row)));
+        }
+        pass.put(RESULTS, out);
+        Ok(())
+    }
+
+    /// Deletes the keys that have expired, and returns them with the times of that.
+    fn expire(&mut self, pass: &mut Pass<'_>) -> Result<Vec<(K, Time)>> {
+        let mut expired = Vec::new();
+        while let Some(expiry) = &mut self.expiry
+            && let Some((due, key)) = pass.expire(expiry)
+        {
+            match self.states.get(pass.store, &key)? {
+                Some(((time, _), _)) if !expiry.has_expired(*time, due) => expiry.watch(key, *time),
+                _ => {
+                    self.states.replace(pass.store, &key, None)?;
+                    self.newest = self.newest.max(due);
+                    expired.push((key, due));
+                }
+            }
+        }
+        Ok(expired)
+    }
 }
 
 impl<K: Key, E: Value, V: Value, A: Aggregate<V>, F> Step for Fold<K, E, V, A, F>
@@ -45,12 +98,28 @@ where
     F: Fn(&A, &mut A::State, &E, Time) -> i64 + Value,
 {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let (aggregate, is_eager) = (&*self.aggregate, pass.step().node.needs_every_change);
+        if pass.fill == Some(FillRole::GiveRows) {
+            return self.give_rows(pass);
+        }
+        let (aggregate, is_eager) = (
+            Arc::clone(&self.aggregate),
+            pass.step().node.needs_every_change,
+        );
+        let aggregate = &*aggregate;
         let mut out = Vec::new();
         for event in pass.take::<K, E>(0) {
-            pass.origin = event.origin;
+            pass.begin(event.origin);
             self.newest = self.newest.max(event.time);
             let result = self.states.update(pass.store, &event.key, |entry| {
+                match (&mut self.expiry, &*entry) {
+                    (Some(expiry), None) => expiry.watch(event.key.clone(), event.time),
+                    (Some(expiry), Some(((time, _), _)))
+                        if expiry.has_expired(*time, event.time) =>
+                    {
+                        *entry = None;
+                    }
+                    _ => {}
+                }
                 let ((time, values), state) =
                     entry.get_or_insert_with(|| ((event.time, 0), aggregate.start()));
                 *time = event.time.max(*time);
@@ -62,6 +131,8 @@ where
             })?;
             out.extend(result.map(|result| event.with(result)));
         }
+        let expired = self.expire(pass)?.into_iter().filter(|_| is_eager);
+        out.extend(expired.map(|(key, time)| Event::computed(key, None, time)));
         if !is_eager && self.states.changed().next().is_some() {
             if pass.occasion == Occasion::Chunk {
                 pass.hold();

@@ -89,7 +89,7 @@ impl<K: Key, V: Value + Stored> Buffer<K, V> {
     fn open(setup: &Setup<'_>, number: u8, reach: Duration) -> Result<Self> {
         let mut buffer = Self {
             reach,
-            events: Cache::new(setup, number),
+            events: Cache::paired(setup, number),
             by_key: HashMap::default(),
             timers: Timers::new(),
         };

@@ -2,14 +2,17 @@
 //!
 //! A table travels between steps as events with the value `Option<V>`, where `None` deletes.
 
+pub(crate) mod calls;
+pub(crate) mod expiry;
 pub(crate) mod fold;
+pub(crate) mod foreign_key;
 pub(crate) mod join;
 pub(crate) mod lookup;
 pub(crate) mod moved;
 pub(crate) mod pattern;
 pub(crate) mod process;
 pub(crate) mod regroup;
-mod reorder;
+pub(crate) mod reorder;
 pub(crate) mod sink;
 pub(crate) mod source;
 pub(crate) mod stateless;

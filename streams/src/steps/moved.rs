@@ -2,6 +2,7 @@
 //!
 //! A record has the event's key. Its value is an `Envelope` in postcard, followed for an event by
 //! the value as `Format` writes it. `highwater_streams_plan::moved_format` knows this layout too.
+//! A mark is followed by the sender's frontier, unless that is `Time::MAX`.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -33,6 +34,7 @@ pub(crate) fn mover<K: Key, V: Value + Stored>(is_table: bool) -> Mover {
                 is_table,
                 sent: Vec::new(),
                 watermark: Time::MIN,
+                frontier: Time::MIN,
                 key: PhantomData,
             }))
         }),
@@ -46,6 +48,7 @@ pub(crate) fn mover<K: Key, V: Value + Stored>(is_table: bool) -> Mover {
         }),
         to_json: to_json::<V>,
         format: Format::<V>::new(&[]).id,
+        reads_format: |id| Format::<V>::new(&[]).reads(id),
         is_table,
     }
 }
@@ -74,7 +77,11 @@ fn decode<K: Key, V: Stored>(
         ));
     };
     match envelope {
-        Envelope::Mark { sender, mark } => Ok(Decoded::Mark { sender, mark }),
+        Envelope::Mark { sender, mark } => Ok(Decoded::Mark {
+            sender,
+            mark,
+            frontier: postcard::from_bytes(value).unwrap_or(Time::MAX),
+        }),
         Envelope::Event(time) => {
             let key = K::read(record.key.as_deref())?;
             match format.read(value) {
@@ -93,10 +100,12 @@ fn decode<K: Key, V: Stored>(
 struct Sender<K, V> {
     format: Format<V>,
     is_table: bool,
-    /// The last mark that this instance of the task sent to each partition.
-    sent: Vec<Option<Mark>>,
+    /// The last mark and frontier that this instance of the task sent to each partition.
+    sent: Vec<Option<(Mark, Time)>>,
     /// The last watermark before the end of time, which is never passed on.
     watermark: Time,
+    /// The task's frontier before this chunk.
+    frontier: Time,
     key: PhantomData<K>,
 }
 
@@ -104,61 +113,72 @@ fn write_mark(
     writer: &mut TopicWriter,
     sender: u32,
     partition: u32,
-    mark: Mark,
+    (mark, frontier): (Mark, Time),
     now: Time,
 ) -> Result<(), BoxError> {
-    let value = postcard::to_stdvec(&Envelope::Mark {
+    let mut value = postcard::to_stdvec(&Envelope::Mark {
         sender: sender.try_into()?,
         mark,
     })?;
-    writer.write(partition, now, None, Some(&value))
+    if frontier < Time::MAX {
+        postcard::to_io(&frontier, &mut value)?;
+    }
+    writer.write(partition, now, None, Some(&value), &[])
 }
 
 impl<K: Key, V: Value + Stored> Sender<K, V> {
-    fn send_events(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let (now, sender, time_matters) =
-            (pass.now.wall, pass.partition(), pass.step().time_matters);
-        let mark = Mark {
+    /// What the receivers need to know. `None` if they need no marks.
+    fn report(&self, pass: &Pass<'_>, is_idle: bool) -> Option<(Mark, Time)> {
+        let needs = pass.step().needs;
+        let mark = needs.carries_time().then_some(Mark {
             watermark: self.watermark,
-            is_idle: false,
-        };
+            is_idle,
+        });
+        let frontier = needs.is_ordered().then_some(self.frontier);
+        (mark.is_some() || frontier.is_some())
+            .then(|| (mark.unwrap_or(Mark::START), frontier.unwrap_or(Time::MAX)))
+    }
+
+    fn send_events(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let (now, sender, report) = (pass.now.wall, pass.partition(), self.report(pass, false));
         let (mut key, mut value) = (Vec::new(), Vec::new());
         let events = pass.take::<K, V>(0);
-        pass.write_each(&events, |writer, partitions, event| {
+        pass.write_each(pass.target(), &events, |writer, count, event, headers| {
             let key = key_bytes(&event.key, &mut key);
             // The receiver cannot skip a change, and no correction could shorten its key there.
             if self.is_table {
                 check_state_key(key)?;
             }
-            let partition = key.map_or(0, |key| partition_of_key(key, partitions));
+            let partition = key.map_or(0, |key| partition_of_key(key, count));
             // The receiver must know that this task is active, and whether the event may be late.
             let sent = &mut self.sent[partition as usize];
-            let is_news =
-                |sent: Mark| sent.is_idle || (event.time < mark.watermark && sent != mark);
-            if time_matters && sent.is_none_or(is_news) {
-                write_mark(writer, sender, partition, mark, now)?;
-                *sent = Some(mark);
+            if let Some(report @ (mark, _)) = report
+                && sent.is_none_or(|(sent, _)| {
+                    sent.is_idle || (event.time < mark.watermark && sent != mark)
+                })
+            {
+                write_mark(writer, sender, partition, report, now)?;
+                *sent = Some(report);
             }
             value.clear();
             postcard::to_io(&Envelope::Event(event.time), &mut value)?;
             self.format.write(&event.value, &mut value)?;
-            writer.write(partition, now, key, Some(&value))
+            writer.write(partition, now, key, Some(&value), headers)
         })
     }
 
     fn announce(&mut self, pass: &mut Pass<'_>) -> Result<(), BoxError> {
-        let mark = Mark {
-            watermark: self.watermark,
-            is_idle: pass.is_idle,
+        let Some(report @ (mark, _)) = self.report(pass, pass.is_idle) else {
+            return Ok(());
         };
-        let (now, sender) = (pass.now.wall, pass.partition());
+        let (now, sender, topic) = (pass.now.wall, pass.partition(), pass.target());
         // Each idle mark lets later stages advance, so the inputs must have confirmed it.
         if mark.is_idle && pass.occasion != Occasion::Commit(Announce::ChangesAndIdleness) {
             return Ok(());
         }
         for (partition, sent) in (0..).zip(&mut self.sent) {
-            if sent.replace(mark) != Some(mark) || mark.is_idle {
-                write_mark(pass.target().0, sender, partition, mark, now)?;
+            if sent.replace(report) != Some(report) || mark.is_idle {
+                write_mark(pass.writer(topic).0, sender, partition, report, now)?;
                 pass.count_mark();
             }
         }
@@ -169,15 +189,14 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
 impl<K: Key, V: Value + Stored> Step for Sender<K, V> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         if self.sent.is_empty() {
-            self.sent = vec![None; pass.target().1 as usize];
+            self.sent = vec![None; pass.writer(pass.target()).1 as usize];
         }
         self.send_events(pass)?;
         if pass.watermark != Time::MAX {
             self.watermark = pass.watermark;
         }
-        let announces =
-            matches!(pass.occasion, Occasion::Commit(what) if what != Announce::Nothing);
-        if pass.step().time_matters && announces {
+        self.frontier = pass.frontier;
+        if matches!(pass.occasion, Occasion::Commit(what) if what != Announce::Nothing) {
             self.announce(pass)
                 .map_err(|error| Error::step("move", error))?;
         }

@@ -4,15 +4,16 @@ use std::sync::Arc;
 
 use super::RESULTS;
 use crate::error::Result;
-use crate::state::{Cache, Persist};
-use crate::task::{Event, Pass, Step};
+use crate::state::{Cache, Persist, Store};
+use crate::task::{Event, Pass, Setup, Step};
 use crate::time::Timers;
 use crate::topology::{Edge, Node};
 use crate::{Key, Stored, Time, Value};
 
-/// A step with its own state for each key, and timers in event time.
+/// A step with its own state for each key, and timers in event time or by the clock.
 ///
-/// Events come in the order of their arrival, including those behind the watermark.
+/// Events come in the order of their arrival, including those behind the watermark. After
+/// [`Stream::sort_by_time`](crate::Stream::sort_by_time) they come in the order of their times.
 pub trait Process<K, V>: Send + Sync + 'static {
     /// What is kept for a key. Setting it to `None` deletes it.
     type State: Stored;
@@ -37,18 +38,44 @@ pub trait Process<K, V>: Send + Sync + 'static {
         context: &mut Context<'_, Self::Out>,
     ) {
     }
+
+    /// Handles a timer that was set with [`Context::wake_at_clock`].
+    #[allow(unused_variables)]
+    fn on_clock_timer(
+        &self,
+        key: &K,
+        state: &mut Option<Self::State>,
+        context: &mut Context<'_, Self::Out>,
+    ) {
+    }
+}
+
+/// What a timer goes by, and the index of its [`Alarms`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum By {
+    Watermark = 0,
+    Clock = 1,
+}
+
+/// A timer to set, or to cancel.
+struct Wish {
+    by: By,
+    due: Time,
+    is_set: bool,
 }
 
 /// What a [`Process`] can see and do during one call.
 pub struct Context<'a, W> {
     time: Time,
     watermark: Time,
+    clock: Time,
     emit: &'a mut dyn FnMut(W),
-    wakes: &'a mut Vec<Time>,
+    wishes: &'a mut Vec<Wish>,
 }
 
 impl<W> Context<'_, W> {
-    /// The time of the event or the timer.
+    /// The time of the event or the timer. For a timer by the clock it is the watermark, so that
+    /// what it emits is not late, or the clock's time while there is no watermark.
     pub fn time(&self) -> Time {
         self.time
     }
@@ -68,79 +95,141 @@ impl<W> Context<'_, W> {
     /// Timers are state, and survive restarts. A key has at most one timer for each time. A timer
     /// can only set later timers, and none once the input has ended.
     pub fn wake_at(&mut self, time: Time) {
-        self.wakes.push(time);
+        self.wish(By::Watermark, time, true);
+    }
+
+    /// Cancels the timer that [`Context::wake_at`] has set for this key and time, if there is one.
+    pub fn cancel_wake(&mut self, time: Time) {
+        self.wish(By::Watermark, time, false);
+    }
+
+    /// The clock of the copy that runs the step.
+    pub fn clock(&self) -> Time {
+        self.clock
+    }
+
+    /// Has [`Process::on_clock_timer`] called for this key at the first commit after the clock has
+    /// reached `time`. The end of the input does not fire it. Otherwise it is like
+    /// [`Context::wake_at`].
+    pub fn wake_at_clock(&mut self, time: Time) {
+        self.wish(By::Clock, time, true);
+    }
+
+    /// Cancels the timer that [`Context::wake_at_clock`] has set for this key and time.
+    pub fn cancel_wake_at_clock(&mut self, time: Time) {
+        self.wish(By::Clock, time, false);
+    }
+
+    fn wish(&mut self, by: By, due: Time, is_set: bool) {
+        self.wishes.push(Wish { by, due, is_set });
     }
 }
 
 pub(crate) fn node<K: Key, V: Value, P: Process<K, V>>(input: Edge, process: P) -> Node {
     let process = Arc::new(process);
     let node = Node::step("process", vec![input], move |setup| {
-        let mut step = Processor::<K, V, P> {
+        Ok(Processor::<K, V, P> {
             process: Arc::clone(&process),
             states: Cache::new(setup, 0),
-            stored_timers: Cache::new(setup, 1),
-            timers: Timers::new(),
-            wakes: Vec::new(),
+            alarms: [Alarms::open(setup, 1)?, Alarms::open(setup, 2)?],
+            wishes: Vec::new(),
             out: Vec::new(),
-        };
-        step.stored_timers
-            .scan(setup.store, |(due, key), sequence| {
-                step.timers.restore(due, sequence, key)
-            })?;
-        Ok(step)
+        })
     });
     node.timed()
+}
+
+/// Timers that are state.
+struct Alarms<K> {
+    /// With their sequence numbers.
+    stored: Cache<(Time, K), u64, ()>,
+    timers: Timers<K>,
+}
+
+impl<K: Key> Alarms<K> {
+    fn open(setup: &Setup<'_>, number: u8) -> Result<Self> {
+        let (stored, mut timers) = (Cache::paired(setup, number), Timers::new());
+        stored.scan(setup.store, |(due, key), sequence| {
+            timers.restore(due, sequence, key)
+        })?;
+        Ok(Self { stored, timers })
+    }
+
+    fn change(&mut self, store: &Store, id: &(Time, K), is_set: bool) -> Result<()> {
+        self.stored.update(store, id, |entry| {
+            if is_set {
+                entry.get_or_insert_with(|| (self.timers.add(id.0, id.1.clone()), ()));
+            } else if let Some((sequence, ())) = entry.take() {
+                self.timers.remove(id.0, sequence, &id.1);
+            }
+        })
+    }
+}
+
+/// Why the program is called.
+enum Cause<V> {
+    Event(V),
+    Timer(By, Time),
 }
 
 struct Processor<K, V, P: Process<K, V>> {
     process: Arc<P>,
     states: Cache<K, (), P::State>,
-    stored_timers: Cache<(Time, K), u64, ()>,
-    timers: Timers<K>,
-    wakes: Vec<Time>,
+    alarms: [Alarms<K>; 2],
+    wishes: Vec<Wish>,
     out: Vec<Event<K, P::Out>>,
 }
 
 impl<K: Key, V: Value, P: Process<K, V>> Processor<K, V, P> {
-    /// An event without a value is a timer.
     fn call(
         &mut self,
         pass: &mut Pass<'_>,
-        event: Event<K, Option<V>>,
+        event: Event<K, Cause<V>>,
         watermark: Time,
     ) -> Result<()> {
-        let (event, value) = event.split();
-        let is_timer = value.is_none();
-        pass.origin = event.origin;
-        let mut context = Context {
+        let (event, cause) = event.split();
+        let fired = match cause {
+            Cause::Timer(by, due) => Some((by, due)),
+            Cause::Event(_) => None,
+        };
+        pass.begin(event.origin);
+        let context = &mut Context {
             time: event.time,
             watermark,
+            clock: pass.now.wall,
             emit: &mut |value| self.out.push(event.clone().with(value)),
-            wakes: &mut self.wakes,
+            wishes: &mut self.wishes,
         };
-        self.states.update(pass.store, &event.key, |entry| {
+        let (process, key) = (&self.process, &event.key);
+        self.states.update(pass.store, key, |entry| {
             let mut state = entry.take().map(|(_, state)| state);
-            match value {
-                Some(value) => self
-                    .process
-                    .on_event(&event.key, value, &mut state, &mut context),
-                None => self.process.on_timer(&event.key, &mut state, &mut context),
+            match cause {
+                Cause::Event(value) => process.on_event(key, value, &mut state, context),
+                Cause::Timer(By::Watermark, _) => process.on_timer(key, &mut state, context),
+                Cause::Timer(By::Clock, _) => process.on_clock_timer(key, &mut state, context),
             }
             *entry = state.map(|state| ((), state));
         })?;
-        let never_ends = |due: &Time| is_timer && (*due <= event.time || watermark == Time::MAX);
-        for due in self.wakes.drain(..).filter(|due| !never_ends(due)) {
-            self.stored_timers
-                .update(pass.store, &(due, event.key.clone()), |entry| {
-                    entry.get_or_insert_with(|| (self.timers.add(due, event.key.clone()), ()));
-                })?;
+        let never_ends = |wish: &Wish| {
+            let is_due =
+                |due| wish.due <= due || (wish.by, watermark) == (By::Watermark, Time::MAX);
+            wish.is_set && fired.is_some_and(|(by, due)| by == wish.by && is_due(due))
+        };
+        for wish in self.wishes.drain(..).filter(|wish| !never_ends(wish)) {
+            let alarms = &mut self.alarms[wish.by as usize];
+            alarms.change(pass.store, &(wish.due, key.clone()), wish.is_set)?;
         }
         Ok(())
     }
 
-    fn wake(&mut self, pass: &mut Pass<'_>, timer: (Time, K), watermark: Time) -> Result<()> {
-        self.stored_timers.replace(pass.store, &timer, None)?;
-        self.call(pass, Event::computed(timer.1, None, timer.0), watermark)
+    fn wake(&mut self, pass: &mut Pass<'_>, by: By, id: (Time, K), watermark: Time) -> Result<()> {
+        (self.alarms[by as usize].stored).replace(pass.store, &id, None)?;
+        let time = match (by, watermark) {
+            (By::Watermark, _) | (_, Time::MIN | Time::MAX) => id.0,
+            (By::Clock, _) => watermark,
+        };
+        let event = Event::computed(id.1, Cause::Timer(by, id.0), time);
+        self.call(pass, event, watermark)
     }
 }
 
@@ -148,20 +237,27 @@ impl<K: Key, V: Value, P: Process<K, V>> Step for Processor<K, V, P> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         for event in pass.take::<K, V>(0) {
             let watermark = pass.watermark_at(event.origin);
-            while let Some((due, _, key)) = self.timers.pop(watermark) {
-                self.wake(pass, (due, key), watermark)?;
+            while let Some((due, _, key)) = self.alarms[0].timers.pop(watermark) {
+                self.wake(pass, By::Watermark, (due, key), watermark)?;
             }
-            self.call(pass, event.map(|_, value| Some(value)), watermark)?;
+            self.call(pass, event.map(|_, value| Cause::Event(value)), watermark)?;
         }
         let watermark = pass.watermark;
-        while let Some((due, _, key)) = pass.fire(&mut self.timers, watermark) {
-            self.wake(pass, (due, key), watermark)?;
+        for (by, until) in [(By::Clock, pass.now.wall), (By::Watermark, watermark)] {
+            while let Some((due, _, key)) = pass.fire(&mut self.alarms[by as usize].timers, until) {
+                self.wake(pass, by, (due, key), watermark)?;
+            }
         }
         pass.put(RESULTS, std::mem::take(&mut self.out));
         Ok(())
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.states, &mut self.stored_timers]
+        let [by_watermark, by_clock] = &mut self.alarms;
+        vec![
+            &mut self.states,
+            &mut by_watermark.stored,
+            &mut by_clock.stored,
+        ]
     }
 }

@@ -7,7 +7,7 @@ use crate::error::{Error, Result};
 use crate::state::{Cache, Persist};
 use crate::task::{Event, Pass, Step};
 use crate::topic::key_bytes;
-use crate::topology::{Edge, Node};
+use crate::topology::{Edge, Node, Rows};
 use crate::{Key, Stored, Value};
 
 /// The value that leaves a group, and the one that enters it.
@@ -30,7 +30,7 @@ pub(crate) fn node<K: Key, J: Key, W: Value + Stored>(input: Edge) -> Node {
     });
     Node {
         scatters_keys: true,
-        ..node.keyed()
+        ..node.keyed().with_rows(Rows::Derives)
     }
 }
 

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use highwater_proto::batch::Record;
 
+use super::stateless;
 use crate::error::Result;
 use crate::task::{Decoded, Event, Events, NULL_VALUE, Origin, Source};
+use crate::topic::pattern;
 use crate::topology::{BuildSource, Node, Reading, Work};
 use crate::{Key, Time, Topic, Value};
 
@@ -74,7 +76,7 @@ fn node<K: Key, V: Value, W: Value>(
     is_table: bool,
     accept: impl Fn(Option<V>) -> Option<W> + Value,
 ) -> Node {
-    let (settings, topic) = (topic.settings.clone(), topic.clone());
+    let (settings, codec, topic) = (topic.settings.clone(), topic.codec.clone(), topic.clone());
     let decode = move |record: &Record, head: &mut Option<(K, W)>| {
         if record.value.is_none() && topic.settings.skips_nulls && accept(None).is_none() {
             return Ok(Decoded::Skipped);
@@ -94,15 +96,19 @@ fn node<K: Key, V: Value, W: Value>(
         })
     };
     let source: BuildSource = Arc::new(move |_| source(decode.clone()));
+    let scatters_keys = !K::DECIDES_PARTITION || settings.is_repartitioned;
     let reading = Reading {
+        merge: pattern::is_pattern(&settings.name).then(stateless::merge_all::<K, W>),
         topic: settings,
         source,
         is_table,
         moved_format: None,
         to_json: None,
+        reads_format: |_| false,
+        fetch: Some(Arc::new(move |bytes| codec.fetch(bytes))),
     };
     Node {
-        scatters_keys: !K::DECIDES_PARTITION,
+        scatters_keys,
         ..Node::new("read", Work::Read(reading), Vec::new())
     }
 }

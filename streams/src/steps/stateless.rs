@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::RESULTS;
 use crate::error::Result;
 use crate::task::{Event, Pass, Side, Step, interleave};
-use crate::topology::{Edge, Node};
-use crate::{Key, Value};
+use crate::topology::{BuildStep, Edge, Node};
+use crate::{Key, Metadata, Value};
 
 type Run = dyn Fn(&mut Pass<'_>) -> Result<()> + Send + Sync;
 
@@ -97,5 +97,34 @@ pub(crate) fn merge<K: Key, V: Value>(pass: &mut Pass<'_>) -> Result<()> {
         both.map(|(Side::Left(event) | Side::Right(event))| event)
             .collect(),
     );
+    Ok(())
+}
+
+/// A step that unites any number of inputs, in the order of their records.
+pub(crate) fn merge_all<K: Key, V: Value>() -> BuildStep {
+    let run: Arc<Run> = Arc::new(|pass| {
+        let inputs = 0..pass.step().node.inputs.len();
+        let mut all = Vec::from_iter(inputs.flat_map(|input| pass.take::<K, V>(input)));
+        all.sort_by_key(|event| event.origin);
+        pass.put(RESULTS, all);
+        Ok(())
+    });
+    Arc::new(move |_| Ok(Box::new(Arc::clone(&run))))
+}
+
+pub(crate) fn with_metadata<K: Key, V: Value, W: Value>(
+    pass: &mut Pass<'_>,
+    map: impl Fn(&K, V, &mut Metadata) -> W,
+) -> Result<()> {
+    let mut out = Vec::new();
+    for event in pass.take::<K, V>(0) {
+        let (mut event, value) = event.split();
+        let mut metadata = Metadata::new(event.time, pass.carried(event.origin));
+        if let Some(value) = pass.attempt(&event, || Ok(map(&event.key, value, &mut metadata)))? {
+            event.origin = pass.carry(event.origin, metadata.into_carried());
+            out.push(event.with(value));
+        }
+    }
+    pass.put(RESULTS, out);
     Ok(())
 }

@@ -6,7 +6,7 @@ use super::RESULTS;
 use crate::error::{Result, catch_panic};
 use crate::state::{Cache, Persist};
 use crate::task::{Event, Pass, Side, Step, interleave};
-use crate::topology::{Edge, Node};
+use crate::topology::{Edge, Node, Rows};
 use crate::{Key, Stored, Value};
 
 type Combine<L, R, W> = Arc<dyn Fn(Option<&L>, Option<&R>) -> Option<W> + Send + Sync>;
@@ -23,7 +23,7 @@ pub(crate) fn node<K: Key, L: Value + Stored, R: Value + Stored, W: Value + Part
             combine: Arc::clone(&combine),
         })
     });
-    node.keyed()
+    node.keyed().with_rows(Rows::Derives)
 }
 
 struct TableJoin<K, L, R, W> {

@@ -9,7 +9,7 @@ use super::{LATE, RESULTS};
 use crate::error::Result;
 use crate::state::{Cache, Persist};
 use crate::task::{Event, Pass, Step};
-use crate::topology::{Edge, Node};
+use crate::topology::{Edge, Node, Rows};
 use crate::{Key, LateReason, Stored, Time, Value};
 
 /// The output with all changes that are not late, including those older than the newest.
@@ -25,7 +25,7 @@ pub(crate) fn table<K: Key, V: Value + Stored>(input: Edge, history: Duration) -
     });
     Node {
         needs_every_change: true,
-        ..node.timed()
+        ..node.timed().with_rows(Rows::Passes)
     }
 }
 
@@ -39,15 +39,15 @@ impl<K: Key, V: Value + Stored> Step for Newest<K, V> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let (mut newest, mut all) = (Vec::new(), Vec::new());
         for change in pass.take::<K, Option<V>>(0) {
-            if change.time < pass.before.held_back(self.history) {
+            let known = self.times.get(pass.store, &change.key)?;
+            let is_newest = known.is_none_or(|(time, ())| *time <= change.time);
+            // The newest change of a key is its current row, however old it is.
+            let is_expired = change.time < pass.before.held_back(self.history);
+            if is_expired && !is_newest && pass.fill.is_none() {
                 pass.late(LATE, change, LateReason::HistoryExpired)?;
                 continue;
             }
-            if self
-                .times
-                .get(pass.store, &change.key)?
-                .is_none_or(|(time, ())| *time <= change.time)
-            {
+            if is_newest {
                 self.times
                     .replace(pass.store, &change.key, Some((change.time, ())))?;
                 newest.push(change.clone());
@@ -75,13 +75,13 @@ pub(crate) fn lookup<K: Key, V: Value + Stored, R: Value + Stored, W: Value>(
         Ok(AsOf::<K, V, R, W> {
             history,
             versions: Cache::new(setup, 0),
-            waiting: Reorder::open(setup, 1)?,
+            waiting: Reorder::open(setup, 1, 2)?,
             combine: Arc::clone(&combine),
         })
     });
     Node {
         definition: "with_table, versioned".to_owned(),
-        ..node.timed()
+        ..node.timed().with_rows(Rows::LooksUpVersions)
     }
 }
 
@@ -117,7 +117,7 @@ impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for AsOf<K, V,
             if event.time < oldest {
                 pass.late(LATE, event, LateReason::HistoryExpired)?;
             } else {
-                self.waiting.push(pass.store, event)?;
+                self.waiting.push(pass, event)?;
             }
         }
         let mut out = Vec::new();
@@ -139,6 +139,7 @@ impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for AsOf<K, V,
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.versions, &mut self.waiting.events]
+        let [events, carried] = self.waiting.caches();
+        vec![&mut self.versions, events, carried]
     }
 }

@@ -9,13 +9,37 @@ use crate::Time;
 /// A `Vec<Event<K, V>>`. The typed builder guarantees that writer and reader agree on the types.
 pub(crate) type Events = Box<dyn Any + Send>;
 
-/// The index of the record in the chunk that an event stems from.
+/// What an event stems from. It is valid until the chunk has passed all steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Origin(pub(super) usize);
+pub(crate) struct Origin {
+    /// The index of its record in the chunk.
+    pub(super) record: u32,
+    /// The index of its place and headers, if they are not those of that record.
+    pub(super) carried: u32,
+}
 
 impl Origin {
     /// For events that a timer or a commit produced. It sorts after all records.
-    pub(crate) const NONE: Self = Self(usize::MAX);
+    pub(crate) const NONE: Self = Self {
+        record: u32::MAX,
+        carried: u32::MAX,
+    };
+
+    #[expect(clippy::cast_possible_truncation, reason = "a chunk is small")]
+    pub(super) fn of_record(index: usize) -> Self {
+        Self {
+            record: index as u32,
+            ..Self::NONE
+        }
+    }
+
+    pub(super) fn has_record(self) -> bool {
+        self.record != u32::MAX
+    }
+
+    pub(super) fn arrival(self, arrivals: &[Arrival]) -> Option<&Arrival> {
+        arrivals.get(self.record as usize)
+    }
 }
 
 /// A record of the chunk. It is kept in case it turns out late or dead.
@@ -24,6 +48,8 @@ pub(super) struct Arrival {
     pub(super) record: Record,
     /// The task's watermark just before this record.
     pub(super) watermark: Time,
+    /// It changes a table, and older events that look it up are still to come.
+    pub(super) is_early: bool,
 }
 
 #[derive(Clone)]

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_proto::batch::{Header, NewRecord, Record};
 use highwater_streams_plan::{headers, topics};
@@ -40,6 +41,20 @@ pub(crate) struct Counts {
     pub(crate) marks: u32,
     /// For each step that wrote to the late or dead topic, that topic and the first reason.
     pub(crate) set_aside: BTreeMap<String, (String, String)>,
+    /// By topic, the records that are not in the partitions of their keys.
+    pub(crate) misplaced: BTreeMap<Arc<str>, u64>,
+    /// By the index of the step: the events that it has taken, and the time that it has run.
+    pub(crate) steps: Vec<(u64, Duration)>,
+}
+
+impl Counts {
+    pub(super) fn ran(&mut self, step: usize, events: usize, time: Duration) {
+        if self.steps.len() <= step {
+            self.steps.resize(step + 1, (0, Duration::ZERO));
+        }
+        self.steps[step].0 += events as u64;
+        self.steps[step].1 += time;
+    }
 }
 
 /// What a task remembers of failed records when it is rolled back.

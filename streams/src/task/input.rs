@@ -1,18 +1,20 @@
 //! One partition that a task reads: its buffered batches, its position and its watermark.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_client::partition_of_key;
 use highwater_proto::batch::{Record, Records};
-use highwater_streams_plan::HoldReason;
 
 use super::chunk::{Events, Origin};
-use super::{MAX_BATCH_BYTES, Progress, Setup, StateLog};
+use super::timing::Timing;
+use super::{MAX_BATCH_BYTES, Opening, Progress, Setup};
 use crate::error::{Error, Result, catch_panic};
-use crate::time::{Bounds, Mark, Now, PartitionTime, Senders};
-use crate::topic::Clock;
-use crate::topology::{Plan, Reading, ToJson};
+use crate::host::{Host, Job};
+use crate::time::{Bounds, Mark, Now, TopicTime};
+use crate::topology::{FetchFor, Reading, ToJson};
 use crate::{BoxError, Time};
 
 /// An input asks for more batches while it holds less than this.
@@ -40,20 +42,18 @@ pub(crate) enum Decoded {
     Mark {
         sender: u16,
         mark: Mark,
+        frontier: Time,
     },
     Unreadable(String),
     /// The program leaves it out.
     Skipped,
 }
 
-enum Timing {
-    Partition(PartitionTime),
-    /// The highest reading of the clock.
-    Processing(Time),
-    Moved {
-        senders: Senders,
-        is_changed: bool,
-    },
+/// What the codec fetches before it can decode the next record.
+struct Fetching {
+    _job: Job,
+    done: mpsc::Receiver<Result<(), BoxError>>,
+    record: Record,
 }
 
 pub(crate) struct Input {
@@ -63,11 +63,25 @@ pub(crate) struct Input {
     /// The index of its source in the stage's steps.
     pub(super) step: usize,
     pub(super) is_table: bool,
+    /// It goes before other inputs at the same time, because its events change a table.
+    pub(super) has_rows: bool,
+    /// Its events look up a table.
+    pub(super) has_lookups: bool,
+    /// It goes before other inputs whatever the times.
+    pub(super) goes_first: bool,
+    /// The task's watermark depends on it.
+    pub(super) counts: bool,
     pub(super) source: Box<dyn Source>,
+    pub(super) timing: Timing,
+    /// What was committed when the task opened.
+    pub(super) opened_at: Progress,
+    /// The partition and the number of partitions, if a step relies on where the keys are.
+    placement: Option<(u32, u32)>,
     to_json: Option<ToJson>,
+    fetch: Option<(FetchFor, Arc<Host>)>,
+    fetching: Option<Fetching>,
     keeps_state: bool,
     is_timed_by_value: bool,
-    timing: Timing,
     /// The next record.
     head: Option<(Record, Decoded)>,
     batches: VecDeque<Records>,
@@ -76,65 +90,76 @@ pub(crate) struct Input {
     received: u64,
     /// The leader had nothing more after the last batch.
     is_caught_up: bool,
+    /// The end of the records that were there when the task started, once it is known.
+    backlog_end: u64,
+    /// The time that it had reached when the task looked last, and since when.
+    reached: (Time, Duration),
     /// The leader has confirmed the end since [`Input::await_confirmation`].
     is_end_confirmed: bool,
-    /// The offset at which a bounded run stops.
+    /// A high watermark that the position has not reached yet, and when it was asked for.
+    unconfirmed: Option<(u64, Now)>,
+    /// The offset at which a bounded run or a fill stops.
     end: u64,
 }
 
 impl Input {
     pub(super) fn open(
-        plan: &Plan,
+        opening: &Opening<'_>,
         step: usize,
         reading: &Reading,
-        setup: &Setup<'_>,
-        progress: Progress,
-        now: Now,
+        committed: Progress,
     ) -> Result<Self> {
-        let topic = &reading.topic;
-        let timing = if let Some(sender) = plan.sender_of(reading) {
-            let stored = setup.store.get(&marks_key(&topic.name))?;
-            let marks = stored.and_then(|bytes| postcard::from_bytes(&bytes).ok());
-            let senders = Senders::new(marks.unwrap_or_default(), plan.stages[sender].tasks);
-            Timing::Moved {
-                senders,
-                is_changed: false,
+        let Opening {
+            plan, store, now, ..
+        } = *opening;
+        let stage = &plan.stages[opening.id.stage];
+        let (planned, topic) = (&stage.steps[step], &reading.topic);
+        let (mut progress, mut end, mut counts) = (committed, u64::MAX, stage.counts(planned));
+        if let Some(epoch) = opening.fill() {
+            end = committed.offset;
+            counts &= planned.fills.contains_key(&epoch);
+            if planned.fills.contains_key(&epoch) && committed.epoch < epoch {
+                progress = Progress::start(committed.fill.0.min(end), epoch);
+                progress.watermark = committed.fill.1;
             }
-        } else if topic.clock == Clock::Processing {
-            Timing::Processing(progress.task_watermark)
-        } else {
-            Timing::Partition(PartitionTime::new(
-                progress.watermark,
-                progress.is_live,
-                topic.disorder,
-                now,
-            ))
-        };
+        }
+        let needs = planned.needs;
+        let is_checked = needs.placed_keys && reading.moved_format.is_none() && topic.checks_keys;
+        let timing = Timing::open(plan, (planned, reading), store, progress, now)?;
         Ok(Self {
             topic: Arc::clone(&topic.name),
             position: progress.offset,
             step,
             is_table: reading.is_table,
-            source: (reading.source)(setup),
-            to_json: reading.to_json,
+            has_rows: reading.is_table || (needs.rows && !needs.lookups),
+            has_lookups: needs.lookups,
+            goes_first: planned.goes_first,
+            counts,
+            source: (reading.source)(&Setup::new(planned, store)),
+            reached: (timing.reached(), now.elapsed),
             timing,
+            opened_at: committed,
+            placement: (is_checked && planned.partitions > 1 && opening.fill().is_none())
+                .then_some((opening.id.partition, planned.partitions)),
+            to_json: reading.to_json,
+            fetch: reading.fetch.clone().zip(Some(Arc::clone(opening.host))),
+            fetching: None,
             is_timed_by_value: topic.is_timed_by_value,
-            keeps_state: plan
-                .reader_of(&topic.name)
-                .and_then(|stage| plan.state_topic(stage))
-                .is_some(),
+            keeps_state: plan.state_topic(opening.id.stage).is_some(),
             head: None,
             batches: VecDeque::new(),
             buffered_bytes: 0,
             received: progress.offset,
             is_caught_up: false,
+            backlog_end: u64::MAX,
             is_end_confirmed: false,
-            end: u64::MAX,
+            unconfirmed: None,
+            end,
         })
     }
 
     pub(crate) fn is_moved(&self) -> bool {
-        matches!(self.timing, Timing::Moved { .. })
+        matches!(self.timing, Timing::Moved(_))
     }
 
     /// The value of a record of a moved topic, for people to read.
@@ -168,31 +193,46 @@ impl Input {
     pub(crate) fn caught_up(&mut self, offset: u64) {
         self.received = self.received.max(offset);
         self.is_caught_up = true;
+        self.backlog_end = self.backlog_end.min(self.received);
     }
 
     /// The leader, asked at `asked`, reported this high watermark.
-    pub(crate) fn confirm_end(&mut self, high_watermark: u64, asked: Now) {
-        if let Timing::Partition(time) = &mut self.timing
-            && self.position >= high_watermark
-        {
-            time.confirm_end(asked);
-            self.is_end_confirmed = true;
+    pub(crate) fn confirm_end(&mut self, high_watermark: u64, asked: Now, topic: TopicTime) {
+        let Timing::Partition(time) = &mut self.timing else {
+            return;
+        };
+        if self.position >= high_watermark {
+            time.confirm_end(asked, topic);
+            (self.is_end_confirmed, self.unconfirmed) = (true, None);
+            return;
+        }
+        // A busy partition has always moved on when the answer comes.
+        if let Some((_, earlier)) = self.unconfirmed.take_if(|(end, _)| self.position >= *end) {
+            time.confirm_end(earlier, topic);
+        }
+        self.unconfirmed.get_or_insert((high_watermark, asked));
+    }
+
+    /// The apps that write the topic have this watermark at the input's position.
+    pub(crate) fn writers_reached(&mut self, watermark: Time) {
+        if let Timing::Partition(time) = &mut self.timing {
+            time.writers_reached(watermark);
         }
     }
 
     /// For an idle input: whether that was confirmed since [`Input::await_confirmation`].
     pub(super) fn is_confirmed(&self) -> bool {
         match &self.timing {
-            _ if self.has_ended() => true,
-            Timing::Moved { senders, .. } => senders.have_all_reported(),
+            _ if self.has_ended() || !self.counts => true,
+            Timing::Moved(moved) => moved.senders.have_all_reported(),
             _ => self.is_end_confirmed,
         }
     }
 
     pub(super) fn await_confirmation(&mut self) {
         self.is_end_confirmed = false;
-        if let Timing::Moved { senders, .. } = &mut self.timing {
-            senders.await_marks();
+        if let Timing::Moved(moved) = &mut self.timing {
+            moved.senders.await_marks();
         }
     }
 
@@ -202,13 +242,19 @@ impl Input {
         }
     }
 
+    pub(crate) fn trust_clock(&mut self, now: Now) {
+        if let Timing::Partition(time) = &mut self.timing {
+            time.trust_clock(now);
+        }
+    }
+
     pub(crate) fn raise_watermark(&mut self, watermark: Time) {
         if let Timing::Partition(time) = &mut self.timing {
             time.watermark = time.watermark.max(watermark);
         }
     }
 
-    pub(crate) fn end_at(&mut self, offset: u64) {
+    pub(super) fn end_at(&mut self, offset: u64) {
         self.end = offset;
     }
 
@@ -216,16 +262,76 @@ impl Input {
         self.position >= self.end && self.head.is_none()
     }
 
-    /// Whether records may be on their way, so that the other inputs have to wait.
-    pub(super) fn is_awaited(&self) -> bool {
-        self.head.is_none() && !self.is_caught_up && !self.has_ended()
+    pub(super) fn has_head(&self) -> bool {
+        self.head.is_some()
     }
 
-    /// The time of the next record, which is `Time::MIN` if that is no event.
-    pub(super) fn peek(&mut self, now: Now) -> Result<Option<Time>> {
-        if self.head.is_none() {
+    /// Whether records may be on their way, so that the other inputs have to wait.
+    pub(super) fn is_awaited(&self) -> bool {
+        let is_coming = !self.is_caught_up || self.fetching.is_some();
+        self.head.is_none() && is_coming && !self.has_ended()
+    }
+
+    /// The time of the record that `peek` saw, which is `Time::MIN` if that is no event.
+    #[inline]
+    pub(super) fn head_time(&self) -> Option<Time> {
+        self.head.as_ref().map(|(_, decoded)| match decoded {
+            Decoded::Event(time) => *time,
+            _ => Time::MIN,
+        })
+    }
+
+    /// The oldest time that it is known to have still before it. `Time::MAX` if there is none.
+    #[inline]
+    pub(super) fn oldest_to_come(&self) -> Time {
+        let oldest = match self.head_time() {
+            _ if self.has_ended() => Time::MAX,
+            None if self.is_awaited() => Time::MIN,
+            head => head
+                .unwrap_or(Time::MAX)
+                .min(self.timing.frontier_of_senders()),
+        };
+        if self.goes_first && oldest < Time::MAX {
+            Time::MIN
+        } else {
+            oldest
+        }
+    }
+
+    /// See the module [`timing`](super::timing).
+    pub(super) fn frontier(&self) -> Time {
+        let is_past_backlog = self.position >= self.backlog_end;
+        match &self.timing {
+            _ if is_past_backlog && self.timing.frontier_of_senders() == Time::MAX => Time::MAX,
+            Timing::Partition(time) if !self.goes_first => self.oldest_to_come().max(time.newest),
+            _ => self.oldest_to_come(),
+        }
+    }
+
+    /// Whether it is behind `time` and on its way there: it has advanced within `patience`.
+    pub(super) fn is_approaching(&mut self, time: Time, patience: Duration, now: Now) -> bool {
+        let reached = self.timing.reached();
+        if reached != self.reached.0 {
+            self.reached = (reached, now.elapsed);
+        }
+        self.counts
+            && self.head.is_none()
+            && !self.has_ended()
+            && reached < time
+            && now.elapsed < self.reached.1 + patience
+    }
+
+    /// Reads the next record, if there is one.
+    #[inline]
+    pub(super) fn peek(&mut self, now: Now) -> Result<()> {
+        if self.fetching.is_some() {
+            self.finish_fetching()?;
+        } else if self.head.is_none() {
             self.read_head()?;
             self.decode_head()?;
+            if let Some((_, Decoded::Unreadable(_))) = &self.head {
+                self.begin_fetching()?;
+            }
         }
         if let Timing::Processing(clock) = &mut self.timing {
             *clock = now.wall.max(*clock);
@@ -233,10 +339,7 @@ impl Input {
                 *time = *clock;
             }
         }
-        Ok(self.head.as_ref().map(|(_, decoded)| match decoded {
-            Decoded::Event(time) => *time,
-            _ => Time::MIN,
-        }))
+        Ok(())
     }
 
     /// Decodes the record where it lies, because it is too large to move cheaply.
@@ -254,7 +357,49 @@ impl Input {
                 Err(panic) => Decoded::Unreadable(panic),
             }
         };
+        // A delete has no value to take a time from, and keeps its place among the rows.
+        if record.value.is_none()
+            && self.is_table
+            && self.is_timed_by_value
+            && let (Decoded::Event(time), Timing::Partition(partition)) = (decoded, &self.timing)
+        {
+            *time = partition.newest;
+        }
         Ok(())
+    }
+
+    /// Lets the codec fetch what it lacks for the next record.
+    #[cold]
+    fn begin_fetching(&mut self) -> Result<()> {
+        let value = self.head.as_ref().and_then(|head| head.0.value.as_ref());
+        let (Some((fetch, host)), Some(value)) = (&self.fetch, value) else {
+            return Ok(());
+        };
+        if let Ok(Some(future)) = catch_panic(|| fetch(value))
+            && let Some((record, _)) = self.head.take()
+        {
+            let (sender, done) = mpsc::channel();
+            let _job = host.spawn(future, &sender);
+            self.fetching = Some(Fetching { _job, done, record });
+            self.finish_fetching()?;
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn finish_fetching(&mut self) -> Result<()> {
+        let fetched = match self.fetching.as_ref().map(|it| it.done.try_recv()) {
+            None | Some(Err(mpsc::TryRecvError::Empty)) => return Ok(()),
+            Some(answer) => answer.unwrap_or_else(|_| Err("it panicked".into())),
+        };
+        if let Err(error) = fetched {
+            let topic = &self.topic;
+            let cause = format!("the codec of {topic} cannot fetch what it needs: {error}");
+            return Err(Error::step("read", cause));
+        }
+        let record = self.fetching.take().map(|fetching| fetching.record);
+        self.head = record.map(|record| (record, Decoded::Skipped));
+        self.decode_head()
     }
 
     /// Puts the next record into `head`, with a placeholder for [`Input::decode_head`] to replace.
@@ -291,72 +436,38 @@ impl Input {
         if let Timing::Partition(partition) = &mut self.timing
             && (record.value.is_some() || !self.is_timed_by_value)
         {
-            partition.observe(time, now);
+            partition.observe(time, record.offset.0 >= self.backlog_end, now);
         }
     }
 
-    pub(super) fn observe_mark(&mut self, sender: u16, mark: Mark) {
-        if let Timing::Moved {
-            senders,
-            is_changed,
-        } = &mut self.timing
-        {
-            *is_changed |= senders.observe(sender, mark);
-        }
-    }
-
-    /// See [`Senders::allow`].
-    pub(super) fn allow(&mut self, sender: u16, watermark: Time, sent_at: Time, now: Now) {
-        if let Timing::Moved { senders, .. } = &mut self.timing {
-            senders.allow(sender, watermark, sent_at, now);
-        }
+    /// Whether a step relies on the record being in the partition of its key, and it is not.
+    #[inline]
+    pub(super) fn is_misplaced(&self, record: &Record) -> bool {
+        let checked = self.placement.zip(record.key.as_deref());
+        checked.is_some_and(|((own, partitions), key)| partition_of_key(key, partitions) != own)
     }
 
     #[inline]
     pub(super) fn bounds(&self, now: Now) -> Bounds {
-        let bounds = match &self.timing {
-            Timing::Partition(time) => time.bounds(now),
-            Timing::Processing(clock) => Bounds::of(*clock, false),
-            Timing::Moved { senders, .. } => senders.bounds(),
-        };
-        if self.has_ended() {
+        let bounds = self.timing.bounds(now);
+        if !self.counts {
+            Bounds::NONE
+        } else if self.has_ended() {
             Bounds::of(bounds.reach, true)
         } else {
             bounds
         }
     }
 
-    pub(super) fn hold_reason(&self, task: Bounds, now: Now) -> HoldReason {
-        match &self.timing {
-            Timing::Partition(time) if self.head.is_none() => time.hold_reason(now),
-            Timing::Moved { senders, .. } if self.head.is_none() => senders.hold_reason(task),
-            _ => HoldReason::Oldest,
-        }
-    }
-
-    pub(super) fn progress(&self, task_watermark: Time) -> Progress {
+    pub(crate) fn progress(&self, task_watermark: Time) -> Progress {
         let mut progress = Progress {
             task_watermark,
-            ..Progress::start(self.position)
+            ..Progress::start(self.position, self.opened_at.epoch)
         };
         if let Timing::Partition(time) = &self.timing {
-            (progress.watermark, progress.is_live) = (time.watermark, time.is_live);
+            (progress.watermark, progress.pace) = (time.watermark, time.pace);
         }
         progress
-    }
-
-    /// Stores the watermarks of a moved topic, which may be too many for an offset's metadata.
-    pub(super) fn flush(&mut self, log: &mut StateLog) -> Result<(), BoxError> {
-        if let Timing::Moved {
-            senders,
-            is_changed,
-        } = &mut self.timing
-            && std::mem::take(is_changed)
-        {
-            let marks = postcard::to_stdvec(&senders.marks())?;
-            log.write(&marks_key(&self.topic), Some(&marks))?;
-        }
-        Ok(())
     }
 }
 
@@ -368,11 +479,6 @@ pub(crate) fn check_state_key(key: Option<&[u8]>) -> Result<(), String> {
         ));
     }
     Ok(())
-}
-
-/// No step has an empty name, so no cache uses this key.
-fn marks_key(topic: &str) -> Vec<u8> {
-    format!("/watermarks/{topic}").into_bytes()
 }
 
 /// Visits the records of a batch, and returns the offset after it.

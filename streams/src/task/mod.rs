@@ -1,23 +1,28 @@
 //! A task: the steps of one stage at one partition number. Batches go in, and commits come out.
 //!
-//! The task gathers records into a chunk, always from the input whose next event is oldest, and
-//! runs each step once over the whole chunk. A chunk ends before an event that is behind the
-//! watermark, so which events are late does not depend on how records were batched.
+//! The task gathers records into a chunk, and runs each step once over the whole chunk.
 //!
 //! There is no undo. To roll back, the owner drops the task and opens it again at the last commit.
-//! A chunk also ends after a record that has caused a rollback, so that a commit gets past that
-//! record before the next one can panic.
+//!
+//! After an upgrade whose new steps need old records, the task opens to *fill* them: it reads its
+//! inputs once more up to their committed offsets, and runs only the steps that lead to the new
+//! ones. When that is committed, the owner opens it again.
 
 mod chunk;
 mod effects;
+mod gather;
+mod hold;
 mod input;
 mod outbox;
 mod progress;
+mod seal;
 mod step;
+mod timing;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use highwater_streams_plan::Hold;
+use highwater_streams_plan::state_log::WATERMARK_KEY;
 
 use self::chunk::Arrival;
 pub(crate) use self::chunk::{Event, Events, Origin, Side, interleave};
@@ -27,19 +32,23 @@ pub(crate) use self::input::{Decoded, Input, NULL_VALUE, Source, check_state_key
 use self::outbox::Outbox;
 pub(crate) use self::outbox::{Batch, Limits, StateLog, TopicWriter};
 pub(crate) use self::progress::Progress;
+pub(crate) use self::seal::Commit;
+use self::seal::Sealed;
 use self::step::Outlet;
-pub(crate) use self::step::{Announce, Occasion, Pass, Setup, Step};
+pub(crate) use self::step::{Announce, Jobs, Occasion, Pass, Setup, Step};
 use crate::Time;
-use crate::error::{Error, Result, catch_panic};
-use crate::state::{Change, Persist, Store};
-use crate::time::{Bounds, Now};
-use crate::topology::{Plan, Work};
+use crate::error::{Result, catch_panic};
+use crate::host::Host;
+use crate::metadata::Carried;
+use crate::state::{Persist, Store};
+use crate::time::Now;
+use crate::topology::{Plan, Stage, Work};
 
 /// The size that a batch may have when it is decompressed.
 pub(crate) const MAX_BATCH_BYTES: usize = 256 << 20;
-const CHUNK_RECORDS: usize = 1024;
+pub(crate) const CHUNK_RECORDS: usize = 1024;
 /// Limits the output of a pass when many windows close together.
-const TIMERS_PER_PASS: usize = 4096;
+const TIMERS_PER_RECORD: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TaskId {
@@ -50,19 +59,47 @@ pub(crate) struct TaskId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Worked {
     Nothing,
-    Something,
+    /// It has consumed this many records, or fired as many timers as that allows.
+    Something(usize),
     /// A record made a step panic. The task must be opened again, with its quarantine.
     Poisoned,
 }
 
-/// What a task adds to a transaction.
-pub(crate) struct Commit {
-    pub(crate) output: Vec<Batch>,
-    pub(crate) state: Vec<Batch>,
-    /// The records of `state`, for the store once they are committed.
-    pub(crate) changes: Vec<Change>,
-    pub(crate) progress: Vec<(Arc<str>, Progress)>,
-    pub(crate) counts: Counts,
+/// What a task is opened with.
+#[derive(Clone, Copy)]
+pub(crate) struct Opening<'a> {
+    pub(crate) plan: &'a Arc<Plan>,
+    pub(crate) id: TaskId,
+    pub(crate) store: &'a Store,
+    /// An entry for each of `Stage::topics_of`.
+    pub(crate) progress: &'a [Progress],
+    pub(crate) host: &'a Arc<Host>,
+    pub(crate) now: Now,
+}
+
+impl Opening<'_> {
+    /// The oldest upgrade whose new steps the task has not filled.
+    fn fill(&self) -> Option<u64> {
+        let done = self.progress.iter().map(|progress| progress.epoch).min()?;
+        let steps = self.plan.stages[self.id.stage].steps.iter();
+        let epochs = steps.flat_map(|step| step.fills.keys().copied());
+        epochs.filter(|epoch| *epoch > done).min()
+    }
+
+    fn watermark(&self, inputs: &[Input]) -> Result<Time> {
+        if self.fill().is_some() {
+            return Ok(Time::MIN);
+        }
+        let committed = self.progress.iter().map(|progress| progress.task_watermark);
+        let committed = committed.max().unwrap_or(Time::MIN);
+        // Where a tool has set the offsets of the program's own inputs, time begins again.
+        if committed > Time::MIN || !inputs.iter().any(Input::is_moved) {
+            return Ok(committed);
+        }
+        let stored = self.store.get(WATERMARK_KEY)?;
+        let millis = stored.and_then(|text| str::from_utf8(&text).ok()?.parse().ok());
+        Ok(millis.map_or(Time::MIN, Time::from_millis))
+    }
 }
 
 struct OpenStep {
@@ -78,45 +115,49 @@ pub(crate) struct Task {
     /// One for each step of the stage, sources included.
     outlets: Vec<Outlet>,
     arrivals: Vec<Arrival>,
+    carried: Vec<Carried>,
+    has_headers: bool,
     effects: Effects,
+    host: Arc<Host>,
+    /// The upgrade whose new steps it fills.
+    fill: Option<u64>,
+    /// How long it waits for a slower input that does not advance.
+    patience: Duration,
+    has_timed_stream: bool,
+    /// A moved input is not in the order of time, so rows may pass events that look them up.
+    reads_rows_ahead: bool,
     /// Never falls. The end of a bounded run is not recorded here, so a later run can continue.
     watermark: Time,
     watermark_rose_at: Time,
     /// Timers may be due. They fire before any further record is read.
     has_due_timers: bool,
-    /// The steps have seen the end of time.
+    /// The most records, and a quarter of the timers, in one pass.
+    chunk_records: usize,
+    jobs: Jobs,
+    /// [`Host::finished_jobs`] when the steps ran last.
+    finished_jobs: u64,
+    /// All inputs have ended. Unless it fills, the steps have seen the end of time.
     has_ended: bool,
     is_stopping: bool,
-    /// The inputs' own progress in the last commit.
-    sealed: Vec<Progress>,
+    sealed: Sealed,
 }
 
 impl Task {
-    /// `progress` has an entry for each of `Stage::topics_of`.
-    pub(crate) fn open(
-        plan: &Arc<Plan>,
-        id: TaskId,
-        store: &Store,
-        progress: &[Progress],
-        quarantine: Quarantine,
-        now: Now,
-    ) -> Result<Self> {
+    pub(crate) fn open(opening: Opening<'_>, quarantine: Quarantine) -> Result<Self> {
+        let (Opening { plan, id, .. }, fill) = (opening, opening.fill());
+        let planned_steps = &plan.stages[id.stage].steps;
         let (mut inputs, mut steps, mut outlets) = (Vec::new(), Vec::new(), Vec::new());
-        for (index, planned) in plan.stages[id.stage].steps.iter().enumerate() {
-            let setup = Setup::new(planned, store);
+        for (index, planned) in planned_steps.iter().enumerate() {
             match &planned.node.work {
                 Work::Read(_) if id.partition >= planned.partitions => {}
-                Work::Read(reading) => inputs.push(Input::open(
-                    plan,
-                    index,
-                    reading,
-                    &setup,
-                    progress[inputs.len()],
-                    now,
-                )?),
+                Work::Read(reading) => {
+                    let committed = opening.progress[inputs.len()];
+                    inputs.push(Input::open(&opening, index, reading, committed)?);
+                }
+                Work::Step(_) if fill.is_some_and(|epoch| !planned.fills.contains_key(&epoch)) => {}
                 Work::Step(build) => steps.push(OpenStep {
                     index,
-                    step: build(&setup)?,
+                    step: build(&Setup::new(planned, opening.store))?,
                     watermark: Time::MIN,
                 }),
             }
@@ -127,13 +168,14 @@ impl Task {
                 is_idle: false,
             });
         }
-        let watermarks = progress.iter().map(|progress| progress.task_watermark);
+        let is_ordered = |input: &Input| planned_steps[input.step].needs.is_ordered();
         Ok(Self {
             id,
-            inputs,
             steps,
             outlets,
             arrivals: Vec::new(),
+            carried: Vec::new(),
+            has_headers: false,
             effects: Effects {
                 plan: Arc::clone(plan),
                 partition: id.partition,
@@ -141,13 +183,40 @@ impl Task {
                 counts: Counts::default(),
                 quarantine,
             },
-            watermark: watermarks.max().unwrap_or(Time::MIN),
-            watermark_rose_at: now.wall,
+            host: Arc::clone(opening.host),
+            fill,
+            patience: plan.patience,
+            has_timed_stream: inputs.iter().any(|input| input.counts && !input.is_table),
+            reads_rows_ahead: inputs.iter().any(|it| it.is_moved() && is_ordered(it)),
+            watermark: opening.watermark(&inputs)?,
+            watermark_rose_at: opening.now.wall,
             has_due_timers: true,
+            chunk_records: CHUNK_RECORDS,
+            jobs: Jobs::None,
+            finished_jobs: 0,
             has_ended: false,
             is_stopping: false,
-            sealed: Vec::new(),
+            sealed: Sealed::default(),
+            inputs,
         })
+    }
+
+    fn stage(&self) -> &Stage {
+        &self.effects.plan.stages[self.id.stage]
+    }
+
+    /// The upgrade whose new steps it fills. Once that is committed, it must be opened again.
+    pub(crate) fn fill(&self) -> Option<u64> {
+        self.fill
+    }
+
+    /// Lets a bounded run stop where `end_of` says for each topic.
+    pub(crate) fn end_at(&mut self, end_of: impl Fn(&Arc<str>) -> Option<u64>) {
+        for input in self.inputs.iter_mut().filter(|_| self.fill.is_none()) {
+            if let Some(end) = end_of(&input.topic) {
+                input.end_at(end);
+            }
+        }
     }
 
     pub(crate) fn take_quarantine(&mut self) -> Quarantine {
@@ -166,115 +235,40 @@ impl Task {
         places.any(|(input, offset)| *offset < self.inputs[*input].position)
     }
 
-    /// Processes one chunk.
-    pub(crate) fn work(&mut self, store: &Store, now: Now) -> Result<Worked> {
+    /// Processes one chunk of up to `most` records.
+    pub(crate) fn work(&mut self, store: &Store, most: usize, now: Now) -> Result<Worked> {
+        self.chunk_records = most;
+        let mut consumed = 0;
         if !self.has_due_timers {
             let before = (self.watermark, self.has_ended);
-            let consumed = self.gather(now)?;
+            if self.jobs != Jobs::Enough {
+                let (host, source) = (Arc::clone(&self.host), self.inputs[0].step);
+                let entered = host.enter(self.id, source);
+                consumed = self.gather(most, now)?;
+                self.effects.counts.ran(source, consumed, entered.elapsed());
+            }
             self.has_ended = self.inputs.iter().all(Input::has_ended);
-            if consumed == 0 && before == (self.watermark, self.has_ended) {
+            let has_answers =
+                self.jobs != Jobs::None && self.host.finished_jobs() != self.finished_jobs;
+            if consumed == 0 && !has_answers && before == (self.watermark, self.has_ended) {
                 return Ok(Worked::Nothing);
             }
         }
-        self.run_steps(store, now, Occasion::Chunk)
-    }
-
-    /// Fills the chunk, and returns the number of records that it consumed.
-    fn gather(&mut self, now: Now) -> Result<usize> {
-        let known_to_steps = self.watermark;
-        let (mut consumed, mut has_skipped_poison) = (0, false);
-        loop {
-            let next = self.oldest_input(now)?;
-            let watermark = self.bounds(now).watermark();
-            if watermark > self.watermark {
-                (self.watermark, self.watermark_rose_at) = (watermark, now.wall);
-            }
-            let Some((time, input)) = next else {
-                return Ok(consumed);
-            };
-            let may_be_late = time < self.watermark && known_to_steps < self.watermark;
-            if may_be_late || has_skipped_poison || consumed == CHUNK_RECORDS {
-                return Ok(consumed);
-            }
-            has_skipped_poison = self.consume(input, now)?;
-            consumed += 1;
-        }
-    }
-
-    /// A table goes before a stream with the same time.
-    fn oldest_input(&mut self, now: Now) -> Result<Option<(Time, usize)>> {
-        let mut oldest = None;
-        for (index, input) in self.inputs.iter_mut().enumerate() {
-            if let Some(time) = input.peek(now)? {
-                let rank = (time, !input.is_table, index);
-                oldest = Some(oldest.map_or(rank, |oldest| rank.min(oldest)));
-            } else if input.is_awaited() {
-                return Ok(None);
-            }
-        }
-        Ok(oldest.map(|(time, _, index)| (time, index)))
-    }
-
-    /// A table can hold time back, but cannot move it beyond the streams that it is joined with.
-    fn bounds(&self, now: Now) -> Bounds {
-        let has_stream = self.inputs.iter().any(|input| !input.is_table);
-        self.inputs.iter().fold(Bounds::NONE, |all, input| {
-            let mut bounds = input.bounds(now);
-            if input.is_table && has_stream {
-                bounds.reach = Time::MIN;
-            }
-            all.and(bounds)
+        Ok(match self.run_steps(store, now, Occasion::Chunk)? {
+            false => Worked::Poisoned,
+            true if self.has_due_timers => Worked::Something(most),
+            true => Worked::Something(consumed),
         })
-    }
-
-    /// Returns whether the record is one that made a step panic.
-    fn consume(&mut self, index: usize, now: Now) -> Result<bool> {
-        let input = &mut self.inputs[index];
-        let (record, decoded) = input.pop();
-        self.effects.counts.records += u64::from(!input.is_moved());
-        let panic = self
-            .effects
-            .quarantine
-            .panics
-            .get(&(index, record.offset.0));
-        if let Some((step, cause)) = panic.cloned() {
-            self.effects.dead(&step, input, &record, &cause, now.wall)?;
-            return Ok(true);
-        }
-        match decoded {
-            Decoded::Unreadable(cause) => self
-                .effects
-                .dead("read", input, &record, &cause, now.wall)?,
-            Decoded::Skipped => {}
-            Decoded::Mark { sender, mark } => {
-                input.observe_mark(sender, mark);
-                if mark.is_idle {
-                    let watermark = self.bounds(now).unlimited();
-                    let sent_at = Time::from_millis(record.timestamp_ms);
-                    self.inputs[index].allow(sender, watermark, sent_at, now);
-                }
-            }
-            Decoded::Event(time) => {
-                input.observe_event(&record, time, now);
-                input.source.accept(time, Origin(self.arrivals.len()));
-                self.arrivals.push(Arrival {
-                    input: index,
-                    record,
-                    watermark: self.watermark,
-                });
-            }
-        }
-        Ok(false)
     }
 
     /// Puts the chunk and the task's watermark into the outlets of the sources.
     fn fill_sources(&mut self, now: Now) {
-        let watermark = if self.has_ended {
+        let watermark = if self.has_ended && self.fill.is_none() {
             Time::MAX
         } else {
             self.watermark
         };
-        let is_idle = self.bounds(now).is_idle() && !self.is_stopping;
+        let is_idle = self.bounds(now).is_idle() && !self.is_stopping && self.fill.is_none();
         let planned = &self.effects.plan.stages[self.id.stage].steps;
         for (outlet, step) in self.outlets.iter_mut().zip(planned) {
             if step.node.reading().is_some() {
@@ -289,18 +283,30 @@ impl Task {
         }
     }
 
-    fn run_steps(&mut self, store: &Store, now: Now, occasion: Occasion) -> Result<Worked> {
+    /// See the module [`timing`]. Records may pile up while the task does not run.
+    fn frontier(&self) -> Time {
+        if self.is_stopping || self.fill.is_some() {
+            return Time::MIN;
+        }
+        let steps = &self.stage().steps;
+        let ordered = (self.inputs.iter()).filter(|input| steps[input.step].needs.is_ordered());
+        ordered.map(Input::frontier).min().unwrap_or(Time::MAX)
+    }
+
+    /// Returns false if a record has made a step panic.
+    fn run_steps(&mut self, store: &Store, now: Now, occasion: Occasion) -> Result<bool> {
         self.fill_sources(now);
-        self.has_due_timers = false;
+        (self.has_due_timers, self.jobs) = (false, Jobs::None);
+        self.finished_jobs = self.host.finished_jobs();
+        let (frontier, lookups_from) = (self.frontier(), self.lookups_from());
         let plan = Arc::clone(&self.effects.plan);
         let planned = &plan.stages[self.id.stage].steps;
         for open in &mut self.steps {
             let node = &planned[open.index].node;
             let sources = || node.inputs.iter().map(|edge| &self.outlets[edge.from.node]);
-            let watermark = sources()
-                .map(|source| source.watermark)
-                .min()
-                .unwrap_or(Time::MIN);
+            let watermark = sources().map(|source| source.watermark).min();
+            let watermark = watermark.unwrap_or(Time::MIN);
+            let entered = self.host.enter(self.id, open.index);
             let mut pass = Pass {
                 store,
                 now,
@@ -308,9 +314,17 @@ impl Task {
                 before: std::mem::replace(&mut open.watermark, watermark),
                 watermark,
                 is_idle: sources().all(|source| source.is_idle),
+                frontier,
+                lookups_from,
+                fill: self.fill.map(|epoch| planned[open.index].fills[&epoch]),
+                jobs: Jobs::None,
+                host: &self.host,
                 origin: Origin::NONE,
+                taken: 0,
+                has_headers: self.has_headers,
+                carried: &mut self.carried,
                 forward: watermark,
-                timers_left: TIMERS_PER_PASS,
+                timers_left: self.chunk_records * TIMERS_PER_RECORD,
                 index: open.index,
                 steps: planned,
                 outlets: &mut self.outlets,
@@ -320,89 +334,34 @@ impl Task {
             };
             match catch_panic(|| open.step.run(&mut pass)) {
                 Ok(result) => result?,
-                Err(cause) => {
-                    let Some(arrival) = self.arrivals.get(pass.origin.0) else {
-                        return Err(Error::step(&node.name, cause));
-                    };
-                    let place = (arrival.input, arrival.record.offset.0);
-                    self.effects
-                        .quarantine
-                        .panics
-                        .insert(place, (node.name.clone(), cause));
-                    return Ok(Worked::Poisoned);
-                }
+                Err(cause) => return pass.blame(cause).map(|()| false),
             }
             if pass.timers_left == 0 {
                 pass.hold();
                 self.has_due_timers = true;
             }
-            let (forward, is_idle) = (pass.forward, pass.is_idle);
-            let outlet = &mut self.outlets[open.index];
-            (outlet.watermark, outlet.is_idle) = (outlet.watermark.max(forward), is_idle);
+            self.jobs = self.jobs.max(pass.jobs);
+            pass.finish(entered.elapsed());
         }
-        self.arrivals.clear();
-        Ok(Worked::Something)
+        self.end_chunk();
+        Ok(true)
     }
 
-    /// Takes out everything since the last commit, or `None` if there is nothing to commit. Work
-    /// may continue at once, but [`Task::committed`] must come before the next call.
-    pub(crate) fn seal(
-        &mut self,
-        store: &Store,
-        now: Now,
-        mut announce: Announce,
-    ) -> Result<Option<Commit>> {
-        if announce == Announce::ChangesAndIdleness {
-            if self.inputs.iter().all(Input::is_confirmed) {
-                self.inputs.iter_mut().for_each(Input::await_confirmation);
-            } else {
-                announce = Announce::Changes;
-            }
+    fn end_chunk(&mut self) {
+        self.arrivals.clear();
+        self.carried.clear();
+        self.has_headers = false;
+        // The last reader of an output takes its events, and may be a step that does not run.
+        if self.fill.is_some() {
+            let outputs = self.outlets.iter_mut().flat_map(|it| &mut it.events);
+            outputs.for_each(|events| *events = None);
         }
-        self.run_steps(store, now, Occasion::Commit(announce))?;
-        let (mut state, mut changes) = (Vec::new(), Vec::new());
-        if let Some(topic) = self.effects.plan.state_topic(self.id.stage) {
-            let mut log = StateLog {
-                writer: TopicWriter::new(&self.effects.plan, &topic),
-                partition: self.id.partition,
-                time: now.wall,
-                changes,
-            };
-            for cache in self.caches() {
-                cache.flush(&mut log)?;
-            }
-            for input in &mut self.inputs {
-                input
-                    .flush(&mut log)
-                    .map_err(|error| Error::step("read", error))?;
-            }
-            (state, changes) = (log.writer.take(), log.changes);
-        }
-        let output = self.effects.outbox.take();
-        // A watermark that has only followed the clock, without any effect, needs no commit.
-        let own: Vec<_> = self
-            .inputs
-            .iter()
-            .map(|input| input.progress(Time::MIN))
-            .collect();
-        if output.is_empty() && state.is_empty() && own == self.sealed {
-            return Ok(None);
-        }
-        self.sealed = own;
-        let progress = |input: &Input| (Arc::clone(&input.topic), input.progress(self.watermark));
-        Ok(Some(Commit {
-            output,
-            state,
-            changes,
-            progress: self.inputs.iter().map(progress).collect(),
-            counts: std::mem::take(&mut self.effects.counts),
-        }))
     }
 
     /// The store has applied the last commit. With `evict` the caches shrink.
     pub(crate) fn committed(&mut self, evict: bool) {
         self.caches().for_each(|cache| cache.committed(evict));
-        for (index, (input, sealed)) in self.inputs.iter().zip(&self.sealed).enumerate() {
+        for (index, (input, sealed)) in self.inputs.iter().zip(&self.sealed.inputs).enumerate() {
             let quarantine = &mut self.effects.quarantine;
             quarantine.committed(index, &input.topic, sealed.offset);
         }
@@ -426,25 +385,10 @@ impl Task {
 
     /// Right after [`Task::seal`]: whether that was the last commit of a bounded run.
     pub(crate) fn is_finished(&self) -> bool {
-        self.has_ended && !self.has_due_timers
+        self.has_ended && !self.has_due_timers && self.jobs == Jobs::None && self.fill.is_none()
     }
 
     pub(crate) fn watermark(&self) -> Option<Time> {
         Some(self.watermark).filter(|watermark| *watermark > Time::MIN)
-    }
-
-    pub(crate) fn held_by(&self, now: Now) -> Option<Hold> {
-        let stage = &self.effects.plan.stages[self.id.stage];
-        let bounds = self.bounds(now);
-        let slowest = self
-            .inputs
-            .iter()
-            .min_by_key(|input| (!input.is_awaited(), input.bounds(now).hold_on(bounds)))?;
-        stage.time_matters().then(|| Hold {
-            topic: slowest.topic.to_string(),
-            partition: self.id.partition,
-            since_ms: self.watermark_rose_at.as_millis(),
-            reason: slowest.hold_reason(bounds, now),
-        })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::batch::{BatchBuilder, NewRecord};
+use highwater_proto::batch::{BatchBuilder, Header, NewRecord};
 
 use crate::state::Change;
 use crate::topology::Plan;
@@ -47,7 +47,7 @@ impl TopicWriter {
             ahead_ms: i64::MAX,
             needs_key: false,
         };
-        let limits = plan.limits.get(topic).copied().unwrap_or(unlimited);
+        let limits = plan.limits_of(topic).unwrap_or(unlimited);
         Self {
             topic: topic.into(),
             limits,
@@ -70,6 +70,7 @@ impl TopicWriter {
         time: Time,
         key: Option<&[u8]>,
         value: Option<&[u8]>,
+        headers: &[Header],
     ) -> Result<(), BoxError> {
         self.append(
             partition,
@@ -77,7 +78,7 @@ impl TopicWriter {
                 timestamp_ms: time.as_millis(),
                 key,
                 value,
-                headers: &[],
+                headers,
             },
         )
     }
@@ -163,7 +164,7 @@ impl StateLog {
     pub(crate) fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BoxError> {
         self.changes.push((key.into(), value.map(Box::from)));
         self.writer
-            .write(self.partition, self.time, Some(key), value)
+            .write(self.partition, self.time, Some(key), value, &[])
     }
 }
 

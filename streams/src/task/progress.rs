@@ -1,46 +1,99 @@
-//! What is committed for an input partition: its offset, and watermarks as the offset's metadata.
+//! What is committed for an input partition: its offset, and the rest as the offset's metadata.
 //!
 //! ```text
 //! w1 <the task's watermark> <the partition's watermark> <whether the partition is live>
 //! ```
+//!
+//! Any of these words may follow. A reader skips those that it does not know.
+//!
+//! ```text
+//! d<ms>                  the delay of a live partition
+//! loading                old events are being written to it
+//! e<epoch>               the last upgrade whose new steps it has filled
+//! f<offset>,<watermark>  how far it has filled those of the next
+//! ```
+
+use std::time::Duration;
 
 use crate::Time;
+use crate::time::Pace;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub(crate) offset: u64,
     pub(super) task_watermark: Time,
-    pub(super) watermark: Time,
-    pub(super) is_live: bool,
+    pub(crate) watermark: Time,
+    pub(crate) pace: Pace,
+    pub(crate) epoch: u64,
+    /// The offset and the partition's watermark in the records that are read once more.
+    pub(super) fill: (u64, Time),
 }
 
 impl Progress {
-    pub(crate) fn start(offset: u64) -> Self {
+    /// `epoch` is the newest: new steps need nothing that the old ones have not read.
+    pub(crate) fn start(offset: u64, epoch: u64) -> Self {
         Self {
             offset,
             task_watermark: Time::MIN,
             watermark: Time::MIN,
-            is_live: false,
+            pace: Pace::Unknown,
+            epoch,
+            fill: Self::NOT_FILLING,
         }
     }
 
-    /// An offset that a tool has set has no watermarks, so time begins again there.
-    pub(crate) fn parse(offset: u64, metadata: &str) -> Self {
-        let parsed = || {
-            let mut words = metadata.strip_prefix("w1 ")?.split(' ');
-            Some(Self {
-                offset,
-                task_watermark: Time::from_millis(words.next()?.parse().ok()?),
-                watermark: Time::from_millis(words.next()?.parse().ok()?),
-                is_live: words.next()?.parse().ok()?,
-            })
+    pub(super) const NOT_FILLING: (u64, Time) = (0, Time::MIN);
+
+    /// `None` for an offset that a tool has set.
+    pub(crate) fn parse(offset: u64, metadata: &str) -> Option<Self> {
+        let time = |text: &str| text.parse().ok().map(Time::from_millis);
+        let mut words = metadata.strip_prefix("w1 ")?.split(' ');
+        let mut progress = Self {
+            task_watermark: time(words.next()?)?,
+            watermark: time(words.next()?)?,
+            ..Self::start(offset, 0)
         };
-        parsed().unwrap_or(Self::start(offset))
+        let live = |ms| Pace::Live {
+            delay: Duration::from_millis(ms),
+        };
+        if words.next()?.parse().ok()? {
+            progress.pace = live(0);
+        } else if progress.watermark > Time::MIN {
+            progress.pace = Pace::Old;
+        }
+        for word in words {
+            match word.split_at_checked(1)? {
+                ("d", ms) => progress.pace = live(ms.parse().ok()?),
+                ("e", epoch) => progress.epoch = epoch.parse().ok()?,
+                ("f", place) => {
+                    let (offset, watermark) = place.split_once(',')?;
+                    progress.fill = (offset.parse().ok()?, time(watermark)?);
+                }
+                _ if word == "loading" => progress.pace = Pace::Loading,
+                _ => {}
+            }
+        }
+        Some(progress)
+    }
+
+    /// Records below `offset` are gone, so a fill begins there at the earliest.
+    pub(crate) fn fill_from(mut self, offset: u64) -> Self {
+        self.fill.0 = self.fill.0.max(offset);
+        self
     }
 
     pub(crate) fn metadata(&self) -> String {
         let (task, own) = (self.task_watermark.as_millis(), self.watermark.as_millis());
-        format!("w1 {task} {own} {}", self.is_live)
+        let pace = match self.pace {
+            Pace::Live { delay } => format!("true d{}", delay.as_millis()),
+            Pace::Loading => "false loading".to_owned(),
+            Pace::Unknown | Pace::Old => "false".to_owned(),
+        };
+        let mut words = vec![format!("w1 {task} {own} {pace}")];
+        words.extend((self.epoch > 0).then(|| format!("e{}", self.epoch)));
+        let (offset, watermark) = self.fill;
+        words.extend((offset > 0).then(|| format!("f{offset},{}", watermark.as_millis())));
+        words.join(" ")
     }
 }
 
@@ -50,10 +103,15 @@ mod tests {
 
     #[test]
     fn metadata_is_stable_and_foreign_metadata_is_ignored() {
-        assert_eq!(
-            Progress::parse(7, "w1 -5 9 true").metadata(),
-            "w1 -5 9 true"
-        );
-        assert_eq!(Progress::parse(7, "set by hand"), Progress::start(7));
+        let again = |metadata| Progress::parse(7, metadata).map(|at| at.metadata());
+        for metadata in [
+            "w1 -5 9 false",
+            "w1 -5 9 true d15000",
+            "w1 -5 9 false loading e3 f4,-8",
+        ] {
+            assert_eq!(again(metadata).as_deref(), Some(metadata));
+        }
+        assert_eq!(again("w1 -5 9 true x").as_deref(), Some("w1 -5 9 true d0"));
+        assert_eq!(again("set by hand"), None);
     }
 }

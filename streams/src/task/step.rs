@@ -1,5 +1,6 @@
 //! The definition of a step, and its operations while a chunk passes through it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::batch::Header;
@@ -8,12 +9,14 @@ use highwater_streams_plan::{headers, topics};
 use super::chunk::{Arrival, Event, Events, Origin};
 use super::effects::{Effects, Letter, header, shown_key};
 use super::input::Input;
-use super::outbox::TopicWriter;
+use super::outbox::{MAX_HEADERS, TopicWriter};
 use crate::error::{Error, Result, catch_panic};
+use crate::host::Host;
+use crate::metadata::{Carried, Place};
 use crate::state::{Persist, Store, Upgrade};
-use crate::time::{Now, Timers};
+use crate::time::{Expiry, Now, Timers};
 use crate::topic::key_bytes;
-use crate::topology::PlannedStep;
+use crate::topology::{FillRole, PlannedStep};
 use crate::{BoxError, Key, Late, LateReason, Stored, Time, Value};
 
 pub(crate) trait Step: Send + 'static {
@@ -29,6 +32,7 @@ pub(crate) trait Step: Send + 'static {
 pub(crate) struct Setup<'a> {
     pub(crate) name: &'a str,
     pub(crate) upgrades: &'a [Upgrade],
+    pub(crate) time_to_live: Option<Duration>,
     pub(crate) store: &'a Store,
 }
 
@@ -37,6 +41,7 @@ impl<'a> Setup<'a> {
         Self {
             name: &step.node.name,
             upgrades: &step.node.upgrades,
+            time_to_live: step.node.time_to_live,
             store,
         }
     }
@@ -59,6 +64,15 @@ pub(crate) enum Announce {
     ChangesAndIdleness,
 }
 
+/// Whether a step has futures running.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Jobs {
+    None,
+    Some,
+    /// The task must read no more until some are done.
+    Enough,
+}
+
 /// What a step hands to the steps after it.
 pub(super) struct Outlet {
     /// By output.
@@ -78,8 +92,21 @@ pub(crate) struct Pass<'a> {
     pub(crate) watermark: Time,
     /// No input is active, and no step up to here waits for the watermark.
     pub(crate) is_idle: bool,
+    /// The task has read all records older than this, of those that were there when it started.
+    pub(crate) frontier: Time,
+    /// Events that look up a table and are older than this have passed. See [`Pass::is_early`].
+    pub(crate) lookups_from: Time,
+    /// The step's part while the task fills new steps from history.
+    pub(crate) fill: Option<FillRole>,
+    pub(crate) jobs: Jobs,
+    pub(crate) host: &'a Arc<Host>,
     /// The record that is blamed if the step panics.
-    pub(crate) origin: Origin,
+    pub(super) origin: Origin,
+    /// The number of events that the step has taken.
+    pub(super) taken: usize,
+    /// Whether a record of the chunk has headers.
+    pub(super) has_headers: bool,
+    pub(super) carried: &'a mut Vec<Carried>,
     /// The watermark for the next steps.
     pub(super) forward: Time,
     /// How many more timers may fire. The task runs the steps again if it reaches zero.
@@ -104,10 +131,13 @@ impl<'a> Pass<'a> {
     /// The events of an input. Only an output with several readers is cloned.
     pub(crate) fn take<K: Key, V: Value>(&mut self, input: usize) -> Vec<Event<K, V>> {
         let from = self.step().node.inputs[input].from;
-        let Some(events) = &mut self.outlets[from.node].events[from.output] else {
+        let is_wanted = self.fill.is_none_or(|role| role.takes(input));
+        let (Some(events), true) = (&mut self.outlets[from.node].events[from.output], is_wanted)
+        else {
             return Vec::new();
         };
-        let events: &mut Vec<_> = events.downcast_mut().expect("ports are typed");
+        let events: &mut Vec<Event<K, V>> = events.downcast_mut().expect("ports are typed");
+        self.taken += events.len();
         if self.steps[from.node].last_readers[from.output] == Some((self.index, input)) {
             std::mem::take(events)
         } else {
@@ -162,13 +192,39 @@ impl<'a> Pass<'a> {
         self.is_idle = false;
     }
 
+    /// Keeps the watermark of the next steps at or below this one.
+    pub(crate) fn hold_at(&mut self, watermark: Time) {
+        self.forward = self.forward.min(watermark);
+        self.is_idle = false;
+    }
+
+    /// The step turns to an event. Its record is blamed for a panic.
+    #[inline]
+    pub(crate) fn begin(&mut self, origin: Origin) {
+        self.origin = origin;
+        self.host.beat();
+    }
+
+    /// Whether older events that look up this change of a table are still to come.
+    pub(crate) fn is_early(&self, origin: Origin) -> bool {
+        origin.arrival(self.arrivals).is_some_and(|it| it.is_early)
+    }
+
+    /// The next key that may have expired, and the time of that. The end of a bounded run expires
+    /// nothing, because a later run continues.
+    pub(crate) fn expire<K>(&mut self, expiry: &mut Expiry<K>) -> Option<(Time, K)> {
+        let until = Some(self.watermark).filter(|until| *until < Time::MAX)?;
+        let (due, _, key) = self.fire(&mut expiry.timers, until)?;
+        Some((due, key))
+    }
+
     /// The next timer that is due at or before `until`, unless enough have fired for one pass.
     pub(crate) fn fire<T>(
         &mut self,
         timers: &mut Timers<T>,
         until: Time,
     ) -> Option<(Time, u64, T)> {
-        self.origin = Origin::NONE;
+        self.begin(Origin::NONE);
         let fired = if self.timers_left > 0 {
             timers.pop(until)
         } else {
@@ -183,37 +239,84 @@ impl<'a> Pass<'a> {
 
     /// The step's watermark just before an event, as far as it is known within a chunk.
     pub(crate) fn watermark_at(&self, origin: Origin) -> Time {
-        let arrival = self
-            .arrivals
-            .get(origin.0)
+        let arrival = origin
+            .arrival(self.arrivals)
             .filter(|_| self.step().is_direct);
         arrival.map_or(self.before, |arrival| arrival.watermark)
     }
 
-    /// The writer and the number of partitions of the step's target topic.
-    pub(crate) fn target(&mut self) -> (&mut TopicWriter, u32) {
-        let topic = &self
-            .step()
-            .node
-            .target
-            .as_ref()
-            .expect("a sink has a target")
-            .name;
-        let plan = &self.effects.plan;
-        (self.effects.outbox.topic(plan, topic), plan.outputs[topic])
+    /// An event's headers, and its place if this step or a later one asks for that.
+    pub(crate) fn carried(&self, origin: Origin) -> Carried {
+        if let Some(carried) = self.carried.get(origin.carried as usize) {
+            return carried.clone();
+        }
+        let Some(Arrival { input, record, .. }) = origin.arrival(self.arrivals) else {
+            return Carried::default();
+        };
+        let own = record.headers.iter();
+        let own = own.filter(|header| !header.key.starts_with(headers::PREFIX));
+        let input = &self.inputs[*input];
+        let place = || {
+            if input.is_moved() {
+                let found = record.headers.iter().find(|one| one.key == headers::PLACE);
+                return Place::parse(&found?.value?);
+            }
+            Some(Place {
+                topic: input.topic.to_string(),
+                partition: self.partition(),
+                offset: record.offset.0,
+            })
+        };
+        Carried {
+            place: self.step().needs.place.then(place).flatten(),
+            // That is too many to write already, so the rest need no memory.
+            headers: own.take(MAX_HEADERS + 1).collect(),
+        }
     }
 
-    /// Writes events to the target topic. For those that cannot be written, see [`Pass::fail`].
+    /// `origin` with another place and other headers.
+    pub(crate) fn carry(&mut self, origin: Origin, carried: Carried) -> Origin {
+        self.carried.push(carried);
+        Origin {
+            carried: u32::try_from(self.carried.len() - 1).unwrap_or(u32::MAX),
+            ..origin
+        }
+    }
+
+    /// The step's target topic.
+    pub(crate) fn target(&self) -> &'a Arc<str> {
+        let target = self.step().node.target.as_ref();
+        &target.expect("a sink has a target").name
+    }
+
+    /// The writer and the number of partitions of a topic that the step writes.
+    pub(crate) fn writer(&mut self, topic: &str) -> (&mut TopicWriter, u32) {
+        let plan = &self.effects.plan;
+        (self.effects.outbox.topic(plan, topic), plan.size_of(topic))
+    }
+
+    /// Writes events with their headers. For those that cannot be written, see [`Pass::fail`].
     pub(crate) fn write_each<K: Key, V>(
         &mut self,
+        topic: &str,
         events: &[Event<K, V>],
-        mut write: impl FnMut(&mut TopicWriter, u32, &Event<K, V>) -> Result<(), BoxError>,
+        mut write: impl FnMut(&mut TopicWriter, u32, &Event<K, V>, &[Header]) -> Result<(), BoxError>,
     ) -> Result<()> {
+        let is_bare = !self.has_headers && self.carried.is_empty() && !self.step().needs.place;
         let mut events = events.iter();
-        while events.len() > 0 {
-            let (writer, partitions) = self.target();
-            let failed = events.find_map(|event| {
-                let written = catch_panic(|| write(writer, partitions, event));
+        while let Some(first) = events.as_slice().first() {
+            let (mut all, mut count) = (Vec::new(), events.len());
+            if !is_bare {
+                let Carried { place, headers } = self.carried(first.origin);
+                (all, count) = (headers, 1);
+                let place = place.filter(|_| self.step().needs.place);
+                all.extend(place.map(|place| header(headers::PLACE, place.text())));
+            }
+            let host = self.host;
+            let (writer, partitions) = self.writer(topic);
+            let failed = events.by_ref().take(count).find_map(|event| {
+                host.beat();
+                let written = catch_panic(|| write(writer, partitions, event, &all));
                 Some((
                     event,
                     written.unwrap_or_else(|panic| Err(panic.into())).err()?,
@@ -224,6 +327,25 @@ impl<'a> Pass<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Remembers the record that has made the step panic. Without one, the app ends.
+    pub(super) fn blame(self, cause: String) -> Result<()> {
+        let step = &self.step().node.name;
+        let Some(arrival) = self.origin.arrival(self.arrivals) else {
+            return Err(Error::step(step, cause));
+        };
+        let place = (arrival.input, arrival.record.offset.0);
+        let panics = &mut self.effects.quarantine.panics;
+        panics.insert(place, (step.clone(), cause));
+        Ok(())
+    }
+
+    /// Hands the watermark to the next steps.
+    pub(super) fn finish(self, took: Duration) {
+        self.effects.counts.ran(self.index, self.taken, took);
+        let outlet = &mut self.outlets[self.index];
+        (outlet.watermark, outlet.is_idle) = (outlet.watermark.max(self.forward), self.is_idle);
     }
 
     pub(crate) fn count_mark(&mut self) {
@@ -237,11 +359,11 @@ impl<'a> Pass<'a> {
         event: &Event<K, V>,
         call: impl FnOnce() -> Result<T, String>,
     ) -> Result<Option<T>> {
-        self.origin = event.origin;
-        let result = if event.origin == Origin::NONE {
-            catch_panic(call).flatten()
-        } else {
+        self.begin(event.origin);
+        let result = if event.origin.has_record() {
             call()
+        } else {
+            catch_panic(call).flatten()
         };
         match result {
             Ok(value) => Ok(Some(value)),
@@ -253,7 +375,7 @@ impl<'a> Pass<'a> {
     /// exists only in the state of the last commit. So the app ends, which keeps that state.
     fn fail<K: Key, V>(&mut self, event: &Event<K, V>, cause: &str) -> Result<()> {
         let step = &self.step().node.name;
-        if let Some(Arrival { input, record, .. }) = self.arrivals.get(event.origin.0) {
+        if let Some(Arrival { input, record, .. }) = event.origin.arrival(self.arrivals) {
             let input = &self.inputs[*input];
             return self.effects.dead(step, input, record, cause, self.now.wall);
         }
@@ -294,7 +416,7 @@ impl<'a> Pass<'a> {
         ];
         let mut buffer = Vec::new();
         let value;
-        let letter = match self.arrivals.get(event.origin.0) {
+        let letter = match event.origin.arrival(self.arrivals) {
             Some(Arrival { input, record, .. }) if !self.inputs[*input].is_moved() => {
                 let input = &self.inputs[*input];
                 Letter::Read { input, record }

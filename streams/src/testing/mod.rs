@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_client::partition_of_key;
-use highwater_proto::batch::Record;
+use highwater_proto::batch::{Header, Record};
 use highwater_streams_plan::{headers, topics};
 
 use self::simulation::Simulation;
 use crate::error::Result;
 use crate::task::{Tolerance, TopicWriter};
 use crate::time::Now;
-use crate::topic::key_bytes;
+use crate::topic::{key_bytes, pattern};
 use crate::topology::{Graph, Plan, Work};
 use crate::{Key, Time, Topic, Value};
 
@@ -48,6 +48,8 @@ pub struct TestDriver {
     graph: Graph,
     tolerance: Tolerance,
     partitions: u32,
+    /// The topics that exist for patterns to match.
+    others: Vec<String>,
     state: RefCell<State>,
 }
 
@@ -67,12 +69,13 @@ impl TestDriver {
             graph,
             tolerance,
             partitions: 1,
+            others: Vec::new(),
             state: RefCell::default(),
         }
     }
 
     /// Starts over with this many partitions in each topic that does not set [`Topic::partitions`].
-    /// A partition without events holds time back until the clock has advanced by a second.
+    /// A partition without events holds time back as on brokers. See [`Topic::max_delay`].
     #[must_use]
     pub fn partitions(self, partitions: u32) -> Self {
         assert!(partitions > 0, "a topic needs at least one partition");
@@ -83,12 +86,22 @@ impl TestDriver {
         }
     }
 
+    /// Starts over with these topics in addition, for the inputs whose names are patterns.
+    #[must_use]
+    pub fn with_topics(self, names: &[&str]) -> Self {
+        Self {
+            others: names.iter().map(ToString::to_string).collect(),
+            state: RefCell::default(),
+            ..self
+        }
+    }
+
     /// Starts over with watermarks that only [`TestInput::watermark`] moves, and events do not.
     #[must_use]
     pub fn manual_watermarks(mut self) -> Self {
         for node in &mut self.graph.nodes {
             if let Work::Read(reading) = &mut node.work {
-                reading.topic.disorder = Duration::MAX;
+                reading.topic.time.disorder = Duration::MAX;
             }
         }
         Self {
@@ -113,9 +126,12 @@ impl TestDriver {
     /// A topic that the app writes.
     #[track_caller]
     pub fn output<K: Key, V: Value>(&self, topic: &Topic<K, V>) -> TestOutput<'_, K, V> {
+        let mut patterns = self.graph.topics();
+        let is_used = patterns.any(|used| pattern::matches(&used.name, topic.name()));
+        assert!(is_used, "the app does not use the topic {}", topic.name());
         TestOutput {
             driver: self,
-            topic: self.input(topic).topic,
+            topic: topic.clone(),
         }
     }
 
@@ -189,14 +205,14 @@ impl TestDriver {
     }
 
     fn topics(&self) -> BTreeMap<String, u32> {
-        let topics = self.graph.topics();
-        topics
-            .map(|topic| {
-                (
-                    topic.name.to_string(),
-                    topic.partitions.unwrap_or(self.partitions),
-                )
-            })
+        let named = self
+            .graph
+            .topics()
+            .filter(|it| !pattern::is_pattern(&it.name));
+        let named = named.map(|topic| (topic.name.to_string(), topic.partitions));
+        let others = self.others.iter().map(|name| (name.clone(), None));
+        let all = others.chain(named);
+        all.map(|(name, size)| (name, size.unwrap_or(self.partitions)))
             .collect()
     }
 
@@ -206,12 +222,16 @@ impl TestDriver {
         or_panic(act(match simulation {
             Some(simulation) => simulation,
             None => {
-                let plan = Plan::new(&self.name, &self.graph, &self.topics(), self.tolerance);
+                let (topics, old) = (self.topics(), Default::default());
+                let plan = Plan::new(&self.name, &self.graph, &topics, &old, self.tolerance);
+                let mut plan = or_panic(plan);
+                // No time passes while the driver works, so no input can wait for another.
+                plan.patience = Duration::ZERO;
                 let now = Now {
                     wall: Time::from_millis(0),
                     elapsed: Duration::ZERO,
                 };
-                simulation.insert(or_panic(Simulation::new(or_panic(plan), now)))
+                simulation.insert(or_panic(Simulation::new(plan, now)))
             }
         }))
     }
@@ -236,9 +256,24 @@ impl<K: Key, V: Value> TestInput<'_, K, V> {
     /// Sends a record with the timestamp `time`, and lets the app process it.
     #[track_caller]
     pub fn send(&self, key: K, value: V, time: Time) {
+        self.send_with_headers(key, value, time, &[]);
+    }
+
+    /// Like [`TestInput::send`], with headers.
+    #[track_caller]
+    pub fn send_with_headers(&self, key: K, value: V, time: Time, headers: &[Header]) {
         let mut bytes = Vec::new();
         or_panic(self.topic.codec.encode(&value, &mut bytes));
-        self.send_bytes(key_bytes(&key, &mut Vec::new()), Some(&bytes), time);
+        // The event's own time moves the clock too, unless it stands for a wrong clock.
+        let own = self.topic.event_time.as_ref().map(|time| time(&value));
+        let own = own.filter(|own| *own <= time + Duration::from_hours(1));
+        let times = (time, own.unwrap_or(time).max(time));
+        self.append(
+            key_bytes(&key, &mut Vec::new()),
+            Some(&bytes),
+            times,
+            headers,
+        );
     }
 
     /// Sends a record with a null value, which deletes the key from a table.
@@ -250,6 +285,17 @@ impl<K: Key, V: Value> TestInput<'_, K, V> {
     /// Sends a record as it is. Records without a key go to the partitions in turn.
     #[track_caller]
     pub fn send_bytes(&self, key: Option<&[u8]>, value: Option<&[u8]>, time: Time) {
+        self.append(key, value, (time, time), &[]);
+    }
+
+    #[track_caller]
+    fn append(
+        &self,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        (time, clock): (Time, Time),
+        headers: &[Header],
+    ) {
         let (turn, is_clock_set) = {
             let mut state = self.driver.state.borrow_mut();
             assert!(!state.has_finished, "nothing can be sent after `finish`");
@@ -261,10 +307,10 @@ impl<K: Key, V: Value> TestInput<'_, K, V> {
         let partition = key.map_or(turn, |key| partition_of_key(key, self.partitions));
         self.driver.run(|simulation| {
             if !is_clock_set {
-                simulation.now.wall = simulation.now.wall.max(time);
+                simulation.now.wall = simulation.now.wall.max(clock);
             }
             let mut writer = TopicWriter::new(&simulation.plan, name);
-            or_panic(writer.write(partition, time, key, value));
+            or_panic(writer.write(partition, time, key, value, headers));
             for batch in writer.take() {
                 let record = simulation.append(batch);
                 graph.update_everywhere(name, partition, record, on_unreadable)?;
@@ -297,7 +343,7 @@ impl<K: Key, V: Value> TestOutput<'_, K, V> {
     /// The keys, values and timestamps, without deletes.
     #[track_caller]
     pub fn take_timed(&self) -> Vec<(K, V, Time)> {
-        self.take_as(|key, value, time| Some((key, value?, time)))
+        self.take_as(|key, value, it| Some((key, value?, Time::from_millis(it.timestamp_ms))))
     }
 
     /// The keys and values, with `None` for a delete.
@@ -306,12 +352,18 @@ impl<K: Key, V: Value> TestOutput<'_, K, V> {
         self.take_as(|key, value, _| Some((key, value)))
     }
 
+    /// The keys, values and headers, without deletes.
     #[track_caller]
-    fn take_as<T>(&self, select: impl Fn(K, Option<V>, Time) -> Option<T>) -> Vec<T> {
+    pub fn take_with_headers(&self) -> Vec<(K, V, Vec<Header>)> {
+        self.take_as(|key, value, record| Some((key, value?, record.headers.collect())))
+    }
+
+    #[track_caller]
+    fn take_as<T>(&self, select: impl Fn(K, Option<V>, Record) -> Option<T>) -> Vec<T> {
         let mut taken = Vec::new();
         for record in self.driver.take(self.topic.name()) {
             let (key, value) = or_panic(self.topic.decode(&record));
-            taken.extend(select(key, value, Time::from_millis(record.timestamp_ms)));
+            taken.extend(select(key, value, record));
         }
         taken
     }

@@ -9,9 +9,12 @@ use highwater_proto::batch::{Compression, Record, Records, set_position};
 
 use crate::Time;
 use crate::error::{Error, Result};
+use crate::host::Host;
 use crate::state::Store;
-use crate::task::{Announce, Batch, MAX_BATCH_BYTES, Progress, Task, TaskId, Worked};
-use crate::time::Now;
+use crate::task::{
+    Announce, Batch, CHUNK_RECORDS, MAX_BATCH_BYTES, Opening, Progress, Task, TaskId, Worked,
+};
+use crate::time::{Now, TopicTime};
 use crate::topology::Plan;
 
 /// The batches of a partition, each with the offset after it.
@@ -22,6 +25,7 @@ struct Topics {
     logs: BTreeMap<(Arc<str>, u32), Log>,
     /// The records that the test has not taken yet, in the order in which they were written.
     untaken: BTreeMap<Arc<str>, Vec<Record>>,
+    times: BTreeMap<Arc<str>, TopicTime>,
 }
 
 impl Topics {
@@ -67,13 +71,21 @@ struct SimulatedTask {
     task: Task,
     store: Store,
     committed: Vec<Progress>,
+    host: Arc<Host>,
     is_finished: bool,
 }
 
 impl SimulatedTask {
     fn reopen(&mut self, plan: &Arc<Plan>, now: Now) -> Result<()> {
-        let quarantine = self.task.take_quarantine();
-        self.task = Task::open(plan, self.id, &self.store, &self.committed, quarantine, now)?;
+        let opening = Opening {
+            plan,
+            id: self.id,
+            store: &self.store,
+            progress: &self.committed,
+            host: &self.host,
+            now,
+        };
+        self.task = Task::open(opening, self.task.take_quarantine())?;
         Ok(())
     }
 
@@ -84,7 +96,9 @@ impl SimulatedTask {
                 input.push(batch.clone(), now)?;
             }
             input.caught_up(input.received());
-            input.confirm_end(input.received(), now);
+            input.trust_clock(now);
+            let topic = topics.times.get(&input.topic).copied();
+            input.confirm_end(input.received(), now, topic.unwrap_or(TopicTime::UNKNOWN));
         }
         Ok(())
     }
@@ -102,14 +116,23 @@ impl Simulation {
         let plan = Arc::new(plan);
         let open = |id: TaskId| {
             let topics = plan.stages[id.stage].topics_of(id.partition);
-            let committed: Vec<_> = topics.map(|_| Progress::start(0)).collect();
-            let store = Store::new(None, 0);
-            let task = Task::open(&plan, id, &store, &committed, Default::default(), now)?;
+            let committed: Vec<_> = topics.map(|_| Progress::start(0, 0)).collect();
+            let (store, host) = (Store::new(None, 0), Host::new(None));
+            let opening = Opening {
+                plan: &plan,
+                id,
+                store: &store,
+                progress: &committed,
+                host: &host,
+                now,
+            };
+            let task = Task::open(opening, Default::default())?;
             Ok::<_, Error>(SimulatedTask {
                 id,
                 task,
                 store,
                 committed,
+                host,
                 is_finished: false,
             })
         };
@@ -133,12 +156,18 @@ impl Simulation {
 
     /// Lets each task process what it can read.
     pub(super) fn work(&mut self) -> Result<()> {
+        let inputs = self.tasks.iter().flat_map(|it| &it.task.inputs);
+        let progress = inputs.map(|input| (&*input.topic, input.progress(Time::MIN)));
+        self.topics.times = self.plan.topic_times(progress);
         for simulated in &mut self.tasks {
             loop {
                 simulated.fetch(&self.topics, self.now)?;
-                match simulated.task.work(&simulated.store, self.now)? {
+                match simulated
+                    .task
+                    .work(&simulated.store, CHUNK_RECORDS, self.now)?
+                {
                     Worked::Nothing => break,
-                    Worked::Something => {}
+                    Worked::Something(_) => {}
                     Worked::Poisoned => simulated.reopen(&self.plan, self.now)?,
                 }
             }
@@ -217,15 +246,11 @@ impl Simulation {
                 return Ok(());
             }
             for simulated in &mut self.tasks {
-                for input in &mut simulated.task.inputs {
-                    if self
-                        .plan
-                        .writers_of(&input.topic)
-                        .all(|stage| !unfinished.contains(&stage))
-                    {
-                        input.end_at(self.topics.end(&input.topic, simulated.id.partition));
-                    }
-                }
+                simulated.task.end_at(|topic| {
+                    let mut writers = self.plan.writers_of(topic);
+                    let is_complete = writers.all(|stage| !unfinished.contains(&stage));
+                    is_complete.then(|| self.topics.end(topic, simulated.id.partition))
+                });
             }
         }
     }
@@ -240,7 +265,10 @@ mod tests {
     /// The task that reads `payments` is idle when it is killed, and gets an event before it runs
     /// again. Meanwhile the orders pass the time up to which that event can be joined.
     fn kill_an_idle_task(has_stage_between: bool) {
-        let [payments, orders] = ["payments", "orders"].map(Topic::<String, String>::text);
+        let [payments, orders] = ["payments", "orders"].map(|name| {
+            let topic = Topic::<String, String>::text(name).max_delay(Duration::MAX);
+            topic.idle_after(Duration::from_secs(1))
+        });
         let (app, out) = (App::new("app"), Topic::json("out"));
         let mut paid = app.stream(&payments).key_by(String::clone);
         if has_stage_between {
@@ -285,6 +313,32 @@ mod tests {
             driver.output(&out).take(),
             [("b".to_owned(), true), ("c".to_owned(), false)]
         );
+    }
+
+    #[test]
+    fn in_a_backfill_an_input_waits_for_a_slower_one_while_that_advances() {
+        let [fast, slow] = ["fast", "slow"].map(Topic::<String, String>::text);
+        let app = App::new("app");
+        let both = app.stream(&fast).merge(&app.stream(&slow));
+        both.window(Tumbling::of(Duration::from_secs(1))).count();
+        let driver = app.test();
+        let (topics, old) = (driver.topics(), Default::default());
+        let plan = super::Plan::new("app", &driver.graph, &topics, &old, driver.tolerance);
+        let now = driver.run(|simulation| Ok(simulation.now));
+        driver.state.borrow_mut().simulation = super::Simulation::new(plan.unwrap(), now).ok();
+        driver.set_clock(at("20:00"));
+        let send = |topic, time| driver.input(topic).send("k".into(), "v".into(), at(time));
+        let read = || driver.run(|simulation| Ok(simulation.tasks[0].task.inputs[0].position));
+
+        send(&slow, "10:00");
+        for time in ["10:00", "10:01", "10:02"] {
+            send(&fast, time);
+        }
+        assert_eq!(read(), 1);
+        send(&slow, "10:01");
+        assert_eq!(read(), 2);
+        driver.advance_clock(Duration::from_secs(2));
+        assert_eq!(read(), 3);
     }
 
     #[test]

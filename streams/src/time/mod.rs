@@ -1,7 +1,9 @@
 //! Points in time, watermarks and timers.
 
+mod partition;
 mod timers;
 mod watermark;
+mod writers;
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -9,8 +11,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::timers::Timers;
-pub(crate) use self::watermark::{Bounds, Mark, PartitionTime, Senders};
+pub(crate) use self::partition::{Pace, PartitionTime, TimeSettings, TopicTime, Wait, Writers};
+pub(crate) use self::timers::{Expiry, Timers};
+pub(crate) use self::watermark::{Bounds, Mark, Senders};
+pub(crate) use self::writers::WriterLog;
 
 /// A point in time, in milliseconds since 1970-01-01T00:00Z. Arithmetic saturates.
 ///

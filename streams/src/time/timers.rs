@@ -1,13 +1,17 @@
 //! The order in which a step's state entries fall due.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::time::Duration;
 
 use super::Time;
 
 /// An index in memory. Entries store their own time and sequence number, and a step rebuilds the
 /// index from them when it opens.
 pub(crate) struct Timers<T> {
-    queue: BTreeMap<(Time, u64), T>,
+    /// The last number tells apart timers that different tasks have numbered, before the number
+    /// of tasks was changed.
+    queue: BTreeMap<(Time, u64, u32), T>,
     next_sequence: u64,
 }
 
@@ -29,11 +33,28 @@ impl<T> Timers<T> {
     /// Adds a timer that has a sequence number already.
     pub(crate) fn restore(&mut self, due: Time, sequence: u64, item: T) {
         self.next_sequence = self.next_sequence.max(sequence + 1);
-        self.queue.insert((due, sequence), item);
+        for twin in 0.. {
+            if let Entry::Vacant(free) = self.queue.entry((due, sequence, twin)) {
+                free.insert(item);
+                return;
+            }
+        }
+    }
+
+    pub(crate) fn remove(&mut self, due: Time, sequence: u64, item: &T)
+    where
+        T: PartialEq,
+    {
+        let twins = (due, sequence, 0)..=(due, sequence, u32::MAX);
+        let mut found = self.queue.range(twins).filter(|(_, own)| *own == item);
+        if let Some((place, _)) = found.next() {
+            let place = *place;
+            self.queue.remove(&place);
+        }
     }
 
     pub(crate) fn next_due(&self) -> Option<Time> {
-        self.queue.first_key_value().map(|((due, _), _)| *due)
+        self.queue.first_key_value().map(|((due, ..), _)| *due)
     }
 
     /// Removes the first timer if it is due at or before `until`.
@@ -42,7 +63,31 @@ impl<T> Timers<T> {
             .queue
             .first_entry()
             .filter(|first| first.key().0 <= until)?;
-        let ((due, sequence), item) = first.remove_entry();
+        let ((due, sequence, _), item) = first.remove_entry();
         Some((due, sequence, item))
+    }
+}
+
+/// When keys expire. A key's timer is not moved when the key is used: it fires too early, and the
+/// step sets it again.
+pub(crate) struct Expiry<K> {
+    pub(crate) time_to_live: Duration,
+    pub(crate) timers: Timers<K>,
+}
+
+impl<K> Expiry<K> {
+    pub(crate) fn new(time_to_live: Duration) -> Self {
+        Self {
+            time_to_live,
+            timers: Timers::new(),
+        }
+    }
+
+    pub(crate) fn watch(&mut self, key: K, used: Time) {
+        self.timers.add(used + self.time_to_live, key);
+    }
+
+    pub(crate) fn has_expired(&self, used: Time, now: Time) -> bool {
+        used + self.time_to_live <= now
     }
 }

@@ -11,7 +11,20 @@ pub trait Codec<V>: Send + Sync + 'static {
 
     /// Appends a value to `out`.
     fn encode(&self, value: &V, out: &mut Vec<u8>) -> Result<(), BoxError>;
+
+    /// Fetches what [`Codec::decode`] lacked for these bytes, such as a schema, and keeps it for
+    /// the next call. The task waits for the future, without holding its worker, and decodes the
+    /// value once more. An error of the future ends the app. `None` if there is nothing to fetch.
+    ///
+    /// [`App::table_everywhere`](crate::App::table_everywhere) does not call it.
+    #[allow(unused_variables)]
+    fn fetch(&self, bytes: &Bytes) -> Option<Fetch> {
+        None
+    }
 }
+
+/// See [`Codec::fetch`].
+pub type Fetch = std::pin::Pin<Box<dyn Future<Output = Result<(), BoxError>> + Send>>;
 
 /// The fast check does not say where the text is invalid, so the standard one makes the error.
 #[inline]

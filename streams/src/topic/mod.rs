@@ -2,6 +2,7 @@
 
 mod codec;
 mod key;
+pub(crate) mod pattern;
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -10,9 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_proto::batch::Record;
 
-pub use self::codec::Codec;
+pub use self::codec::{Codec, Fetch};
 pub use self::key::Key;
 pub(crate) use self::key::key_bytes;
+use crate::time::TimeSettings;
 use crate::{Stored, Time};
 
 /// What an event can carry. Implemented for every type with these bounds.
@@ -45,7 +47,14 @@ pub(crate) struct TopicSettings {
     pub(crate) name: Arc<str>,
     pub(crate) clock: Clock,
     pub(crate) is_timed_by_value: bool,
-    pub(crate) disorder: Duration,
+    pub(crate) time: TimeSettings,
+    pub(crate) follows_writers: bool,
+    pub(crate) publishes_watermark: bool,
+    pub(crate) is_loaded_first: bool,
+    pub(crate) is_repartitioned: bool,
+    pub(crate) checks_keys: bool,
+    /// A table is written to it.
+    pub(crate) is_compacted: bool,
     pub(crate) skips_nulls: bool,
     pub(crate) start: Start,
     pub(crate) partitions: Option<u32>,
@@ -57,10 +66,27 @@ impl TopicSettings {
             name: name.into(),
             clock: Clock::Event,
             is_timed_by_value: false,
-            disorder: Duration::from_secs(1),
+            time: TimeSettings::default(),
+            follows_writers: true,
+            publishes_watermark: true,
+            is_loaded_first: false,
+            is_repartitioned: false,
+            checks_keys: true,
+            is_compacted: false,
             skips_nulls: false,
             start: Start::Earliest,
             partitions: None,
+        }
+    }
+
+    /// With what follows from the clock that gives events their time.
+    pub(crate) fn time(&self) -> TimeSettings {
+        let is_stamped = self.clock == Clock::Ingestion;
+        let of_brokers = is_stamped.then_some(Duration::from_secs(1));
+        TimeSettings {
+            is_stamped,
+            max_delay: self.time.max_delay.or(of_brokers),
+            ..self.time
         }
     }
 }
@@ -70,6 +96,10 @@ type EventTime<V> = Arc<dyn Fn(&V) -> Time + Send + Sync>;
 /// A topic with keys of type `K` and values of type `V`.
 ///
 /// An event's time is its record's timestamp unless another is chosen here.
+///
+/// A `*` in the name stands for any text. An app reads all topics that match, including those that
+/// are created while it runs. To write to such a name, see
+/// [`Stream::to_each`](crate::Stream::to_each).
 #[derive(Clone)]
 #[must_use]
 pub struct Topic<K, V> {
@@ -117,8 +147,8 @@ impl<K: Key, V: Value> Topic<K, V> {
         &self.settings.name
     }
 
-    /// Takes each event's time from its value. A delete has its record's timestamp, and does not
-    /// move the watermark.
+    /// Takes each event's time from its value. A delete in a table has the time of the newest row
+    /// before it.
     pub fn event_time(self, time: impl Fn(&V) -> Time + Send + Sync + 'static) -> Self {
         self.timed_by(Clock::Event, Some(Arc::new(time)))
     }
@@ -136,6 +166,7 @@ impl<K: Key, V: Value> Topic<K, V> {
 
     fn timed_by(mut self, clock: Clock, event_time: Option<EventTime<V>>) -> Self {
         self.settings.clock = clock;
+        self.settings.follows_writers &= clock == Clock::Event;
         self.settings.is_timed_by_value = event_time.is_some();
         self.event_time = event_time;
         self
@@ -144,7 +175,69 @@ impl<K: Key, V: Value> Topic<K, V> {
     /// How far the events of one partition may be out of order. The watermark stays this far behind
     /// the newest event. One second unless set.
     pub fn disorder(mut self, disorder: Duration) -> Self {
-        self.settings.disorder = disorder;
+        self.settings.time.disorder = disorder;
+        self
+    }
+
+    /// The longest that an event takes to reach the topic, pauses of its producer included. While a
+    /// live partition is quiet, its watermark follows the clock at this distance and the disorder,
+    /// so that the last window closes. With `Duration::MAX` only events move time.
+    ///
+    /// Unless set, it is 30 s more than the partition's newest event took.
+    pub fn max_delay(mut self, delay: Duration) -> Self {
+        self.settings.time.max_delay = Some(delay);
+        self
+    }
+
+    /// Lets time go on without a partition that has had nothing to read for this long, at least a
+    /// second, and does not follow the clock. Events that it gets afterwards may be late.
+    ///
+    /// Unless set, time waits for a partition that is empty or has only old events.
+    pub fn idle_after(mut self, silence: Duration) -> Self {
+        self.settings.time.idle_after = Some(silence);
+        self
+    }
+
+    /// An event that is further ahead of the clock is processed, but does not move the watermark.
+    /// So a producer with a wrong clock makes no other events late. One second unless set.
+    pub fn max_lead(mut self, lead: Duration) -> Self {
+        self.settings.time.max_lead = lead;
+        self
+    }
+
+    /// Takes time from the topic's events, although apps write it. Unless set, the topic has the
+    /// watermark of those apps, less its disorder. Use it if other producers write the topic too.
+    pub fn ignore_writers(mut self) -> Self {
+        self.settings.follows_writers = false;
+        self
+    }
+
+    /// Whether an app that writes this topic publishes its watermark for the apps that read it. It
+    /// does unless set, which costs a small topic, and a commit each second while the app is idle.
+    pub fn publish_watermark(mut self, publishes: bool) -> Self {
+        self.settings.publishes_watermark = publishes;
+        self
+    }
+
+    /// Lets the rows of this table go before all events that look them up, whatever their times.
+    /// [`Stream::with_table`](crate::Stream::with_table) then gives old events the current value.
+    pub fn load_first(mut self) -> Self {
+        self.settings.is_loaded_first = true;
+        self
+    }
+
+    /// Moves each record to the partition of its key before a step works by key. Use it if the
+    /// producers do not place keys by murmur2, as librdkafka does not by default, or if the topic
+    /// had grown before the app first read it.
+    pub fn repartition(mut self) -> Self {
+        self.settings.is_repartitioned = true;
+        self
+    }
+
+    /// Ends the warning about keys that are not where murmur2 puts them. Results are right only if
+    /// each key is in one partition, and in the same one of each topic that this is joined with.
+    pub fn trust_partitioning(mut self) -> Self {
+        self.settings.checks_keys = false;
         self
     }
 

@@ -6,13 +6,18 @@ use highwater_streams_plan as stored;
 
 use super::{Node, Plan, PlannedStep, Work, duplicate};
 use crate::error::{Error, Result};
-use crate::state::Store;
+use crate::state::{Persist, Store};
 use crate::task::Setup;
 
 impl Plan {
     /// Gives each stage the name that its state is stored under, and checks that the state fits.
     /// Inputs that are new have no id and no starts in the result.
     pub(crate) fn succeed(&mut self, old: &stored::Plan) -> Result<stored::Plan> {
+        if old.version == stored::RESTORING {
+            return Err(Error::Incompatible(
+                "`highwater app restore` has not finished. Wait for it, or run it again".into(),
+            ));
+        }
         if old.version > stored::VERSION {
             return Err(Error::Incompatible(
                 "a newer version of highwater-streams wrote it".into(),
@@ -26,7 +31,8 @@ impl Plan {
         }
         if let Some(name) = duplicate(self.stages.iter().map(|stage| &*stage.name)) {
             return Err(Error::Incompatible(format!(
-                "the steps of stage `{name}` no longer run together, but share a state log"
+                "the steps of stage `{name}` no longer run together, but share a state log. Give \
+                 some of them new names, and let those begin `from_history`"
             )));
         }
         let mut new = stored::Plan {
@@ -34,6 +40,7 @@ impl Plan {
             stages: Vec::new(),
             state: old.state.clone(),
             everywhere: self.everywhere.clone(),
+            fills: self.fills.clone(),
         };
         new.state
             .values_mut()
@@ -102,9 +109,10 @@ impl Plan {
                     .node
                     .reading()
                     .filter(|reading| *reading.topic.name == *topic);
-                reading
-                    .and_then(|reading| reading.moved_format)
-                    .is_some_and(|own| converts(&step.node, format, own))
+                reading.is_some_and(|reading| {
+                    let converts = |own| converts(&step.node, format, own);
+                    reading.moved_format.is_some_and(converts) || (reading.reads_format)(format)
+                })
             })
     }
 }
@@ -122,29 +130,31 @@ fn step_state(
     step: &PlannedStep,
     before: Option<&stored::StepState>,
 ) -> Result<stored::StepState> {
-    let mut formats = Vec::new();
-    if let Work::Step(build) = &step.node.work {
-        let mut empty = build(&Setup::new(step, &Store::default()))?;
-        formats.extend(empty.caches().iter().map(|cache| cache.format()));
-    }
+    let mut empty = match &step.node.work {
+        Work::Step(build) => Some(build(&Setup::new(step, &Store::default()))?),
+        Work::Read(_) => None,
+    };
+    let stores = empty.as_mut().map_or_else(Vec::new, |step| step.caches());
     let mut state = before.cloned().unwrap_or_else(|| stored::StepState {
         stage: stage.to_owned(),
         partitions: step.partitions,
         definition: step.node.definition.clone(),
-        formats: vec![BTreeSet::new(); formats.len()],
-        is_used: true,
+        ..stored::StepState::default()
     });
-    if let Some(conflict) = conflict(stage, step, &formats, &state) {
+    if let Some(conflict) = conflict(stage, step, &stores, &state) {
         let name = &step.node.name;
         return Err(Error::Incompatible(format!(
             "step `{name}` {conflict}. Under another name the step begins with empty state"
         )));
     }
-    for (known, format) in state.formats.iter_mut().zip(formats) {
-        known.insert(format);
+    let count = state.formats.len().max(stores.len());
+    state.formats.resize(count, BTreeSet::new());
+    for (known, store) in state.formats.iter_mut().zip(&stores) {
+        known.insert(store.format());
     }
     Ok(stored::StepState {
         is_used: true,
+        paired_stores: Some(stores.iter().filter_map(|it| it.paired_store()).collect()),
         ..state
     })
 }
@@ -152,11 +162,12 @@ fn step_state(
 fn conflict(
     stage: &str,
     step: &PlannedStep,
-    formats: &[u32],
+    stores: &[&mut dyn Persist],
     old: &stored::StepState,
 ) -> Option<String> {
     let node = &step.node;
-    let mut stores = old.formats.iter().zip(formats);
+    let reads = |store: &dyn Persist, old| converts(node, old, store.format()) || store.reads(old);
+    let mut stores = old.formats.iter().zip(stores);
     if old.definition != node.definition {
         Some(format!(
             "was \"{}\" and is \"{}\"",
@@ -167,12 +178,7 @@ fn conflict(
             "has its state in stage `{}` and would run in `{stage}`",
             old.stage
         ))
-    } else if old.partitions != step.partitions {
-        Some(format!(
-            "has state for {} partitions, and its input has {}",
-            old.partitions, step.partitions
-        ))
-    } else if !stores.all(|(known, own)| known.iter().all(|old| converts(node, *old, *own))) {
+    } else if !stores.all(|(known, own)| known.iter().all(|old| reads(&**own, *old))) {
         Some("has stored another type. Convert it with `.state_from(|old: Old| ..)`".to_owned())
     } else {
         None

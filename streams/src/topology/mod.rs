@@ -1,26 +1,36 @@
 //! The graph of steps that a program builds, and its division into stages.
 
 mod compatibility;
+mod fills;
+mod needs;
+mod patterns;
 mod plan;
 mod planner;
+mod sharing;
 
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
 use highwater_proto::batch::Record;
 
-pub(crate) use self::plan::{Plan, PlannedStep, duplicate};
-use crate::OnUnreadable;
+pub(crate) use self::fills::FillRole;
+pub(crate) use self::plan::{Plan, PlannedStep, Stage, duplicate};
 use crate::error::{Error, Result};
 use crate::state::Upgrade;
 use crate::task::{Setup, Source, Step};
-use crate::topic::TopicSettings;
+use crate::topic::{TopicSettings, pattern};
+use crate::{Fetch, OnUnreadable};
 
 pub(crate) type BuildStep = Arc<dyn Fn(&Setup<'_>) -> Result<Box<dyn Step>> + Send + Sync>;
 pub(crate) type BuildSource = Arc<dyn Fn(&Setup<'_>) -> Box<dyn Source> + Send + Sync>;
 pub(crate) type ApplyRecord = Arc<dyn Fn(&Record) -> Result<(), String> + Send + Sync>;
 pub(crate) type ToJson = fn(&Record) -> Option<String>;
+pub(crate) type FetchFor = Arc<dyn Fn(&Bytes) -> Option<Fetch> + Send + Sync>;
+/// Whether values of the format with this id can be read without `state_from`.
+pub(crate) type ReadsFormat = fn(u32) -> bool;
 
 /// Invariant: a node's inputs come before it.
 #[derive(Default)]
@@ -101,6 +111,7 @@ pub(crate) struct Mover {
     pub(crate) source: BuildSource,
     pub(crate) to_json: ToJson,
     pub(crate) format: u32,
+    pub(crate) reads_format: ReadsFormat,
     pub(crate) is_table: bool,
 }
 
@@ -113,6 +124,10 @@ pub(crate) struct Reading {
     pub(crate) moved_format: Option<u32>,
     /// For a moved topic, whose records only the app can read.
     pub(crate) to_json: Option<ToJson>,
+    pub(crate) reads_format: ReadsFormat,
+    pub(crate) fetch: Option<FetchFor>,
+    /// Unites the topics that match a pattern.
+    pub(crate) merge: Option<BuildStep>,
 }
 
 #[derive(Clone)]
@@ -140,6 +155,30 @@ pub(crate) struct Node {
     pub(crate) uses_time: bool,
     /// It needs each change of the tables before it at once, and not only at a commit.
     pub(crate) needs_every_change: bool,
+    /// It shows the places of events to the program.
+    pub(crate) shows_place: bool,
+    pub(crate) rows: Rows,
+    /// If an upgrade adds it, it gets the events that the app has read already.
+    pub(crate) wants_history: bool,
+    pub(crate) time_to_live: Option<Duration>,
+    /// Its target is a moved topic.
+    pub(crate) is_move: bool,
+}
+
+/// What a step does with the rows of tables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rows {
+    Ignores,
+    /// It looks up events of its first input in the current rows of its second.
+    LooksUp,
+    /// The same, in the rows as of each event's time.
+    LooksUpVersions,
+    /// It makes a table of other tables, and needs all their rows.
+    Derives,
+    /// It passes rows on, and a second time changes nothing in its state.
+    Passes,
+    /// It aggregates events into rows, and can give all of them at once.
+    Aggregates,
 }
 
 impl Node {
@@ -156,6 +195,11 @@ impl Node {
             scatters_keys: false,
             uses_time: false,
             needs_every_change: false,
+            shows_place: false,
+            rows: Rows::Ignores,
+            wants_history: false,
+            time_to_live: None,
+            is_move: false,
         }
     }
 
@@ -180,6 +224,20 @@ impl Node {
             uses_time: true,
             ..self.keyed()
         }
+    }
+
+    pub(crate) fn with_rows(self, rows: Rows) -> Self {
+        Self { rows, ..self }
+    }
+
+    /// The output whose watermark the app publishes, if the step writes one.
+    pub(crate) fn published_target(&self) -> Option<&Arc<str>> {
+        let name = &self
+            .target
+            .as_ref()
+            .filter(|it| it.publishes_watermark)?
+            .name;
+        (!self.is_move && !pattern::is_pattern(name)).then_some(name)
     }
 
     pub(crate) fn reading(&self) -> Option<&Reading> {

@@ -2,14 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-use highwater_streams_plan::topics;
+use highwater_streams_plan::{self as stored, topics};
 
-use super::planner::{self, Placed};
+use super::fills::{self, FillRole, Route};
+use super::needs::{self, Needs};
+use super::planner::{self, Given, Placed};
 use super::{Graph, Node, Reading};
 use crate::error::{Error, Result};
-use crate::task::{Limits, TaskId, Tolerance};
+use crate::task::{Limits, Progress, TaskId, Tolerance};
+use crate::time::{PartitionTime, TopicTime};
+use crate::topic::pattern;
 
+/// How long a task waits for a slower input that does not advance.
+const PATIENCE: Duration = Duration::from_secs(2);
 const MAX_NAME_BYTES: usize = 100;
 
 pub(crate) struct Plan {
@@ -19,9 +26,20 @@ pub(crate) struct Plan {
     pub(super) everywhere: BTreeSet<String>,
     /// The number of partitions of each topic that steps write to.
     pub(crate) outputs: BTreeMap<Arc<str>, u32>,
+    /// For each output that is a pattern, the number of partitions of the topics that it creates.
+    patterns: BTreeMap<Arc<str>, u32>,
     /// What the brokers accept in each topic that is written. The test driver has no limits.
     pub(crate) limits: BTreeMap<Arc<str>, Limits>,
     pub(crate) tolerance: Tolerance,
+    /// For each input whose watermark other apps publish, their names.
+    pub(crate) writers: BTreeMap<String, Vec<String>>,
+    /// The stored fills, and the one that this program adds.
+    pub(super) fills: Vec<stored::Fill>,
+    /// That of the last fill.
+    pub(crate) epoch: u64,
+    pub(crate) patience: Duration,
+    /// What the program's author should know about this upgrade.
+    pub(crate) warnings: Vec<String>,
 }
 
 pub(crate) struct Stage {
@@ -36,8 +54,11 @@ pub(crate) struct PlannedStep {
     pub(crate) partitions: u32,
     /// For each output, the step and the input of that step that read it last.
     pub(crate) last_readers: Vec<Option<(usize, usize)>>,
-    /// This step or one after it, in any stage, depends on the watermark.
-    pub(crate) time_matters: bool,
+    pub(crate) needs: Needs,
+    /// It stems only from tables that are loaded first.
+    pub(crate) goes_first: bool,
+    /// Its part in each fill, by epoch.
+    pub(crate) fills: BTreeMap<u64, FillRole>,
     /// No step before it in its stage holds events or the watermark back.
     pub(crate) is_direct: bool,
 }
@@ -48,41 +69,166 @@ impl Plan {
         app: &str,
         graph: &Graph,
         existing: &BTreeMap<String, u32>,
+        old: &stored::Plan,
         tolerance: Tolerance,
     ) -> Result<Self> {
         Self::check(app, graph)?;
-        let mut placed = planner::place(app, graph, existing)?;
+        let mut nodes = graph.expand(existing)?;
+        let filled = &fills::wanting(&mut nodes, old);
+        let given = Given {
+            app,
+            existing,
+            old,
+            filled,
+        };
+        let mut placed = planner::place(&nodes, given);
         let read = placed.iter().filter_map(|placed| placed.node.reading());
         if let Some(topic) = duplicate(read.map(|reading| &*reading.topic.name)) {
             return Err(Error::Invalid(format!(
-                "two steps need the topic {topic}. Give one another name with `.named(\"..\")`"
+                "two steps need the topic {topic}. Give one another name with `.named(\"..\")`, \
+                 or let only one pattern match it"
             )));
         }
-        let time_matters = propagate_needs(&mut placed);
-        let firsts: BTreeSet<_> = placed.iter().map(|placed| placed.stage).collect();
-        let stages = firsts
-            .into_iter()
-            .map(|first| Stage::new(first, &placed, &time_matters));
-        let mut outputs = BTreeMap::new();
-        for placed in &placed {
-            if let Some(topic) = &placed.node.target {
-                let partitions = existing.get(&*topic.name).copied().or(topic.partitions);
-                outputs
-                    .entry(Arc::clone(&topic.name))
-                    .or_insert(partitions.unwrap_or(placed.partitions));
-            }
-        }
         let everywhere = graph.everywhere.iter();
-        Ok(Self {
+        let mut plan = Self {
             app: app.to_owned(),
-            stages: stages.collect(),
-            everywhere: everywhere
-                .map(|(topic, _)| topic.name.to_string())
-                .collect(),
-            outputs,
+            stages: Vec::new(),
+            everywhere: everywhere.map(|it| it.0.name.to_string()).collect(),
+            outputs: BTreeMap::new(),
+            patterns: BTreeMap::new(),
             limits: BTreeMap::new(),
             tolerance,
-        })
+            writers: BTreeMap::new(),
+            fills: old.fills.clone(),
+            epoch: 0,
+            patience: PATIENCE,
+            warnings: Vec::new(),
+        };
+        plan.add_outputs(&placed, existing);
+        if !filled.is_empty() {
+            plan.add_fill(&placed, given)?;
+        }
+        plan.epoch = plan.fills.last().map_or(0, |fill| fill.epoch);
+        plan.stages = stages(&mut placed, &plan.fills);
+        Ok(plan)
+    }
+
+    fn add_outputs(&mut self, placed: &[Placed], existing: &BTreeMap<String, u32>) {
+        for placed in placed {
+            let Some(topic) = &placed.node.target else {
+                continue;
+            };
+            let found = existing.iter();
+            let found = found.filter(|(name, _)| pattern::matches(&topic.name, name));
+            self.outputs
+                .extend(found.map(|(name, size)| (name.as_str().into(), *size)));
+            let missing = match pattern::is_pattern(&topic.name) {
+                true => &mut self.patterns,
+                false => &mut self.outputs,
+            };
+            let partitions = topic.partitions.unwrap_or(placed.partitions);
+            missing.entry(Arc::clone(&topic.name)).or_insert(partitions);
+        }
+    }
+
+    fn add_fill(&mut self, placed: &[Placed], Given { old, filled, .. }: Given<'_>) -> Result<()> {
+        let formats = old.stages.iter().map(|stage| stage.format);
+        let newest = formats.chain(old.fills.iter().map(|fill| fill.epoch)).max();
+        let fill = stored::Fill {
+            epoch: newest.unwrap_or(0) + 1,
+            steps: filled.clone(),
+            added: fills::added(placed, old),
+        };
+        for (node, reason) in Route::new(placed, &fill).blocked {
+            let name = &node.name;
+            if node.wants_history {
+                return Err(Error::Invalid(format!(
+                    "step `{name}` cannot get old events, because {reason}. Let it read the input \
+                     through new steps, or leave out `from_history`"
+                )));
+            }
+            self.warnings.push(format!(
+                "the new step `{name}` gets only the rows that change from now on, because \
+                 {reason}. For all rows, write the table to a topic and read that as a table"
+            ));
+        }
+        self.fills.push(fill);
+        Ok(())
+    }
+
+    /// The number of partitions that a topic which the app writes has, or is created with.
+    pub(crate) fn size_of(&self, topic: &str) -> u32 {
+        let of_pattern = || {
+            let mut patterns = self.patterns.iter();
+            patterns.find_map(|(pattern, size)| pattern::matches(pattern, topic).then_some(size))
+        };
+        self.outputs
+            .get(topic)
+            .or_else(of_pattern)
+            .map_or(1, |size| *size)
+    }
+
+    /// A topic that is created for a pattern has the limits that are noted for the pattern.
+    pub(crate) fn limits_of(&self, topic: &str) -> Option<Limits> {
+        let mut all = self.limits.iter();
+        let of_pattern = || all.find(|(pattern, _)| pattern::matches(pattern, topic));
+        let found = self.limits.get_key_value(topic).or_else(of_pattern);
+        found.map(|(_, limits)| *limits)
+    }
+
+    /// The outputs that are patterns.
+    pub(crate) fn output_patterns(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.patterns.keys()
+    }
+
+    /// Whether only tables are written to a topic, so that it needs only the last row of a key.
+    pub(crate) fn is_compacted(&self, topic: &str) -> bool {
+        let steps = self.stages.iter().flat_map(|stage| &stage.steps);
+        let targets = steps.filter_map(|step| step.node.target.as_ref());
+        let mut targets = targets.filter(|it| *it.name == *topic).peekable();
+        targets.peek().is_some() && targets.all(|target| target.is_compacted)
+    }
+
+    /// For each output whose watermark is published, the number of tasks of each stage that writes
+    /// it.
+    pub(crate) fn published(&self) -> BTreeMap<Arc<str>, BTreeMap<String, u32>> {
+        let mut published: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+        for stage in &self.stages {
+            for topic in stage
+                .steps
+                .iter()
+                .filter_map(|it| it.node.published_target())
+            {
+                let stages = published.entry(Arc::clone(topic)).or_default();
+                stages.insert(stage.name.clone(), stage.tasks);
+            }
+        }
+        published
+    }
+
+    /// What the progress of all partitions says about the time of each input.
+    pub(crate) fn topic_times<'a>(
+        &self,
+        partitions: impl Iterator<Item = (&'a str, Progress)>,
+    ) -> BTreeMap<Arc<str>, TopicTime> {
+        let mut own = BTreeMap::new();
+        for (topic, progress) in partitions {
+            if let Some(reading) = self.reading(topic).filter(|it| it.moved_format.is_none()) {
+                let newest = PartitionTime::newest_at(progress.watermark, reading.topic.time);
+                let entry = own.entry(Arc::clone(&reading.topic.name));
+                let time = entry.or_insert(TopicTime::UNKNOWN);
+                time.add_partition(newest, progress.pace);
+            }
+        }
+        let reached = BTreeMap::from_iter(own.keys().map(|it| (it, self.stages_after(it))));
+        let mut all = own.clone();
+        for (topic, time) in &mut all {
+            let meets = |other| other != topic && !reached[other].is_disjoint(&reached[topic]);
+            for (_, other) in own.iter().filter(|(other, _)| meets(*other)) {
+                time.add_neighbour(*other);
+            }
+        }
+        all
     }
 
     /// Finds the mistakes that do not depend on topics.
@@ -132,7 +278,7 @@ impl Plan {
             !fed.contains(stage)
                 && self.stages[*stage]
                     .outputs()
-                    .any(|output| **output == *topic)
+                    .any(|output| pattern::matches(output, topic))
         })
     }
 
@@ -162,16 +308,37 @@ impl Plan {
     }
 }
 
+fn stages(placed: &mut [Placed], fills: &[stored::Fill]) -> Vec<Stage> {
+    let (needs, goes_first) = (needs::propagate(placed), needs::loaded_first(placed));
+    let routes = Vec::from_iter(
+        fills
+            .iter()
+            .map(|it| (it.epoch, Route::new(placed, it).roles)),
+    );
+    let step = |index: usize| PlannedStep {
+        node: placed[index].node.clone(),
+        partitions: placed[index].partitions,
+        last_readers: Vec::new(),
+        needs: needs[index],
+        goes_first: goes_first[index],
+        fills: (routes.iter())
+            .filter_map(|(epoch, roles)| Some((*epoch, *roles.get(&index)?)))
+            .collect(),
+        is_direct: true,
+    };
+    let firsts: BTreeSet<_> = placed.iter().map(|placed| placed.stage).collect();
+    Vec::from_iter(firsts.into_iter().map(|it| Stage::new(it, placed, step)))
+}
+
 impl Stage {
-    fn new(first: usize, placed: &[Placed], time_matters: &[bool]) -> Self {
+    fn new(first: usize, placed: &[Placed], step_of: impl Fn(usize) -> PlannedStep) -> Self {
         let members: Vec<_> = (first..placed.len())
             .filter(|index| placed[*index].stage == first)
             .collect();
         let mut steps: Vec<PlannedStep> = Vec::new();
         for (index, member) in members.iter().copied().enumerate() {
-            let mut node = placed[member].node.clone();
-            let mut is_direct = true;
-            for (input, edge) in node.inputs.iter_mut().enumerate() {
+            let mut step = step_of(member);
+            for (input, edge) in step.node.inputs.iter_mut().enumerate() {
                 edge.from.node = members.partition_point(|member| *member < edge.from.node);
                 let source = &mut steps[edge.from.node];
                 let readers = &mut source.last_readers;
@@ -181,15 +348,9 @@ impl Stage {
                     .node
                     .reading()
                     .is_some_and(|reading| reading.is_table);
-                is_direct &= source.is_direct && !source.node.is_keyed && !is_table;
+                step.is_direct &= source.is_direct && !source.node.is_keyed && !is_table;
             }
-            steps.push(PlannedStep {
-                node,
-                partitions: placed[member].partitions,
-                last_readers: Vec::new(),
-                time_matters: time_matters[member],
-                is_direct,
-            });
+            steps.push(step);
         }
         let name = match steps.iter().find(|step| step.node.is_keyed) {
             Some(step) => step.node.name.clone(),
@@ -225,7 +386,20 @@ impl Stage {
     }
 
     pub(crate) fn time_matters(&self) -> bool {
-        self.steps.iter().any(|step| step.time_matters)
+        self.steps.iter().any(|step| step.needs.time)
+    }
+
+    /// Whether its watermark matters to this app or to those that read its outputs.
+    pub(crate) fn carries_time(&self) -> bool {
+        self.steps.iter().any(|step| step.needs.carries_time())
+    }
+
+    /// Whether a source takes part in the watermark of the stage's tasks.
+    pub(crate) fn counts(&self, source: &PlannedStep) -> bool {
+        match self.time_matters() {
+            true => source.needs.time,
+            false => source.needs.published_time || !self.carries_time(),
+        }
     }
 
     pub(crate) fn outputs(&self) -> impl Iterator<Item = &Arc<str>> {
@@ -233,24 +407,6 @@ impl Stage {
             .iter()
             .filter_map(|step| Some(&step.node.target.as_ref()?.name))
     }
-}
-
-/// Passes what steps need on to the steps before them. Returns for which the watermark matters.
-fn propagate_needs(placed: &mut [Placed]) -> Vec<bool> {
-    let mut time_matters: Vec<_> = placed.iter().map(|placed| placed.node.uses_time).collect();
-    for index in (0..placed.len()).rev() {
-        let (before, rest) = placed.split_at_mut(index);
-        let node = &rest[0].node;
-        let is_moved = node
-            .reading()
-            .is_some_and(|reading| reading.moved_format.is_some());
-        let sources = node.inputs.iter().map(|edge| edge.from.node);
-        for source in sources.chain(is_moved.then(|| index - 1)) {
-            time_matters[source] |= time_matters[index];
-            before[source].node.needs_every_change |= node.needs_every_change;
-        }
-    }
-    time_matters
 }
 
 fn check(app: &str, graph: &Graph) -> Result<(), String> {
@@ -271,6 +427,12 @@ fn check(app: &str, graph: &Graph) -> Result<(), String> {
     if let Some(topic) = graph.topics().find(|topic| topic.partitions == Some(0)) {
         return Err(format!(
             "the topic {} needs at least one partition",
+            topic.name
+        ));
+    }
+    if let Some((topic, _)) = (graph.everywhere.iter()).find(|it| pattern::is_pattern(&it.0.name)) {
+        return Err(format!(
+            "`table_everywhere` takes one topic, and {} is a pattern",
             topic.name
         ));
     }

@@ -3,13 +3,16 @@
 //! An input of a keyed step is moved if its key changed, or if its number of partitions differs
 //! from the other input's. Inputs are also moved where a stage would otherwise feed itself, since
 //! its watermark would then wait for itself.
+//!
+//! State stays in the stage and with the number of partitions that the stored plan has for it.
+//! Where an upgrade or a topic that has grown would change either, the input is moved instead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_streams_plan::topics;
+use highwater_streams_plan::{self as stored, topics};
 
-use super::{Edge, Graph, Node, Port, Reading, Work};
-use crate::error::{Error, Result};
+use super::sharing::{self, Reader};
+use super::{Edge, Node, Port, Reading, Work, fills};
 use crate::topic::TopicSettings;
 
 /// A node whose inputs refer to other placed nodes of the same stage.
@@ -23,96 +26,181 @@ pub(super) struct Placed {
 
 /// A moved topic. Its source is the node after its sink.
 struct Move {
+    topic: String,
     from: Port,
     sink: usize,
+    /// It gets old records, so no other step may read it.
+    is_filled: bool,
+}
+
+impl Move {
+    fn source(&self) -> Port {
+        Port {
+            node: self.sink + 1,
+            output: 0,
+        }
+    }
+}
+
+/// What a program is planned for.
+#[derive(Clone, Copy)]
+pub(super) struct Given<'a> {
+    pub(super) app: &'a str,
+    /// The number of partitions of each topic that exists.
+    pub(super) existing: &'a BTreeMap<String, u32>,
+    pub(super) old: &'a stored::Plan,
+    /// The new steps that need old records.
+    pub(super) filled: &'a BTreeSet<String>,
 }
 
 struct Planner<'a> {
-    app: &'a str,
-    existing: &'a BTreeMap<String, u32>,
+    given: Given<'a>,
     placed: Vec<Placed>,
     moves: Vec<Move>,
 }
 
-/// `existing` has the number of partitions of each topic that exists.
-pub(super) fn place(
-    app: &str,
-    graph: &Graph,
-    existing: &BTreeMap<String, u32>,
-) -> Result<Vec<Placed>> {
-    if let Some(missing) = graph
-        .inputs()
-        .find(|topic| !existing.contains_key(&*topic.name))
-    {
-        let name = &missing.name;
-        return Err(Error::Invalid(format!(
-            "its input topic {name} does not exist, or this user may not read it. \
-                 Create it with `highwater topic create {name}`"
-        )));
-    }
+pub(super) fn place(nodes: &[Node], given: Given<'_>) -> Vec<Placed> {
     let mut planner = Planner {
-        app,
-        existing,
+        given,
         placed: Vec::new(),
         moves: Vec::new(),
     };
-    let mut indexes = Vec::new();
-    for (index, node) in graph.nodes.iter().enumerate() {
+    let (mut indexes, mut behind_moves) = (Vec::new(), BTreeMap::new());
+    for (index, node) in nodes.iter().enumerate() {
         let mut node = node.clone();
         for edge in &mut node.inputs {
             edge.from.node = indexes[edge.from.node];
+            edge.from = behind_moves.get(&index).copied().unwrap_or(edge.from);
         }
         let partitions = match node.reading() {
-            Some(reading) => existing[&*reading.topic.name],
+            Some(reading) => given.existing[&*reading.topic.name],
             None => planner.connect(&mut node),
         };
         indexes.push(planner.push(node, partitions));
-        planner.keep_moves(graph, index, indexes[index]);
+        if planner.placed[indexes[index]].node.scatters_keys {
+            let readers = sharing::readers(nodes, index);
+            behind_moves.extend(planner.keep_moves(&readers, indexes[index]));
+        }
     }
-    Ok(planner.placed)
+    planner.reunite();
+    planner.placed
 }
 
-impl Planner<'_> {
+impl<'a> Planner<'a> {
     /// Adds a node, and joins the stages of its inputs.
     fn push(&mut self, node: Node, partitions: u32) -> usize {
         let index = self.placed.len();
-        let joined: Vec<_> = node
-            .inputs
-            .iter()
-            .map(|edge| self.source(edge).stage)
-            .collect();
-        let stage = joined.iter().copied().min().unwrap_or(index);
-        for placed in &mut self.placed {
-            if joined.contains(&placed.stage) {
-                placed.stage = stage;
-            }
-        }
+        let stages = node.inputs.iter().map(|edge| self.source(edge).stage);
+        let joined = Vec::from_iter(stages.chain([index]));
         self.placed.push(Placed {
             node,
-            stage,
+            stage: index,
             partitions,
         });
+        self.join(&joined);
         index
     }
 
-    /// Adds the moved topics behind a node that exist already. Steps share such a topic, and a new
-    /// step must not rename it by coming first.
-    fn keep_moves(&mut self, graph: &Graph, original: usize, placed: usize) {
-        if !self.placed[placed].node.scatters_keys {
-            return;
-        }
-        for reader in graph.nodes.iter().filter(|reader| reader.is_keyed) {
-            if let [edge] = &reader.inputs[..]
-                && edge.from.node == original
-                && let Some(partitions) = self.existing.get(&self.moved_topic(reader, 0))
-            {
-                let mut reader = reader.clone();
-                reader.inputs[0].from.node = placed;
-                if self.moved_copies(&reader.inputs[0]).next().is_none() {
-                    self.add_move(&reader, 0, *partitions);
-                }
+    fn join(&mut self, stages: &[usize]) {
+        let first = stages.iter().copied().min().unwrap_or(0);
+        for placed in &mut self.placed {
+            if stages.contains(&placed.stage) {
+                placed.stage = first;
             }
         }
+    }
+
+    /// Adds the moved topics behind a node that exist already. Steps share such a topic, and a new
+    /// step must not rename it by coming first. Returns the nodes that read one instead of `placed`.
+    fn keep_moves(&mut self, readers: &[Reader<'_>], placed: usize) -> Vec<(usize, Port)> {
+        let from = Port {
+            node: placed,
+            output: 0,
+        };
+        let has_topic = |reader: &Reader<'_>| self.had_move(reader.node, reader.side);
+        let shared = sharing::find(readers, has_topic, |it| self.home_of_state(it.node));
+        let mut behind = Vec::new();
+        if let Some(shared) = shared {
+            let edge = Edge {
+                from,
+                ..shared.typed.edge().clone()
+            };
+            let source = self.keep_move(shared.owner, edge);
+            behind.extend(shared.firsts.into_iter().zip(source.into_iter().cycle()));
+        }
+        for reader in readers.iter().filter(|reader| reader.first.is_none()) {
+            let edge = Edge {
+                from,
+                ..reader.edge().clone()
+            };
+            let is_first = self.moved_copies(&edge).next().is_none();
+            if reader.node.inputs.len() == 1 && (is_first || self.had_move(reader.node, 0)) {
+                self.keep_move(reader, edge);
+            }
+        }
+        behind
+    }
+
+    fn keep_move(&mut self, reader: &Reader<'_>, edge: Edge) -> Option<Port> {
+        let topic = self.moved_topic(reader.node, reader.side);
+        let partitions = *self.given.existing.get(&topic)?;
+        let mut node = reader.node.clone();
+        node.inputs[reader.side] = edge;
+        Some(self.add_move(&node, reader.side, partitions))
+    }
+
+    /// Whether the stored plan has a moved topic for this input.
+    fn had_move(&self, node: &Node, side: usize) -> bool {
+        let topic = self.moved_topic(node, side);
+        self.given.old.input(&topic).is_some()
+    }
+
+    /// The stage of the stored plan that has a step's state.
+    fn home_of_state(&self, node: &Node) -> Option<&'a str> {
+        let state = self.given.old.state.get(&node.name);
+        state.filter(|_| node.is_keyed).map(|state| &*state.stage)
+    }
+
+    /// The stage of the stored plan, if it has state, that a stage continues.
+    fn home_of_stage(&self, stage: usize) -> Option<&'a str> {
+        let old = self.given.old;
+        let members = || self.placed.iter().filter(|placed| placed.stage == stage);
+        let of_input = |topic: &str| {
+            let mut stages = old.stages.iter();
+            let stage = stages.find(|it| it.inputs.iter().any(|input| input.topic == topic))?;
+            let mut states = old.state.values();
+            let has_state = states.any(|state| state.is_used && state.stage == stage.name);
+            has_state.then_some(&*stage.name)
+        };
+        (members().find_map(|placed| self.home_of_state(&placed.node)))
+            .or_else(|| members().find_map(|placed| of_input(&placed.node.reading()?.topic.name)))
+    }
+
+    /// Joins stages whose steps have their state in one log, as when a join between them is gone.
+    fn reunite(&mut self) {
+        let mut homes: BTreeMap<&str, usize> = BTreeMap::new();
+        for index in 0..self.placed.len() {
+            let Some(home) = self.home_of_state(&self.placed[index].node) else {
+                continue;
+            };
+            let first = *homes.entry(home).or_insert(index);
+            let (one, other) = (self.placed[first].stage, self.placed[index].stage);
+            let is_parallel = !self.feeds(one, other) && !self.feeds(other, one);
+            if is_parallel && self.misses_nothing(home, [one, other]) {
+                self.join(&[one, other]);
+            }
+        }
+    }
+
+    /// A new moved topic lacks the events that are on their way in an old one.
+    fn misses_nothing(&self, home: &str, stages: [usize; 2]) -> bool {
+        let old = self.given.old;
+        let before = old.stages.iter().filter(|stage| stage.name == home);
+        let mut inputs = before.flat_map(|stage| &stage.inputs);
+        let is_read = |moved: &&Move| stages.contains(&self.placed[moved.sink + 1].stage);
+        let mut read = self.moves.iter().filter(is_read);
+        inputs.all(|input| input.moved_format.is_none())
+            || read.all(|moved| old.input(&moved.topic).is_some())
     }
 
     fn source(&self, edge: &Edge) -> &Placed {
@@ -127,16 +215,12 @@ impl Planner<'_> {
     /// Moves the inputs that need it, and returns the node's number of partitions.
     fn connect(&mut self, node: &mut Node) -> u32 {
         let partitions = self.partitions_for(node);
-        // Where each input can be read without a new topic.
-        let direct = |edge: &Edge| {
-            if !node.is_keyed || self.is_by_key(edge, partitions) {
-                return Some(edge.from);
-            }
-            self.moved_copies(edge)
-                .find(|port| self.placed[port.node].partitions == partitions)
-        };
-        let mut ports: Vec<_> = node.inputs.iter().map(direct).collect();
-        if self.would_feed_itself(node, &ports) {
+        let sides = 0..node.inputs.len();
+        let mut ports = Vec::from_iter(sides.map(|side| self.direct(node, side, partitions)));
+        let stages = ports.iter().flatten().map(|it| self.placed[it.node].stage);
+        let homes = BTreeSet::from_iter(stages.filter_map(|stage| self.home_of_stage(stage)));
+        let can_move = node.inputs.iter().all(|edge| edge.mover.is_some());
+        if can_move && (homes.len() > 1 || self.would_feed_itself(node, &ports)) {
             ports.fill(None);
         }
         for (side, port) in ports.into_iter().enumerate() {
@@ -149,12 +233,35 @@ impl Planner<'_> {
         partitions
     }
 
+    /// Where an input can be read without a moved topic of its own.
+    fn direct(&self, node: &Node, side: usize, partitions: u32) -> Option<Port> {
+        let edge = &node.inputs[side];
+        if !node.is_keyed {
+            return Some(edge.from);
+        }
+        let topic = self.moved_topic(node, side);
+        match self.moves.iter().find(|moved| moved.topic == topic) {
+            Some(own) if own.from == edge.from => return Some(own.source()),
+            None if self.had_move(node, side) => return None,
+            _ => {}
+        }
+        let is_filled = self.given.filled.contains(&node.name);
+        if is_filled && !fills::is_lookup(node) {
+            return None;
+        }
+        let own = self.is_by_key(edge, partitions).then_some(edge.from);
+        let shared = self.moved_copies(edge).filter(|port| {
+            self.placed[port.node].partitions == partitions && !(is_filled && side == 1)
+        });
+        let home = self.home_of_state(node);
+        let stage_home = |port: &Port| self.home_of_stage(self.placed[port.node].stage);
+        let mut ports = own.into_iter().chain(shared);
+        ports.find(|port| home.zip(stage_home(port)).is_none_or(|(a, b)| a == b))
+    }
+
     fn moved_copies(&self, edge: &Edge) -> impl Iterator<Item = Port> {
-        let moves = self.moves.iter().filter(|moved| moved.from == edge.from);
-        moves.map(|moved| Port {
-            node: moved.sink + 1,
-            output: 0,
-        })
+        let is_copy = |moved: &&Move| moved.from == edge.from && !moved.is_filled;
+        self.moves.iter().filter(is_copy).map(Move::source)
     }
 
     /// A moved topic keeps its size, so that the topics before it may grow.
@@ -162,13 +269,15 @@ impl Planner<'_> {
         let sources = || node.inputs.iter().map(|edge| self.source(edge));
         let widest = sources().map(|source| source.partitions).max().unwrap_or(1);
         let mut topics = (0..node.inputs.len()).map(|side| self.moved_topic(node, side));
-        let own = topics.find_map(|topic| self.existing.get(&topic).copied());
+        let own = topics.find_map(|topic| self.given.existing.get(&topic).copied());
         if !node.is_keyed {
             return own.filter(|_| node.inputs.len() > 1).unwrap_or(widest);
         }
         let by_key = sources().filter(|source| !source.node.scatters_keys);
         let mut shared = node.inputs.iter().flat_map(|edge| self.moved_copies(edge));
-        own.or_else(|| by_key.map(|source| source.partitions).max())
+        let state = self.given.old.state.get(&node.name);
+        (state.map(|state| state.partitions).or(own))
+            .or_else(|| by_key.map(|source| source.partitions).max())
             .or_else(|| shared.next().map(|port| self.placed[port.node].partitions))
             .unwrap_or(widest)
     }
@@ -197,28 +306,33 @@ impl Planner<'_> {
     }
 
     fn moved_topic(&self, node: &Node, side: usize) -> String {
-        let suffix = if node.inputs.len() == 1 {
-            ""
-        } else {
-            ["-left", "-right"][side]
+        let suffix = match node.inputs.len() {
+            2 => ["-left", "-right"][side],
+            _ => "",
         };
-        topics::moved(self.app, &format!("{}{suffix}", node.name))
+        topics::moved(self.given.app, &format!("{}{suffix}", node.name))
     }
 
     fn add_move(&mut self, reader: &Node, side: usize, partitions: u32) -> Port {
-        let edge = &reader.inputs[side];
+        let (edge, name) = (&reader.inputs[side], self.moved_topic(reader, side));
+        let mut moves = self.moves.iter();
+        if let Some(kept) = moves.find(|moved| moved.topic == name && moved.from == edge.from) {
+            return kept.source();
+        }
         let mover = edge
             .mover
             .clone()
             .expect("inputs of keyed steps and merges have movers");
-        let mut topic = TopicSettings::new(&self.moved_topic(reader, side));
+        let mut topic = TopicSettings::new(&name);
         topic.partitions = Some(partitions);
         let mut sink = Node::new("move", Work::Step(mover.sink), vec![edge.clone()]);
-        sink.target = Some(topic.clone());
+        (sink.target, sink.is_move) = (Some(topic.clone()), true);
         let sink = self.push(sink, self.source(edge).partitions);
         self.moves.push(Move {
+            topic: name,
             from: edge.from,
             sink,
+            is_filled: self.given.filled.contains(&reader.name),
         });
 
         let reading = Reading {
@@ -227,6 +341,9 @@ impl Planner<'_> {
             is_table: mover.is_table,
             moved_format: Some(mover.format),
             to_json: Some(mover.to_json),
+            reads_format: mover.reads_format,
+            fetch: None,
+            merge: None,
         };
         let mut source = Node::new("read", Work::Read(reading), Vec::new());
         source.upgrades.clone_from(&reader.upgrades);

@@ -14,7 +14,13 @@ pub(crate) fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
+/// A topic whose time goes on a second after its last event.
 pub(crate) fn text(name: &str) -> Topic<String, String> {
+    patient(name).max_delay(seconds(1)).idle_after(seconds(1))
+}
+
+/// A topic with the defaults for delay and idleness.
+pub(crate) fn patient(name: &str) -> Topic<String, String> {
     Topic::text(name).disorder(Duration::ZERO)
 }
 

@@ -122,10 +122,11 @@ fn a_versioned_table_answers_as_of_the_time_of_the_event() {
     assert!(test.take().is_empty());
     test.watermark("rates", "10:30");
     assert_eq!(test.take(), ["a 1%", "b 2%"]);
-    test.send_to("rates", "k", "late", "10:10");
+    test.send_to("rates", "k", "late", "10:04");
+    test.send_to("rates", "k", "newest", "10:10");
     test.send_to("rates", "k", "3", "10:28");
     test.send("c", "10:25");
-    assert_eq!(test.take(), ["c 2%"]);
+    assert_eq!(test.take(), ["c newest%"]);
     assert_eq!(test.driver.late()[0].reason, "history_expired");
 }
 

@@ -54,10 +54,14 @@ pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Hand
             .0;
         let stored = session.deployment.stored.input(&topic);
         let start = stored.and_then(|stored| stored.starts.get(partition as usize).copied());
-        let at = match committed.iter().find(|commit| commit.partition == *input) {
-            Some(commit) => Progress::parse(commit.offset.0, &commit.metadata),
-            None => Progress::start(start.unwrap_or(earliest)),
-        };
+        let commit = committed.iter().find(|commit| commit.partition == *input);
+        let offset = commit
+            .map(|commit| commit.offset.0)
+            .or(start)
+            .unwrap_or(earliest);
+        // An offset that a tool has set has no watermarks, so time begins again there.
+        let at = commit.and_then(|commit| Progress::parse(offset, &commit.metadata));
+        let at = at.unwrap_or(Progress::start(offset, session.plan().epoch));
         if at.offset < earliest {
             return Err(Error::Gap {
                 topic,
@@ -65,7 +69,7 @@ pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Hand
                 missing: earliest - at.offset,
             });
         }
-        progress.push(at);
+        progress.push(at.fill_from(earliest));
         input_ends.push(admin.high_watermark(&topic, partition).await?.0);
     }
     let state_end = match session.plan().state_topic(task.stage) {

@@ -5,6 +5,7 @@
 
 mod commits;
 mod lookup;
+mod pacing;
 mod slot;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ use super::joined;
 use super::session::Session;
 use super::stores::Stores;
 use crate::error::{Error, Result, catch_panic};
+use crate::host::Host;
 use crate::task::{Task, TaskId, Worked};
 use crate::time::Now;
 
@@ -50,6 +52,7 @@ pub(super) fn spawn(
     session: &Arc<Session>,
     stores: Stores,
     lane: u32,
+    host: &Arc<Host>,
 ) -> (
     mpsc::Sender<Command>,
     impl Future<Output = Result<()>> + use<>,
@@ -57,10 +60,16 @@ pub(super) fn spawn(
     let (commands, inbox) = mpsc::channel(QUEUED_COMMANDS);
     let (report, ended) = oneshot::channel();
     let (session, runtime) = (Arc::clone(session), tokio::runtime::Handle::current());
+    let host = Arc::clone(host);
     let thread = std::thread::Builder::new()
         .name(format!("highwater-app-{lane}"))
         .spawn(move || {
-            let work = async { Worker::new(&session, stores, lane).await?.run(inbox).await };
+            let work = async {
+                Worker::new(&session, stores, lane, host)
+                    .await?
+                    .run(inbox)
+                    .await
+            };
             let result = catch_panic(|| runtime.block_on(session.abort.run_until_cancelled(work)));
             drop(report.send(result));
         });
@@ -107,6 +116,7 @@ struct Worker {
     session: Arc<Session>,
     stores: Stores,
     lane: u32,
+    host: Arc<Host>,
     consumer: BatchConsumer,
     slots: Slots,
     /// Made for the first commit, and lent to the one that is on its way.
@@ -122,7 +132,12 @@ struct Worker {
 }
 
 impl Worker {
-    async fn new(session: &Arc<Session>, stores: Stores, lane: u32) -> Result<Self> {
+    async fn new(
+        session: &Arc<Session>,
+        stores: Stores,
+        lane: u32,
+        host: Arc<Host>,
+    ) -> Result<Self> {
         let (plan, now) = (session.plan(), session.instance.now().elapsed);
         let mut stage_of_topic = BTreeMap::new();
         for (index, stage) in plan.stages.iter().enumerate() {
@@ -138,6 +153,7 @@ impl Worker {
             session: Arc::clone(session),
             stores,
             lane,
+            host,
             consumer: consumer.build_batches().await?,
             slots: Slots {
                 by_task: BTreeMap::new(),
@@ -197,6 +213,7 @@ impl Worker {
             Some(ended) = OptionFuture::from(self.in_flight.as_mut()) => committed = Some(ended),
             next = self.consumer.recv_batch_of(wants) => event = Some(next?),
             () = std::future::ready(()), if has_work => {}
+            () = self.host.job_finished.notified() => {}
             () = tokio::time::sleep(until.saturating_sub(began)) => {}
         }
         self.waited += self.now().elapsed - began;
@@ -233,7 +250,8 @@ impl Worker {
         Ok(match self.slots.by_task.entry(id) {
             Entry::Occupied(slot) => slot.into_mut(),
             Entry::Vacant(free) => {
-                free.insert(Slot::new(&self.session, &self.stores, id, &mut self.consumer).await?)
+                let (session, host) = (&self.session, &self.host);
+                free.insert(Slot::new(session, &self.stores, host, id, &mut self.consumer).await?)
             }
         })
     }
@@ -270,12 +288,9 @@ impl Worker {
     async fn work(&mut self) -> Result<bool> {
         let (now, mut has_worked, mut poisoned) = (self.now(), false, Vec::new());
         for (id, slot) in &mut self.slots.by_task {
-            let Some((task, store)) = slot.running() else {
-                continue;
-            };
-            match task.work(store, now)? {
+            match slot.work(now)? {
                 Worked::Nothing => {}
-                Worked::Something => has_worked = true,
+                Worked::Something(_) => has_worked = true,
                 Worked::Poisoned => poisoned.push(*id),
             }
         }

@@ -1,25 +1,33 @@
 //! The life of a task on its worker: standby, locating, restoring, running.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use highwater_client::{Assignment, BatchConsumer, BatchEvent, StartOffset};
-use highwater_streams_plan::TaskStatus;
+use highwater_streams_plan::{TaskReport, TaskStatus};
 
 use super::lookup::{self, Ends, Handover, Lookup};
+use super::pacing::Pacing;
+use crate::Time;
 use crate::error::Result;
+use crate::host::Host;
 use crate::runtime::session::Session;
 use crate::runtime::stores::Stores;
 use crate::runtime::{Until, partition_of};
 use crate::state::Store;
-use crate::task::{Commit, Input, Progress, Quarantine, Task, TaskId};
-use crate::time::Now;
+use crate::task::{Commit, Counts, Input, Opening, Progress, Quarantine, Task, TaskId, Worked};
+use crate::time::{Now, TopicTime};
 
-/// How often leaders are asked for their ends where a watermark depends on it, and otherwise.
+/// How often leaders are asked for their ends where a step depends on the watermark, where only
+/// other apps do, and otherwise.
 const TIME_PROBE_INTERVAL: Duration = Duration::from_millis(250);
+const PUBLISHED_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const LAG_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The client retries by itself, so an answer that took this long indicates an outage.
 const SLOW_PROBE: Duration = Duration::from_secs(1);
+/// A step that takes longer for an event is named in the task's report, for this long.
+const SLOW_EVENT: Duration = Duration::from_millis(10);
+const SLOW_NOTE_LASTS: Duration = Duration::from_secs(15);
 /// How long state is followed without being asked for. The group ends a standby some time before it
 /// hands over the task.
 const LINGER: Duration = Duration::from_secs(30);
@@ -47,12 +55,19 @@ pub(super) struct Slot {
     input_ends: Vec<u64>,
     probe: Option<Lookup<Ends>>,
     next_probe: Duration,
+    host: Arc<Host>,
+    pacing: Pacing,
+    /// A sentence about a slow step, and when that was measured.
+    slow: Option<(String, Duration)>,
+    /// A sentence about keys in the wrong partition.
+    misplaced: Option<String>,
 }
 
 impl Slot {
     pub(super) async fn new(
         session: &Arc<Session>,
         stores: &Stores,
+        host: &Arc<Host>,
         id: TaskId,
         consumer: &mut BatchConsumer,
     ) -> Result<Self> {
@@ -74,6 +89,10 @@ impl Slot {
             input_ends: Vec::new(),
             probe: None,
             next_probe: Duration::ZERO,
+            host: Arc::clone(host),
+            pacing: Pacing::START,
+            slow: None,
+            misplaced: None,
         };
         slot.stand_by(consumer).await?;
         Ok(slot)
@@ -84,6 +103,19 @@ impl Slot {
             Phase::Running(task) => Some((task, &self.store)),
             _ => None,
         }
+    }
+
+    /// Lets a running task process one chunk.
+    pub(super) fn work(&mut self, now: Now) -> Result<Worked> {
+        let Phase::Running(task) = &mut self.phase else {
+            return Ok(Worked::Nothing);
+        };
+        let began = Instant::now();
+        let worked = task.work(&self.store, self.pacing.chunk_records, now)?;
+        if let Worked::Something(records) = worked {
+            self.pacing.measured(records, began.elapsed());
+        }
+        Ok(worked)
     }
 
     pub(super) fn is_starting(&self) -> bool {
@@ -100,6 +132,9 @@ impl Slot {
     /// Drops the task, and follows its state log.
     pub(super) async fn stand_by(&mut self, consumer: &mut BatchConsumer) -> Result<()> {
         self.enter(Phase::Standby, consumer);
+        for marks in self.session.instance.board().output_marks.values_mut() {
+            marks.remove(&self.id);
+        }
         if let Some(topic) = &self.state_topic {
             let start = match self.store.offset {
                 0 => StartOffset::Earliest,
@@ -121,23 +156,24 @@ impl Slot {
         let quarantine = self
             .running()
             .map_or_else(Quarantine::default, |(task, _)| task.take_quarantine());
-        let now = self.session.instance.now();
-        let task = Task::open(
-            self.session.plan(),
-            self.id,
-            &self.store,
-            &self.committed,
-            quarantine,
-            now,
-        )?;
+        let opening = Opening {
+            plan: self.session.plan(),
+            id: self.id,
+            store: &self.store,
+            progress: &self.committed,
+            host: &self.host,
+            now: self.session.instance.now(),
+        };
+        let task = Task::open(opening, quarantine)?;
+        let positions = Vec::from_iter(task.inputs.iter().map(|input| input.position));
         self.enter(Phase::Running(Box::new(task)), consumer);
-        self.apply_ends();
-        for (topic, progress) in self.topics().iter().zip(&self.committed) {
+        self.read_board();
+        for (topic, position) in self.topics().iter().zip(positions) {
             consumer
                 .add(Assignment {
                     topic: topic.to_string(),
                     partition: self.id.partition,
-                    start: StartOffset::at(progress.offset),
+                    start: StartOffset::at(position),
                 })
                 .await?;
         }
@@ -218,13 +254,18 @@ impl Slot {
             self.input_ends = input_ends;
             (self.committed, self.phase) = (progress, Phase::Restoring { end: state_end });
         }
-        if matches!(self.phase, Phase::Restoring { end } if self.store.offset >= end) {
+        let is_committed = |epoch| self.committed.iter().all(|input| input.epoch >= epoch);
+        if match &self.phase {
+            Phase::Restoring { end } => self.store.offset >= *end,
+            Phase::Running(task) => task.fill().is_some_and(is_committed),
+            _ => false,
+        } {
             self.open(consumer).await?;
         }
         if self.is_wanted_as_standby || !matches!(self.phase, Phase::Standby) {
             self.needed_at = now.elapsed;
         }
-        self.apply_ends();
+        self.read_board();
         self.probe(now);
         self.report(now);
         Ok(())
@@ -234,17 +275,18 @@ impl Slot {
         now.elapsed > self.needed_at + LINGER
     }
 
-    fn apply_ends(&mut self) {
+    /// Tells the task where a bounded run ends, and how far the apps are that write its inputs.
+    fn read_board(&mut self) {
         let Phase::Running(task) = &mut self.phase else {
             return;
         };
-        let board = self.session.instance.board();
+        let (board, partition) = (self.session.instance.board(), self.id.partition);
+        task.end_at(|topic| board.ends.get(&partition_of(topic, partition)).copied());
         for input in &mut task.inputs {
-            if let Some(end) = board
-                .ends
-                .get(&partition_of(&input.topic, self.id.partition))
-            {
-                input.end_at(*end);
+            let logs = board.writers.get(&*input.topic).into_iter().flatten();
+            let reached = logs.map(|(_, log)| log.watermark_at(partition, input.position));
+            if let Some(watermark) = reached.min() {
+                input.writers_reached(watermark);
             }
         }
     }
@@ -252,8 +294,12 @@ impl Slot {
     fn probe(&mut self, now: Now) {
         let instance = &self.session.instance;
         // In a bounded run the clock must not move time.
-        let moves_time = instance.until == Until::Stopped
-            && self.session.plan().stages[self.id.stage].time_matters();
+        let stage = &self.session.plan().stages[self.id.stage];
+        let moves_time = instance.until == Until::Stopped && stage.carries_time();
+        let interval = match stage.time_matters() {
+            true => TIME_PROBE_INTERVAL,
+            false => PUBLISHED_PROBE_INTERVAL,
+        };
         if let Some(answer) = self.probe.as_mut().and_then(Lookup::answer) {
             self.probe = None;
             if let (Phase::Running(_), Ok(ends)) = (&self.phase, &answer) {
@@ -275,7 +321,7 @@ impl Slot {
                     .is_some_and(|(task, _)| !task.inputs.iter().all(Input::is_moved));
             self.next_probe = now.elapsed
                 + if is_urgent {
-                    TIME_PROBE_INTERVAL
+                    interval
                 } else {
                     LAG_PROBE_INTERVAL
                 };
@@ -292,11 +338,13 @@ impl Slot {
         let was_away =
             self.ends.is_empty() || ends.answered.elapsed > ends.asked.elapsed + SLOW_PROBE;
         if let Phase::Running(task) = &mut self.phase {
+            let board = self.session.instance.board();
             for (input, end) in task.inputs.iter_mut().zip(&ends.high_watermarks) {
                 if was_away {
                     input.leader_was_away(ends.answered);
                 }
-                input.confirm_end(*end, ends.asked);
+                let topic = board.topic_times.get(&input.topic).copied();
+                input.confirm_end(*end, ends.asked, topic.unwrap_or(TopicTime::UNKNOWN));
             }
         }
         self.ends = ends.high_watermarks;
@@ -311,14 +359,15 @@ impl Slot {
             state_bytes: self.store.bytes(),
             ..TaskStatus::default()
         };
-        let mut behind = Some(0);
+        let (mut behind, mut notes) = (Some(0), Vec::new());
         if let Phase::Running(task) = &self.phase {
             let inputs = task.inputs.iter().zip(&self.input_ends);
             status.lag = inputs
                 .map(|(input, end)| end.saturating_sub(input.position))
                 .sum();
-            status.watermark_ms = task.watermark().map(crate::Time::as_millis);
+            status.watermark_ms = task.watermark().map(Time::as_millis);
             status.held_by = task.held_by(now);
+            notes = self.notes(task, now);
         } else {
             behind = self
                 .ends
@@ -334,12 +383,57 @@ impl Slot {
         );
         match self.phase {
             Phase::Standby => board.tasks.remove(&self.id),
-            _ => board.tasks.insert(self.id, status),
+            _ => board.tasks.insert(self.id, TaskReport { status, notes }),
         };
+    }
+
+    fn notes(&self, task: &Task, now: Now) -> Vec<String> {
+        let advice = task.advice(now);
+        if let Some(advice) = advice.as_ref().filter(|advice| advice.is_urgent) {
+            let subject = format!("time of stage {}", self.id.stage);
+            self.session.instance.warn(&subject, &advice.text);
+        }
+        let slow = self.slow.iter();
+        let slow = slow.filter(|(_, at)| now.elapsed < *at + SLOW_NOTE_LASTS);
+        let notes = slow.map(|(note, _)| note).chain(&self.misplaced).cloned();
+        notes.chain(advice.map(|advice| advice.text)).collect()
+    }
+
+    /// Remembers and logs what an operator should know of a commit.
+    fn take_note(&mut self, counts: &Counts) {
+        let instance = &self.session.instance;
+        let steps = &self.session.plan().stages[self.id.stage].steps;
+        let each = counts
+            .steps
+            .iter()
+            .zip(steps)
+            .filter_map(|((events, time), step)| {
+                Some((
+                    time.checked_div((*events).try_into().ok()?)?,
+                    &step.node.name,
+                ))
+            });
+        if let Some((time, step)) = each.max().filter(|(time, _)| *time >= SLOW_EVENT) {
+            let note = format!("step `{step}` takes {} ms for an event", time.as_millis());
+            self.slow = Some((note, instance.now().elapsed));
+        }
+        for topic in counts.misplaced.keys() {
+            let note = format!(
+                "{topic} has keys in other partitions than murmur2 gives for them, so joins and \
+                 counts by key may be wrong. `Topic::repartition` moves them"
+            );
+            instance.warn(&note, &note);
+            self.misplaced = Some(note);
+        }
+        for (step, (topic, reason)) in &counts.set_aside {
+            let subject = format!("step `{step}` sends records to {topic}");
+            instance.warn(&subject, format_args!("{subject}: {reason:?}"));
+        }
     }
 
     /// The task's last commit is durable.
     pub(super) fn committed(&mut self, commit: Commit, state_offset: Option<u64>) {
+        self.take_note(&commit.counts);
         let instance = &self.session.instance;
         commit
             .changes
@@ -355,10 +449,11 @@ impl Slot {
             }
             *committed = *progress;
         }
-        instance.board().count(&commit.counts);
-        for (step, (topic, reason)) in commit.counts.set_aside {
-            let subject = format!("step `{step}` sends records to {topic}");
-            instance.warn(&subject, format_args!("{subject}: {reason:?}"));
+        let mut board = instance.board();
+        board.count(&self.session.plan().stages[self.id.stage], &commit.counts);
+        board.written.extend(commit.written);
+        for (output, mark) in commit.watermarks {
+            (board.output_marks.entry(output).or_default()).insert(self.id, mark);
         }
     }
 }

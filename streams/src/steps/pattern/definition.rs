@@ -36,7 +36,8 @@ pub(super) struct Absence<V> {
 ///
 /// Events are matched in the order of their times, once the watermark has passed them. Each step
 /// takes the first event that fits it. After a match the search continues after the match's last
-/// event. A key has at most 1,000 open attempts; beyond that the oldest times out.
+/// event. A key has at most 1,000 open attempts. Beyond that those end that are a part of the
+/// oldest, as in a long repetition, and otherwise the oldest times out.
 ///
 /// ```
 /// # use std::time::Duration;

@@ -11,7 +11,7 @@ use super::reorder::Reorder;
 use super::{LATE, RESULTS};
 use crate::error::Result;
 use crate::state::{Cache, Persist};
-use crate::task::{Event, Pass, Step};
+use crate::task::{Event, Origin, Pass, Step};
 use crate::time::Timers;
 use crate::topology::{Edge, Node};
 use crate::{Key, LateReason, Stored, Time, Value};
@@ -23,7 +23,7 @@ pub(crate) fn node<K: Key, V: Value + Stored>(input: Edge, pattern: Pattern<V>) 
     let node = Node::step("find", vec![input], move |setup| {
         let mut step = Finder::<K, V> {
             pattern: Arc::clone(&pattern),
-            waiting: Reorder::open(setup, 0)?,
+            waiting: Reorder::open(setup, 0, 2)?,
             searches: Cache::new(setup, 1),
             deadlines: Timers::new(),
         };
@@ -108,7 +108,9 @@ impl<K: Key, V: Value + Stored> Step for Finder<K, V> {
             if event.time < pass.before {
                 pass.late(LATE, event, LateReason::PatternPassed)?;
             } else {
-                self.waiting.push(pass.store, event)?;
+                // A match has no headers.
+                let origin = Origin::NONE;
+                self.waiting.push(pass, Event { origin, ..event })?;
             }
         }
         // Events and deadlines take turns in the order of their times.
@@ -129,6 +131,7 @@ impl<K: Key, V: Value + Stored> Step for Finder<K, V> {
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.waiting.events, &mut self.searches]
+        let [events, carried] = self.waiting.caches();
+        vec![events, &mut self.searches, carried]
     }
 }

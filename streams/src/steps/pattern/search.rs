@@ -1,6 +1,7 @@
 //! The open attempts of one key: a nondeterministic automaton with an attempt for each branch.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
@@ -66,7 +67,32 @@ impl<V: Clone> Pattern<V> {
             self.take(&new, events, value, time, &mut next);
         }
         next.sort_by_key(Attempt::rank);
+        if self.is_greedy() {
+            let mut prospects = BTreeSet::new();
+            next.retain(|attempt| prospects.insert(self.prospect(attempt)));
+        }
         next
+    }
+
+    /// Whether of two attempts with the same prospect only the one that ranks first can match.
+    fn is_greedy(&self) -> bool {
+        let mut conditions = self.elements.iter().map(|element| &element.condition);
+        !self.is_overlapping
+            && self.elements.iter().any(|element| element.max > 1)
+            && conditions.all(|condition| matches!(condition, Condition::OfEvent(_)))
+    }
+
+    /// All that decides which further events an attempt takes, and until when.
+    fn prospect(&self, attempt: &Attempt) -> [usize; 4] {
+        let (last, _) = attempt.taken[attempt.taken.len() - 1];
+        let element = &self.elements[last];
+        let repeated = attempt.taken.len() - attempt.taken.partition_point(|it| it.0 < last);
+        let count = match element.max {
+            _ if attempt.awaits != last => 0,
+            usize::MAX => repeated.min(element.min),
+            _ => repeated,
+        };
+        [attempt.first_event(), attempt.awaits, last, count]
     }
 
     /// If the event fits the awaited element, adds each way to continue after it.
@@ -152,7 +178,9 @@ impl<V: Clone> Search<'_, V> {
             pattern.absences_for(attempt).next().is_none()
         });
         while self.attempts.len() > MAX_ATTEMPTS {
-            self.give_up_oldest(time);
+            if !self.drop_contained() {
+                self.give_up_oldest(time);
+            }
         }
         self.attempts
             .last()
@@ -185,6 +213,19 @@ impl<V: Clone> Search<'_, V> {
                 pattern.is_overlapping || attempt.first_event() > last_event
             });
         }
+    }
+
+    /// Drops an attempt that is a part of the oldest one, so that no event is reported as timed out
+    /// that may yet match.
+    fn drop_contained(&mut self) -> bool {
+        let oldest = &self.attempts[0].taken;
+        let is_taken = |taken: &(usize, usize)| oldest.binary_search(taken).is_ok();
+        let is_contained = |attempt: &Attempt| {
+            attempt.taken.len() < oldest.len() && attempt.taken.iter().all(is_taken)
+        };
+        let place = self.attempts.iter().position(is_contained);
+        let place = place.filter(|_| !self.pattern.is_overlapping);
+        place.map(|place| self.attempts.remove(place)).is_some()
     }
 
     /// Drops all branches from the oldest first event, and reports the longest.

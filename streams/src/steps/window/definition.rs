@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::calendar::{Period, Periods};
 use crate::Time;
 use crate::time::millis;
 
@@ -59,13 +60,48 @@ impl Session {
     }
 }
 
+/// Windows that begin at midnight in a time zone, so that a day may have 23 or 25 hours.
+///
+/// A zone is a name of the system's time zone database, such as `"Europe/Berlin"`, or `"UTC"`.
+pub enum Calendar {}
+
+impl Calendar {
+    /// A window for each day.
+    pub fn days(zone: &str) -> Windows {
+        Self::of(Period::Day, zone)
+    }
+
+    /// A window for each week, from Monday.
+    pub fn weeks(zone: &str) -> Windows {
+        Self::of(Period::Week, zone)
+    }
+
+    /// A window for each month.
+    pub fn months(zone: &str) -> Windows {
+        Self::of(Period::Month, zone)
+    }
+
+    /// A window for each year.
+    pub fn years(zone: &str) -> Windows {
+        Self::of(Period::Year, zone)
+    }
+
+    fn of(period: Period, zone: &str) -> Windows {
+        // `Windows` is `Copy`, and a program makes only a few.
+        let zone = zone.to_owned().leak();
+        Windows::new(Shape::Calendar { period, zone })
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Shape {
+    Calendar { period: Period, zone: &'static str },
     Fixed { size_ms: i64, every_ms: i64 },
     Session { gap_ms: i64 },
 }
 
-/// How events are grouped by time. Begin with [`Tumbling`], [`Sliding`] or [`Session`].
+/// How events are grouped by time. Begin with [`Tumbling`], [`Sliding`], [`Session`] or
+/// [`Calendar`].
 ///
 /// A window closes when the watermark reaches its end plus the grace period. It then gives its
 /// result once and is forgotten. A window without events gives nothing.
@@ -101,7 +137,7 @@ impl Windows {
         }
     }
 
-    /// Shifts tumbling or sliding windows, for example to the days of another time zone.
+    /// Shifts tumbling or sliding windows.
     pub fn offset(self, offset: Duration) -> Self {
         Self {
             offset_ms: millis(offset),
@@ -121,9 +157,17 @@ impl Windows {
                 "an event would count in more than 10,000 of them"
             }
             Shape::Session { .. } if self.offset_ms != 0 => "sessions cannot have an offset",
+            Shape::Calendar { .. } if self.offset_ms != 0 => "these cannot have an offset",
+            Shape::Calendar { period, zone } if Periods::new(period, zone).is_err() => {
+                "this machine does not know that time zone. Check the name, and install tzdata"
+            }
             _ => return None,
         };
         Some(format!("it has {}, but {problem}", self.describe()))
+    }
+
+    pub(crate) fn can_merge(&self) -> bool {
+        matches!(self.shape, Shape::Session { .. })
     }
 
     /// This text is stored in the plan, and compared when the app starts.
@@ -132,6 +176,7 @@ impl Windows {
             (Shape::Fixed { size_ms, every_ms }, offset_ms) => {
                 format!("windows of {size_ms} ms every {every_ms} ms from {offset_ms} ms")
             }
+            (Shape::Calendar { period, zone }, _) => format!("{} in {zone}", period.plural()),
             (Shape::Session { gap_ms }, _) => format!("sessions with a gap of {gap_ms} ms"),
         }
     }

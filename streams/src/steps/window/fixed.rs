@@ -1,9 +1,10 @@
-//! Tumbling and sliding windows.
+//! Tumbling, sliding and calendar windows.
 
-use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use super::calendar::Periods;
 use super::{OpenWindows, Results, Windows};
 use crate::error::Result;
 use crate::state::{Cache, Persist, Store};
@@ -18,37 +19,66 @@ struct Window {
     needs_preview: bool,
 }
 
+/// Where windows begin and end.
+pub(super) enum Grid {
+    Even {
+        size_ms: i64,
+        every_ms: i64,
+        offset_ms: i64,
+    },
+    Calendar(Periods),
+}
+
+impl Grid {
+    /// How long after `time` the last of its windows ends, and the distance between their ends.
+    #[inline]
+    fn ends_after(&mut self, time: Time) -> (i64, i64) {
+        match *self {
+            Self::Even {
+                size_ms,
+                every_ms,
+                offset_ms,
+            } => {
+                let since_start = time.plus(-offset_ms).as_millis().rem_euclid(every_ms);
+                (size_ms - since_start, every_ms)
+            }
+            Self::Calendar(ref mut periods) => {
+                let until_end = periods.around(time).end.as_millis() - time.as_millis();
+                (until_end.max(1), i64::MAX)
+            }
+        }
+    }
+
+    fn window_until(&mut self, end: Time) -> Range<Time> {
+        match self {
+            Self::Even { size_ms, .. } => end.plus(-*size_ms)..end,
+            Self::Calendar(periods) => periods.around(end.plus(-1)).start..end,
+        }
+    }
+}
+
 pub(super) struct FixedWindows<K, S> {
-    size_ms: i64,
-    every_ms: i64,
-    offset_ms: i64,
+    grid: Grid,
     has_previews: bool,
     /// By end and key.
     states: Cache<(Time, K), Window, S>,
     timers: Timers<K>,
     /// By end and sequence number.
-    to_preview: BTreeMap<(Time, u64), K>,
+    to_preview: Timers<K>,
 }
 
 impl<K: Key, S: Stored> FixedWindows<K, S> {
-    pub(super) fn open(
-        setup: &Setup<'_>,
-        size_ms: i64,
-        every_ms: i64,
-        windows: &Windows,
-    ) -> Result<Self> {
+    pub(super) fn open(setup: &Setup<'_>, grid: Grid, windows: &Windows) -> Result<Self> {
         let mut open = Self {
-            size_ms,
-            every_ms,
-            offset_ms: windows.offset_ms,
+            grid,
             has_previews: windows.early.is_some(),
-            states: Cache::new(setup, 0),
+            states: Cache::paired(setup, 0),
             timers: Timers::new(),
-            to_preview: BTreeMap::new(),
+            to_preview: Timers::new(),
         };
         open.states.scan(setup.store, |(end, key), window| {
             if window.needs_preview {
-                open.to_preview.insert((end, window.sequence), key.clone());
+                open.to_preview.restore(end, window.sequence, key.clone());
             }
             open.timers.restore(end, window.sequence, key);
         })?;
@@ -70,11 +100,7 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for FixedWindows<K, A::Sta
             time,
             origin,
         } = event;
-        let since_start = time
-            .plus(-self.offset_ms)
-            .as_millis()
-            .rem_euclid(self.every_ms);
-        let mut until_end = self.size_ms - since_start;
+        let (mut until_end, every_ms) = self.grid.ends_after(time);
         let mut id = (time, key);
         let mut reason = LateReason::WindowClosed;
         // From the window that ends last to the one that ends first.
@@ -104,12 +130,11 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for FixedWindows<K, A::Sta
                 });
                 aggregate.add(state, &value, time);
                 if self.has_previews && !std::mem::replace(&mut window.needs_preview, true) {
-                    self.to_preview
-                        .insert((id.0, window.sequence), id.1.clone());
+                    self.to_preview.restore(id.0, window.sequence, id.1.clone());
                 }
             })?;
             reason = LateReason::SomeWindowsClosed;
-            until_end -= self.every_ms;
+            until_end -= every_ms;
         }
         Ok(None)
     }
@@ -121,24 +146,26 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for FixedWindows<K, A::Sta
         results: &mut Results<K, V, A>,
     ) -> Result<()> {
         while let Some((end, sequence, key)) = pass.fire(&mut self.timers, until) {
-            self.to_preview.remove(&(end, sequence));
+            if self.has_previews {
+                self.to_preview.remove(end, sequence, &key);
+            }
             let id = (end, key);
             if let Some((_, state)) = self.states.replace(pass.store, &id, None)? {
-                results.push(pass, id.1, end.plus(-self.size_ms)..end, &state, true)?;
+                results.push(pass, id.1, self.grid.window_until(end), &state, true)?;
             }
         }
         Ok(())
     }
 
     fn preview(&mut self, pass: &mut Pass<'_>, results: &mut Results<K, V, A>) -> Result<()> {
-        for ((end, _), key) in std::mem::take(&mut self.to_preview) {
+        while let Some((end, _, key)) = self.to_preview.pop(Time::MAX) {
             self.states
                 .update(pass.store, &(end, key.clone()), |entry| {
                     let Some((window, state)) = entry else {
                         return Ok(());
                     };
                     window.needs_preview = false;
-                    results.push(pass, key, end.plus(-self.size_ms)..end, state, false)
+                    results.push(pass, key, self.grid.window_until(end), state, false)
                 })??;
         }
         Ok(())

@@ -1,5 +1,7 @@
 //! Aggregates events in windows of time.
 
+mod calendar;
+mod counted;
 mod definition;
 mod fixed;
 mod session;
@@ -8,16 +10,21 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::calendar::Periods;
+pub(crate) use self::counted::by_count;
 use self::definition::Shape;
-pub use self::definition::{Session, Sliding, Tumbling, Windowed, Windows};
-use self::fixed::FixedWindows;
+pub use self::definition::{Calendar, Session, Sliding, Tumbling, Windowed, Windows};
+use self::fixed::{FixedWindows, Grid};
 use self::session::Sessions;
-use super::{LATE, RESULTS};
-use crate::error::Result;
+use super::{LATE, RESULTS, stateless};
+use crate::error::{Error, Result};
 use crate::state::{Persist, Store};
 use crate::task::{Event, Pass, Setup, Step};
 use crate::topology::{Edge, Node};
 use crate::{Aggregate, Key, LateReason, Stored, Time, Value};
+
+/// The output with the starts that sessions have lost after an early result.
+pub(crate) const WITHDRAWN: usize = 2;
 
 /// Of several aggregates over the same windows only one `reports_late` events.
 pub(crate) fn node<K: Key, V: Value + Stored, A: Aggregate<V>>(
@@ -30,7 +37,21 @@ pub(crate) fn node<K: Key, V: Value + Stored, A: Aggregate<V>>(
     let build = move |setup: &Setup<'_>| {
         let open: Box<dyn OpenWindows<K, V, A>> = match windows.shape {
             Shape::Fixed { size_ms, every_ms } => {
-                Box::new(FixedWindows::open(setup, size_ms, every_ms, &windows)?)
+                let grid = Grid::Even {
+                    size_ms,
+                    every_ms,
+                    offset_ms: windows.offset_ms,
+                };
+                Box::new(FixedWindows::open(setup, grid, &windows)?)
+            }
+            Shape::Calendar { period, zone } => {
+                let periods = Periods::new(period, zone);
+                let periods = periods.map_err(|error| Error::step(setup.name, error))?;
+                Box::new(FixedWindows::open(
+                    setup,
+                    Grid::Calendar(periods),
+                    &windows,
+                )?)
             }
             Shape::Session { gap_ms } => Box::new(Sessions::open(setup, gap_ms, &windows)?),
         };
@@ -49,6 +70,23 @@ pub(crate) fn node<K: Key, V: Value + Stored, A: Aggregate<V>>(
     Node {
         definition: windows.describe(),
         ..Node::step("window", vec![input], build).timed()
+    }
+}
+
+/// Makes a table by key and start of a window step's results and of what it has withdrawn.
+pub(crate) fn table<K: Key, A: Value>(results: Edge, withdrawn: Edge) -> Node {
+    let node = stateless::node("table", vec![results, withdrawn], |pass| {
+        let row = |key, start, value, time| Event::computed((key, start), value, time);
+        let gone = pass.take::<K, Time>(1).into_iter();
+        let gone = gone.map(|event| row(event.key, event.value, None, event.time));
+        let results = pass.take::<K, Windowed<A>>(0).into_iter();
+        let results = results.map(|it| row(it.key, it.value.start, Some(it.value), it.time));
+        pass.put(RESULTS, gone.chain(results).collect());
+        Ok(())
+    });
+    Node {
+        scatters_keys: true,
+        ..node
     }
 }
 
@@ -71,6 +109,9 @@ trait OpenWindows<K, V, A: Aggregate<V>>: Send {
     ) -> Result<()>;
     /// Gives the early results of the windows that changed since the last call.
     fn preview(&mut self, pass: &mut Pass<'_>, results: &mut Results<K, V, A>) -> Result<()>;
+    fn take_withdrawn(&mut self) -> Vec<Event<K, Time>> {
+        Vec::new()
+    }
     fn cache(&mut self) -> &mut dyn Persist;
 }
 
@@ -113,7 +154,7 @@ impl<K: Key, V: Value + Stored, A: Aggregate<V>> Step for WindowStep<K, V, A> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let closed = pass.before.held_back(self.windows.grace);
         for event in pass.take::<K, V>(0) {
-            pass.origin = event.origin;
+            pass.begin(event.origin);
             let late = self
                 .open
                 .add(pass.store, &self.results.aggregate, event, closed)?;
@@ -134,6 +175,7 @@ impl<K: Key, V: Value + Stored, A: Aggregate<V>> Step for WindowStep<K, V, A> {
             *last_early = pass.now.elapsed;
             self.open.preview(pass, &mut self.results)?;
         }
+        pass.put(WITHDRAWN, self.open.take_withdrawn());
         pass.put(RESULTS, std::mem::take(&mut self.results.events));
         Ok(())
     }

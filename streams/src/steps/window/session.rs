@@ -2,8 +2,6 @@
 //!
 //! A session's timer is not moved when the session grows. It fires too early and is set again.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use super::{OpenWindows, Results, Windows};
@@ -28,8 +26,10 @@ pub(super) struct Sessions<K, S> {
     /// The sessions of a key, ascending and disjoint, and their states.
     states: Cache<K, Vec<Span>, Vec<S>>,
     timers: Timers<K>,
-    /// By sequence number.
-    to_preview: BTreeMap<u64, K>,
+    /// By sequence number. An entry is void unless its session needs a preview.
+    to_preview: Timers<K>,
+    /// The starts that sessions with early results no longer have.
+    withdrawn: Vec<Event<K, Time>>,
 }
 
 impl<K: Key, S: Stored> Sessions<K, S> {
@@ -39,13 +39,15 @@ impl<K: Key, S: Stored> Sessions<K, S> {
             has_previews: windows.early.is_some(),
             states: Cache::new(setup, 0),
             timers: Timers::new(),
-            to_preview: BTreeMap::new(),
+            to_preview: Timers::new(),
+            withdrawn: Vec::new(),
         };
         open.states.scan(setup.store, |key, spans| {
             for span in spans {
                 open.timers.restore(span.end, span.sequence, key.clone());
                 if span.needs_preview {
-                    open.to_preview.insert(span.sequence, key.clone());
+                    open.to_preview
+                        .restore(Time::MIN, span.sequence, key.clone());
                 }
             }
         })?;
@@ -86,10 +88,18 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for Sessions<K, A::State> 
                 states.insert(place, aggregate.start());
             }
             aggregate.add(&mut states[place], &event.value, event.time);
+            let mut withdraw = |start| {
+                let gone = || Event::computed(event.key.clone(), start, event.time);
+                self.withdrawn.extend(self.has_previews.then(gone));
+            };
+            if start < spans[place].start {
+                withdraw(spans[place].start);
+            }
             // A session is at least one gap long, so an event touches at most two.
             if spans.get(place + 1).is_some_and(overlaps) {
                 let (later, state) = (spans.remove(place + 1), states.remove(place + 1));
                 aggregate.merge(&mut states[place], state);
+                withdraw(later.start);
                 let span = &mut spans[place];
                 (span.end, span.sequence) = (later.end, span.sequence.min(later.sequence));
                 span.needs_preview = false;
@@ -97,7 +107,7 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for Sessions<K, A::State> 
             let span = &mut spans[place];
             (span.start, span.end) = (span.start.min(start), span.end.max(end));
             if self.has_previews && !std::mem::replace(&mut span.needs_preview, true) {
-                self.to_preview.insert(span.sequence, event.key.clone());
+                (self.to_preview).restore(Time::MIN, span.sequence, event.key.clone());
             }
             None
         })
@@ -122,7 +132,6 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for Sessions<K, A::State> 
                 Some(closed)
             })?;
             if let Some((span, state)) = closed {
-                self.to_preview.remove(&sequence);
                 results.push(pass, key, span.start..span.end, &state, true)?;
             }
         }
@@ -130,13 +139,13 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for Sessions<K, A::State> 
     }
 
     fn preview(&mut self, pass: &mut Pass<'_>, results: &mut Results<K, V, A>) -> Result<()> {
-        for (sequence, key) in std::mem::take(&mut self.to_preview) {
+        while let Some((_, sequence, key)) = self.to_preview.pop(Time::MAX) {
             self.states.update(pass.store, &key, |entry| {
                 let mut sessions = entry
                     .iter_mut()
                     .flat_map(|(spans, states)| spans.iter_mut().zip(states));
-                let Some((span, state)) = sessions.find(|(span, _)| span.sequence == sequence)
-                else {
+                let is_due = |span: &Span| span.sequence == sequence && span.needs_preview;
+                let Some((span, state)) = sessions.find(|(span, _)| is_due(span)) else {
                     return Ok(());
                 };
                 span.needs_preview = false;
@@ -144,6 +153,10 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for Sessions<K, A::State> 
             })??;
         }
         Ok(())
+    }
+
+    fn take_withdrawn(&mut self) -> Vec<Event<K, Time>> {
+        std::mem::take(&mut self.withdrawn)
     }
 
     fn cache(&mut self) -> &mut dyn Persist {

@@ -2,7 +2,7 @@
 
 use highwater_streams::{Delivery, Start, Topic, at};
 
-use super::{Cluster, app, runs, until, word_count};
+use super::{Cluster, app, bare_word_count, runs, until, word_count};
 use crate::fixture::text;
 
 #[tokio::test]
@@ -25,10 +25,10 @@ async fn two_copies_share_the_tasks_and_one_takes_over() {
 async fn a_standby_takes_over_without_restoring() {
     let cluster = Cluster::new(2).await;
     cluster.send(&["a b c d"]).await;
-    cluster.run(word_count(app())).await;
-    let mut first = cluster.start(word_count(app().standbys(1))).await;
+    cluster.run(bare_word_count(app())).await;
+    let mut first = cluster.start(bare_word_count(app().standbys(1))).await;
     until(&mut first, runs(4)).await;
-    let mut second = cluster.start(word_count(app().standbys(1))).await;
+    let mut second = cluster.start(bare_word_count(app().standbys(1))).await;
     until(&mut second, |status| {
         runs(2)(status) && status.ready_standbys == 1
     })
@@ -52,7 +52,7 @@ async fn each_run_to_the_end_continues_the_last_and_trims_what_it_moved() {
         cluster.send(&["a b", "a"]).await;
         assert_eq!(
             cluster
-                .run(word_count(app().delivery(delivery)))
+                .run(bare_word_count(app().delivery(delivery)))
                 .await
                 .records,
             2

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use highwater_streams::{App, Backend};
 
-use super::{Cluster, app, until, word_count};
+use super::{Cluster, app, bare_word_count, until};
 
 fn in_folder(folder: &Path) -> App {
-    word_count(app().state(Backend::Disk(folder.into())).cache_bytes(0))
+    bare_word_count(app().state(Backend::Disk(folder.into())).cache_bytes(0))
 }
 
 fn overwrite_files(folder: &Path) {
@@ -29,7 +29,7 @@ async fn a_start_reads_only_what_the_checkpoint_lacks_and_rebuilds_a_damaged_one
     cluster.send(&["a b"]).await;
     cluster.run(in_folder(folder.path())).await;
     cluster.send(&["a"]).await;
-    cluster.run(word_count(app())).await;
+    cluster.run(bare_word_count(app())).await;
 
     cluster.send(&["a b"]).await;
     let copy = cluster.start(in_folder(folder.path())).await;

@@ -154,7 +154,7 @@ async fn lost_records_offsets_and_topics_end_the_app_with_the_reason() {
         .await;
     admin.delete_group("app").await.unwrap();
     cluster
-        .assert_refused(word_count(app()), "the offsets of its group have expired")
+        .assert_refused(word_count(app()), "the offsets of its group were deleted")
         .await;
 }
 

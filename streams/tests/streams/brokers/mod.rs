@@ -1,14 +1,18 @@
 //! Apps on real brokers.
 
+mod calls;
+mod chains;
 mod compaction;
 mod copies;
 mod disk;
 mod failures;
+mod inputs;
 mod kills;
 mod network;
 mod processes;
 mod stored_format;
 mod time;
+mod traffic;
 mod upgrades;
 
 use std::collections::BTreeMap;
@@ -52,7 +56,9 @@ fn app() -> App {
 }
 
 fn words(app: &App) -> Stream<String, String> {
-    let lines = app.stream(&Topic::<(), _>::text("in"));
+    let second = Duration::from_secs(1);
+    let lines = Topic::<(), _>::text("in").max_delay(second);
+    let lines = app.stream(&lines.idle_after(second));
     lines
         .flat_map(|line| Vec::from_iter(line.split(' ').map(String::from)))
         .key_by(String::clone)
@@ -60,6 +66,13 @@ fn words(app: &App) -> Stream<String, String> {
 
 fn word_count(app: App) -> App {
     words(&app).count().to(&Topic::json("out"));
+    app
+}
+
+/// Its moved topic and its state log hold no watermarks, so their records can be counted.
+fn bare_word_count(app: App) -> App {
+    let out = Topic::json("out").publish_watermark(false);
+    words(&app).count().to(&out);
     app
 }
 

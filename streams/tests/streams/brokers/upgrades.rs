@@ -85,10 +85,10 @@ async fn state_of_another_type_is_refused_unless_it_is_converted() {
 }
 
 #[tokio::test]
-async fn an_input_may_grow_only_if_its_events_are_moved() {
+async fn an_input_may_grow() {
     let direct = || {
         let app = highwater_streams::App::new("direct").state(highwater_streams::Backend::Memory);
-        app.stream(&text("in")).count();
+        app.stream(&text("in")).count().to(&Topic::json("direct"));
         app
     };
     let cluster = Cluster::new(1).await;
@@ -112,7 +112,14 @@ async fn an_input_may_grow_only_if_its_events_are_moved() {
         .unwrap();
     cluster.await_output("a=2").await;
     copy.stop().await.unwrap();
+    let elsewhere = Record::to("in").partition(1).key("a").value("a");
     cluster
-        .assert_refused(direct(), "has state for 1 partitions, and its input has 2")
-        .await;
+        .producer
+        .send(elsewhere)
+        .await
+        .unwrap()
+        .await
+        .unwrap();
+    cluster.run(direct()).await;
+    assert_eq!(cluster.shown("direct").await, "a=2");
 }

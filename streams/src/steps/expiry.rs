@@ -1,0 +1,112 @@
+//! Steps that remember for a while when they saw a key.
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use super::RESULTS;
+use crate::error::Result;
+use crate::state::{Cache, Persist};
+use crate::task::{Event, Pass, Setup, Step};
+use crate::time::Expiry;
+use crate::topology::{Edge, Node, Rows};
+use crate::{Key, Time, Value};
+
+struct Seen<K> {
+    times: Cache<K, Time, ()>,
+    expiry: Expiry<K>,
+}
+
+impl<K: Key> Seen<K> {
+    fn open(setup: &Setup<'_>, span: Duration) -> Result<Self> {
+        let (times, mut expiry) = (Cache::new(setup, 0), Expiry::new(span));
+        times.scan(setup.store, |key, time| expiry.watch(key, time))?;
+        Ok(Self { times, expiry })
+    }
+
+    fn last(&mut self, pass: &Pass<'_>, key: &K) -> Result<Option<Time>> {
+        Ok(self.times.get(pass.store, key)?.map(|(time, ())| *time))
+    }
+
+    fn note(&mut self, pass: &Pass<'_>, key: &K, time: Time) -> Result<()> {
+        self.times.update(pass.store, key, |entry| match entry {
+            Some((last, ())) => *last = time.max(*last),
+            None => {
+                *entry = Some((time, ()));
+                self.expiry.watch(key.clone(), time);
+            }
+        })
+    }
+
+    /// Forgets the next key that has expired, and returns it with the time of that.
+    fn forget(&mut self, pass: &mut Pass<'_>) -> Result<Option<(Time, K)>> {
+        while let Some((due, key)) = pass.expire(&mut self.expiry) {
+            match self.last(pass, &key)? {
+                Some(last) if !self.expiry.has_expired(last, due) => self.expiry.watch(key, last),
+                _ => {
+                    self.times.replace(pass.store, &key, None)?;
+                    return Ok(Some((due, key)));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Passes on an event unless it has passed on one of its key less than `span` before.
+pub(crate) fn deduplicate<K: Key, V: Value>(input: Edge, span: Duration) -> Node {
+    let open =
+        move |setup: &Setup<'_>| Ok(Deduplicate::<K, V>(Seen::open(setup, span)?, PhantomData));
+    Node::step("deduplicate", vec![input], open).timed()
+}
+
+struct Deduplicate<K, V>(Seen<K>, PhantomData<V>);
+
+impl<K: Key, V: Value> Step for Deduplicate<K, V> {
+    fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let (seen, mut out) = (&mut self.0, Vec::new());
+        for event in pass.take::<K, V>(0) {
+            let last = seen.last(pass, &event.key)?;
+            if last.is_none_or(|last| seen.expiry.has_expired(last, event.time)) {
+                seen.note(pass, &event.key, event.time)?;
+                out.push(event);
+            }
+        }
+        while seen.forget(pass)?.is_some() {}
+        pass.put(RESULTS, out);
+        Ok(())
+    }
+
+    fn caches(&mut self) -> Vec<&mut dyn Persist> {
+        vec![&mut self.0.times]
+    }
+}
+
+/// Passes on the changes of a table, and deletes a row `span` after its last change.
+pub(crate) fn rows<K: Key, V: Value>(input: Edge, span: Duration) -> Node {
+    let open = move |setup: &Setup<'_>| Ok(Expire::<K, V>(Seen::open(setup, span)?, PhantomData));
+    let node = Node::step("expire_after", vec![input], open);
+    node.timed().with_rows(Rows::Passes)
+}
+
+struct Expire<K, V>(Seen<K>, PhantomData<V>);
+
+impl<K: Key, V: Value> Step for Expire<K, V> {
+    fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let mut changes = pass.take::<K, Option<V>>(0);
+        for change in changes.iter().filter(|change| change.value.is_some()) {
+            self.0.note(pass, &change.key, change.time)?;
+        }
+        // While a task fills, the deletes would not reach all steps that need them.
+        while pass.fill.is_none()
+            && let Some((due, key)) = self.0.forget(pass)?
+        {
+            changes.push(Event::computed(key, None, due));
+        }
+        pass.put(RESULTS, changes);
+        Ok(())
+    }
+
+    fn caches(&mut self) -> Vec<&mut dyn Persist> {
+        vec![&mut self.0.times]
+    }
+}

@@ -1,0 +1,239 @@
+//! Joins the rows of one table with those of another that they refer to, in three steps.
+//!
+//! Each left row *subscribes* at the task of its foreign key. That task answers, and answers again
+//! whenever the right row changes. Answers from different tasks overtake each other when a row
+//! changes its foreign key, so each subscription has a number, and the highest wins.
+
+use std::collections::BTreeSet;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::RESULTS;
+use super::regroup::Membership;
+use crate::error::{Error, Result};
+use crate::state::{Cache, HashMap, Persist};
+use crate::task::{Event, Pass, Side, Step, interleave};
+use crate::topic::key_bytes;
+use crate::topology::{Edge, Node, Rows};
+use crate::{Key, Stored, Time, Value};
+
+/// It has the foreign key as its key.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Request<L> {
+    /// The bytes of the left row's key.
+    left: Option<Vec<u8>>,
+    number: u64,
+    wish: Wish<L>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Wish<L> {
+    Subscribe(L),
+    /// The row has another foreign key, whose task answers.
+    Leave,
+    Delete,
+}
+
+/// The number of a subscription, and the row of the result. It has the left row's key.
+pub(crate) type Answer<W> = (u64, Option<W>);
+
+type Combine<L, R, W> = Arc<dyn Fn(&L, Option<&R>) -> Option<W> + Send + Sync>;
+
+fn read_key<K: Key>(pass: &Pass<'_>, bytes: Option<&[u8]>) -> Result<K> {
+    K::read(bytes).map_err(|error| Error::step(&pass.step().node.name, error))
+}
+
+fn derived(node: Node) -> Node {
+    Node {
+        scatters_keys: true,
+        ..node.keyed().with_rows(Rows::Derives)
+    }
+}
+
+/// The input is a table of `Membership`s.
+pub(crate) fn subscribe<K: Key, J: Key, L: Value>(input: Edge) -> Node {
+    derived(Node::step("join_on-left", vec![input], |setup| {
+        Ok(Subscriber::<K, J, L> {
+            subscriptions: Cache::new(setup, 0),
+            requests: PhantomData,
+        })
+    }))
+}
+
+/// The last number of a key, and the bytes of its foreign key unless its row is deleted.
+type Subscription = (u64, Option<Option<Vec<u8>>>);
+
+struct Subscriber<K, J, L> {
+    subscriptions: Cache<K, Subscription, ()>,
+    requests: PhantomData<(J, L)>,
+}
+
+impl<K: Key, J: Key, L: Value> Step for Subscriber<K, J, L> {
+    fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let mut out: Vec<Event<J, Request<L>>> = Vec::new();
+        for change in pass.take::<K, Option<Membership<L>>>(0) {
+            let (new, row) = change.value.unzip();
+            let (number, old) = self
+                .subscriptions
+                .update(pass.store, &change.key, |entry| {
+                    let ((last, old), ()) = entry.take().unwrap_or_default();
+                    *entry = (last > 0 || new.is_some()).then(|| ((last + 1, new.clone()), ()));
+                    (last + 1, old)
+                })?;
+            let end = if new.is_some() {
+                Wish::Leave
+            } else {
+                Wish::Delete
+            };
+            let ended = old.filter(|old| Some(old) != new.as_ref()).zip(Some(end));
+            for (foreign, wish) in ended.into_iter().chain(new.zip(row.map(Wish::Subscribe))) {
+                let left = key_bytes(&change.key, &mut Vec::new()).map(Vec::from);
+                let (key, request) = (
+                    read_key(pass, foreign.as_deref())?,
+                    Request { left, number, wish },
+                );
+                out.push(Event::computed(key, request, change.time));
+            }
+        }
+        pass.put(RESULTS, out);
+        Ok(())
+    }
+
+    fn caches(&mut self) -> Vec<&mut dyn Persist> {
+        vec![&mut self.subscriptions]
+    }
+}
+
+pub(crate) fn answer<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value>(
+    requests: Edge,
+    right: Edge,
+    combine: Combine<L, R, W>,
+) -> Node {
+    let inputs = vec![requests, right];
+    derived(Node::step("join_on-right", inputs, move |setup| {
+        let mut step = Answerer::<K, J, L, R, W> {
+            subscribers: Cache::paired(setup, 0),
+            rows: Cache::new(setup, 1),
+            by_foreign_key: HashMap::default(),
+            combine: Arc::clone(&combine),
+            out: Vec::new(),
+        };
+        step.subscribers.scan(setup.store, |(left, foreign), _| {
+            step.by_foreign_key.entry(foreign).or_default().insert(left);
+        })?;
+        Ok(step)
+    }))
+}
+
+struct Answerer<K, J, L, R, W> {
+    /// By the bytes of the left key and the foreign key, with the subscription's number.
+    subscribers: Cache<(Option<Bytes>, J), u64, L>,
+    rows: Cache<J, (), R>,
+    by_foreign_key: HashMap<J, BTreeSet<Option<Bytes>>>,
+    combine: Combine<L, R, W>,
+    out: Vec<Event<K, Answer<W>>>,
+}
+
+impl<K: Key, J: Key, L: Stored, R: Stored, W> Answerer<K, J, L, R, W> {
+    fn request(&mut self, pass: &mut Pass<'_>, event: Event<J, Request<L>>) -> Result<()> {
+        let Request { left, number, wish } = event.value;
+        let id = (left.map(Bytes::from), event.key);
+        let subscribed = self.by_foreign_key.entry(id.1.clone()).or_default();
+        if let Wish::Subscribe(row) = wish {
+            subscribed.insert(id.0.clone());
+            (self.subscribers).replace(pass.store, &id, Some((number, row)))?;
+            return self.answer(pass, &id, event.time);
+        }
+        subscribed.remove(&id.0);
+        if subscribed.is_empty() {
+            self.by_foreign_key.remove(&id.1);
+        }
+        self.subscribers.replace(pass.store, &id, None)?;
+        if matches!(wish, Wish::Delete) {
+            let key = read_key(pass, id.0.as_deref())?;
+            self.out
+                .push(Event::computed(key, (number, None), event.time));
+        }
+        Ok(())
+    }
+
+    fn answer(&mut self, pass: &mut Pass<'_>, id: &(Option<Bytes>, J), time: Time) -> Result<()> {
+        let right = self.rows.get(pass.store, &id.1)?.map(|(_, row)| row);
+        if let Some((number, left)) = self.subscribers.get(pass.store, id)? {
+            let event = Event::computed(read_key(pass, id.0.as_deref())?, (), time);
+            let row = pass.attempt(&event, || Ok((self.combine)(left, right)))?;
+            self.out.push(event.with((*number, row.flatten())));
+        }
+        Ok(())
+    }
+}
+
+impl<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value> Step
+    for Answerer<K, J, L, R, W>
+{
+    fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        for side in interleave::<J, Request<L>, Option<R>>(pass.take(0), pass.take(1)) {
+            match side {
+                Side::Left(request) => self.request(pass, request)?,
+                Side::Right(change) => {
+                    let row = change.value.map(|row| ((), row));
+                    self.rows.replace(pass.store, &change.key, row)?;
+                    let subscribed = self.by_foreign_key.get(&change.key).cloned();
+                    for left in subscribed.into_iter().flatten() {
+                        self.answer(pass, &(left, change.key.clone()), change.time)?;
+                    }
+                }
+            }
+        }
+        pass.put(RESULTS, std::mem::take(&mut self.out));
+        Ok(())
+    }
+
+    fn caches(&mut self) -> Vec<&mut dyn Persist> {
+        vec![&mut self.subscribers, &mut self.rows]
+    }
+}
+
+/// Makes a table of the answers.
+pub(crate) fn collect<K: Key, W: Value>(answers: Edge) -> Node {
+    let node = Node::step("join_on", vec![answers], |setup| {
+        Ok(Collector::<K, W> {
+            newest: Cache::new(setup, 0),
+            rows: PhantomData,
+        })
+    });
+    node.keyed()
+}
+
+struct Collector<K, W> {
+    /// The highest number of each key, and whether the result has a row for it.
+    newest: Cache<K, (u64, bool), ()>,
+    rows: PhantomData<W>,
+}
+
+impl<K: Key, W: Value> Step for Collector<K, W> {
+    fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let mut out = Vec::new();
+        for answer in pass.take::<K, Answer<W>>(0) {
+            let (event, (number, row)) = answer.split();
+            let is_news = self.newest.update(pass.store, &event.key, |entry| {
+                let ((newest, has_row), ()) = entry.get_or_insert_default();
+                if number < *newest {
+                    return false;
+                }
+                *newest = number;
+                std::mem::replace(has_row, row.is_some()) || row.is_some()
+            })?;
+            out.extend(is_news.then(|| event.with(row)));
+        }
+        pass.put(RESULTS, out);
+        Ok(())
+    }
+
+    fn caches(&mut self) -> Vec<&mut dyn Persist> {
+        vec![&mut self.newest]
+    }
+}

@@ -1,0 +1,154 @@
+//! Gathers records into a chunk, always from the input whose next event is oldest.
+//!
+//! A chunk ends before an event that is behind the watermark, so which events are late does not
+//! depend on how records were batched. It also ends after a record that has caused a rollback, so
+//! that a commit gets past that record before the next one can panic.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Task;
+use super::chunk::{Arrival, Origin};
+use super::input::Decoded;
+use super::timing::Timing;
+use crate::Time;
+use crate::error::Result;
+use crate::time::{Bounds, Now};
+
+/// Events older than this are a backfill, in which inputs wait for a slower one.
+const BACKFILL_AGE: Duration = Duration::from_mins(5);
+/// How far in event time they may be ahead of it.
+const ALIGNMENT_SLACK: Duration = Duration::from_secs(1);
+
+impl Task {
+    /// Fills the chunk with up to `most` records, and returns how many it consumed.
+    pub(super) fn gather(&mut self, most: usize, now: Now) -> Result<usize> {
+        let known_to_steps = self.watermark;
+        let (mut consumed, mut has_skipped_poison) = (0, false);
+        loop {
+            self.host.beat();
+            let next = self.oldest_input(now)?;
+            let watermark = self.bounds(now).watermark();
+            if watermark > self.watermark {
+                (self.watermark, self.watermark_rose_at) = (watermark, now.wall);
+            }
+            let Some((time, input)) = next else {
+                return Ok(consumed);
+            };
+            let may_be_late = time < self.watermark && known_to_steps < self.watermark;
+            if may_be_late || has_skipped_poison || consumed == most {
+                return Ok(consumed);
+            }
+            has_skipped_poison = self.consume(input, now)?;
+            consumed += 1;
+        }
+    }
+
+    /// The input to consume from, and the time of its record. `None` if the task has to wait.
+    #[inline]
+    fn oldest_input(&mut self, now: Now) -> Result<Option<(Time, usize)>> {
+        if let [only] = &mut self.inputs[..] {
+            only.peek(now)?;
+            return Ok(only.head_time().map(|time| (time, 0)));
+        }
+        let mut oldest = None;
+        for (index, input) in self.inputs.iter_mut().enumerate() {
+            input.peek(now)?;
+            // Rows are read ahead to get at older ones behind them. Events are not: the lookup
+            // keeps the rows that those still need.
+            let turn = match input.head_time() {
+                Some(time) if !input.has_rows && !input.goes_first => time,
+                _ => input.oldest_to_come(),
+            };
+            if input.has_head() || turn < Time::MAX {
+                let rank = (turn, !input.has_rows, input.has_head(), index);
+                oldest = Some(oldest.map_or(rank, |oldest| rank.min(oldest)));
+            }
+        }
+        let next = oldest.and_then(|(.., index)| Some((self.inputs[index].head_time()?, index)));
+        Ok(next.filter(|(time, index)| !self.is_ahead(*index, *time, now)))
+    }
+
+    /// Whether an event of a backfill would only wait in a step's state for a slower input.
+    fn is_ahead(&mut self, input: usize, time: Time, now: Now) -> bool {
+        let (patience, near) = (self.patience, time - ALIGNMENT_SLACK);
+        self.inputs[input].counts
+            && time < now.wall - BACKFILL_AGE
+            && (self.inputs.iter_mut()).any(|other| other.is_approaching(near, patience, now))
+    }
+
+    /// A table can hold time back, but cannot move it beyond the streams that it is joined with.
+    #[inline]
+    pub(super) fn bounds(&self, now: Now) -> Bounds {
+        self.inputs.iter().fold(Bounds::NONE, |all, input| {
+            let mut bounds = input.bounds(now);
+            if input.is_table && self.has_timed_stream {
+                bounds.reach = Time::MIN;
+            }
+            all.and(bounds)
+        })
+    }
+
+    /// The oldest event that is still to look up a table.
+    pub(super) fn lookups_from(&self) -> Time {
+        let lookups = self.inputs.iter().filter(|input| input.has_lookups);
+        let oldest = lookups.map(super::Input::oldest_to_come).min();
+        oldest.unwrap_or(Time::MAX)
+    }
+
+    /// Returns whether the record is one that made a step panic.
+    fn consume(&mut self, index: usize, now: Now) -> Result<bool> {
+        let input = &self.inputs[index];
+        let is_early = self.reads_rows_ahead
+            && input.has_rows
+            && !input.goes_first
+            && input.head_time() > Some(self.lookups_from());
+        let input = &mut self.inputs[index];
+        let (record, decoded) = input.pop();
+        let is_first_reading = self.fill.is_none();
+        self.effects.counts.records += u64::from(!input.is_moved() && is_first_reading);
+        let panics = &self.effects.quarantine.panics;
+        if let Some((step, cause)) = panics.get(&(index, record.offset.0)).cloned() {
+            self.effects.dead(&step, input, &record, &cause, now.wall)?;
+            return Ok(true);
+        }
+        match decoded {
+            Decoded::Unreadable(cause) if is_first_reading => self
+                .effects
+                .dead("read", input, &record, &cause, now.wall)?,
+            Decoded::Unreadable(_) | Decoded::Skipped => {}
+            Decoded::Mark {
+                sender,
+                mark,
+                frontier,
+            } => {
+                if let Timing::Moved(moved) = &mut input.timing {
+                    moved.observe(sender, mark, frontier);
+                }
+                let watermark = self.bounds(now).unlimited();
+                if let (Timing::Moved(moved), true) = (&mut self.inputs[index].timing, mark.is_idle)
+                {
+                    let sent_at = Time::from_millis(record.timestamp_ms);
+                    moved.senders.allow(sender, watermark, sent_at, now);
+                }
+            }
+            Decoded::Event(time) => {
+                if input.is_misplaced(&record) {
+                    let misplaced = &mut self.effects.counts.misplaced;
+                    *misplaced.entry(Arc::clone(&input.topic)).or_default() += 1;
+                }
+                input.observe_event(&record, time, now);
+                let origin = Origin::of_record(self.arrivals.len());
+                input.source.accept(time, origin);
+                self.has_headers |= !record.headers.is_empty();
+                self.arrivals.push(Arrival {
+                    input: index,
+                    record,
+                    watermark: self.watermark,
+                    is_early,
+                });
+            }
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,86 @@
+//! Tells what holds a task's watermark back, and what would release it.
+
+use std::time::Duration;
+
+use highwater_streams_plan::{Hold, HoldReason};
+
+use super::{Input, Task};
+use crate::time::{Now, Wait};
+
+/// A watermark that has stood still for this long is worth a warning.
+const STILL_FOR: Duration = Duration::from_secs(10);
+
+/// A sentence for `app describe`.
+pub(crate) struct Advice {
+    pub(crate) text: String,
+    /// No result comes until an event arrives or the program changes.
+    pub(crate) is_urgent: bool,
+}
+
+impl Task {
+    /// The input with the lowest watermark, if a step or another app depends on that.
+    fn slowest_input(&self, now: Now) -> Option<&Input> {
+        let bounds = self.bounds(now);
+        let counting = self.inputs.iter().filter(|input| input.counts);
+        counting.min_by_key(|input| (!input.is_awaited(), input.bounds(now).hold_on(bounds)))
+    }
+
+    pub(crate) fn held_by(&self, now: Now) -> Option<Hold> {
+        let slowest = self.slowest_input(now)?;
+        self.stage().time_matters().then(|| Hold {
+            topic: slowest.topic.to_string(),
+            partition: self.id.partition,
+            since_ms: self.watermark_rose_at.as_millis(),
+            reason: match slowest.has_head() {
+                true => HoldReason::Oldest,
+                false => slowest.timing.hold_reason(self.bounds(now), now),
+            },
+        })
+    }
+
+    pub(crate) fn advice(&self, now: Now) -> Option<Advice> {
+        if self.fill.is_some() {
+            return Some(Advice {
+                text: "it reads old records once more for the new steps, and the others wait"
+                    .into(),
+                is_urgent: false,
+            });
+        }
+        let input = self.slowest_input(now).filter(|input| !input.has_head())?;
+        let wait = input.timing.wait(now)?;
+        if wait != Wait::Writers && input.bounds(now).is_idle() {
+            return None;
+        }
+        let place = format!("{}/{}", input.topic, self.id.partition);
+        let is_still = self.watermark_rose_at + STILL_FOR <= now.wall;
+        let time_matters = self.stage().time_matters();
+        let text = match wait {
+            Wait::Delay(distance) if time_matters => format!(
+                "{place} is quiet, so its time follows the clock {} s behind, in case events are \
+                 delayed. `Topic::max_delay` sets that distance",
+                distance.as_secs()
+            ),
+            Wait::Delay(_) => return None,
+            _ if !self.stage().carries_time() || !(time_matters || is_still) => return None,
+            Wait::FirstEvent => format!(
+                "{place} has had no event, and time waits in case it gets old ones. \
+                 `Topic::idle_after` lets it go on"
+            ),
+            Wait::MoreHistory => format!(
+                "{place} has had only old events lately, and time waits in case it gets more. \
+                 `Topic::idle_after` lets the other partitions go on, and `App::run_to_end` closes \
+                 all windows"
+            ),
+            Wait::Writers if !is_still => return None,
+            Wait::Writers => format!(
+                "{place} has the watermark of the app {}, which stands still: see `highwater app \
+                 describe` for it. With `Topic::ignore_writers` the events alone move time",
+                self.effects.plan.writers[&*input.topic].join(", ")
+            ),
+        };
+        Some(Advice {
+            text,
+            is_urgent: time_matters && is_still && !matches!(wait, Wait::Delay(_)),
+        })
+    }
+}

@@ -1,0 +1,144 @@
+//! Takes out what a task has done since its last commit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use highwater_streams_plan::state_log::WATERMARK_KEY;
+
+use super::timing::Timing;
+use super::{Announce, Batch, Counts, Input, Occasion, Progress, StateLog, Task, TopicWriter};
+use crate::Time;
+use crate::error::{Error, Result};
+use crate::state::{Change, Store};
+use crate::time::{Mark, Now};
+
+/// What a task adds to a transaction.
+pub(crate) struct Commit {
+    pub(crate) output: Vec<Batch>,
+    pub(crate) state: Vec<Batch>,
+    /// The records of `state`, for the store once they are committed.
+    pub(crate) changes: Vec<Change>,
+    pub(crate) progress: Vec<(Arc<str>, Progress)>,
+    /// The watermark at each output, for the apps that read it.
+    pub(crate) watermarks: BTreeMap<Arc<str>, Mark>,
+    /// Those of these outputs that get records.
+    pub(crate) written: Vec<Arc<str>>,
+    pub(crate) counts: Counts,
+}
+
+/// What the last commit had.
+#[derive(Default, PartialEq, Eq)]
+pub(super) struct Sealed {
+    /// Without the task's watermark. One that has only followed the clock needs no commit.
+    pub(super) inputs: Vec<Progress>,
+    /// The watermarks at the outputs in whole seconds, and whether they were idle.
+    outputs: Vec<(i64, bool)>,
+}
+
+impl Task {
+    /// Takes out everything since the last commit, or `None` if there is nothing to commit. Work
+    /// may continue at once, but [`Task::committed`] must come before the next call.
+    pub(crate) fn seal(
+        &mut self,
+        store: &Store,
+        now: Now,
+        mut announce: Announce,
+    ) -> Result<Option<Commit>> {
+        if announce == Announce::ChangesAndIdleness {
+            if self.inputs.iter().all(Input::is_confirmed) {
+                self.inputs.iter_mut().for_each(Input::await_confirmation);
+            } else {
+                announce = Announce::Changes;
+            }
+        }
+        self.run_steps(store, now, Occasion::Commit(announce))?;
+        let (state, changes) = self.flush_state(now)?;
+        let (output, watermarks) = (self.effects.outbox.take(), self.output_watermarks());
+        let seconds = |mark: &Mark| (mark.watermark.as_millis() / 1000, mark.is_idle);
+        let sealed = Sealed {
+            inputs: Vec::from_iter(self.inputs.iter().map(|it| it.progress(Time::MIN))),
+            outputs: watermarks.values().map(seconds).collect(),
+        };
+        let is_filled = self.fill.is_some() && self.has_ended && !self.has_due_timers;
+        if output.is_empty() && state.is_empty() && sealed == self.sealed && !is_filled {
+            return Ok(None);
+        }
+        self.sealed = sealed;
+        let progress = |input: &Input| (Arc::clone(&input.topic), self.progress(input, is_filled));
+        let is_written = |topic: &&Arc<str>| output.iter().any(|batch| batch.topic == **topic);
+        Ok(Some(Commit {
+            written: watermarks.keys().filter(is_written).cloned().collect(),
+            output,
+            state,
+            changes,
+            progress: self.inputs.iter().map(progress).collect(),
+            watermarks,
+            counts: std::mem::take(&mut self.effects.counts),
+        }))
+    }
+
+    fn flush_state(&mut self, now: Now) -> Result<(Vec<Batch>, Vec<Change>)> {
+        let Some(topic) = self.effects.plan.state_topic(self.id.stage) else {
+            return Ok(Default::default());
+        };
+        let mut log = StateLog {
+            writer: TopicWriter::new(&self.effects.plan, &topic),
+            partition: self.id.partition,
+            time: now.wall,
+            changes: Vec::new(),
+        };
+        for cache in self.caches() {
+            cache.flush(&mut log)?;
+        }
+        let unwritable = |error| Error::step("read", error);
+        if !log.changes.is_empty() && self.stage().time_matters() && self.fill.is_none() {
+            let text = self.watermark.as_millis().to_string();
+            log.write(WATERMARK_KEY, Some(text.as_bytes()))
+                .map_err(unwritable)?;
+        }
+        for input in &mut self.inputs {
+            if let Timing::Moved(moved) = &mut input.timing {
+                moved.flush(&input.topic, &mut log).map_err(unwritable)?;
+            }
+        }
+        Ok((log.writer.take(), log.changes))
+    }
+
+    /// While the task fills, the offset and the watermarks of the other steps stay.
+    fn progress(&self, input: &Input, is_filled: bool) -> Progress {
+        let own = input.progress(self.watermark);
+        match self.fill {
+            None => Progress {
+                epoch: own.epoch.max(self.effects.plan.epoch),
+                ..own
+            },
+            Some(epoch) if is_filled => Progress {
+                epoch: own.epoch.max(epoch),
+                fill: Progress::NOT_FILLING,
+                ..input.opened_at
+            },
+            Some(_) => Progress {
+                fill: (own.offset, own.watermark),
+                ..input.opened_at
+            },
+        }
+    }
+
+    fn output_watermarks(&self) -> BTreeMap<Arc<str>, Mark> {
+        let mut marks = BTreeMap::<_, Mark>::new();
+        for open in &self.steps {
+            let Some(topic) = self.stage().steps[open.index].node.published_target() else {
+                continue;
+            };
+            // The end of a bounded run is not the end of time for those who read its results.
+            let own = Mark {
+                watermark: open.watermark.min(self.watermark),
+                is_idle: self.outlets[open.index].is_idle && !self.has_ended,
+            };
+            let all = marks.entry(Arc::clone(topic)).or_insert(own);
+            all.watermark = all.watermark.min(own.watermark);
+            all.is_idle &= own.is_idle;
+        }
+        marks
+    }
+}

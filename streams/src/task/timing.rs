@@ -1,0 +1,155 @@
+//! How far one input has come in time: its watermark, and its turn among the task's inputs.
+//!
+//! A task reads the input whose next event is oldest, so that a lookup sees its table as of the
+//! event. A moved topic may be empty although its senders have old records before them. So each
+//! sender also reports its *frontier*: it has read all records older than this, of those that were
+//! there when it started. After these it is `Time::MAX`, and events are handled as they arrive.
+
+use highwater_streams_plan::HoldReason;
+
+use super::{Progress, StateLog};
+use crate::error::Result;
+use crate::state::Store;
+use crate::time::{Bounds, Mark, Now, PartitionTime, Senders, Wait, Writers};
+use crate::topic::Clock;
+use crate::topology::{Plan, PlannedStep, Reading};
+use crate::{BoxError, Time};
+
+pub(super) enum Timing {
+    Partition(PartitionTime),
+    /// The highest reading of the clock.
+    Processing(Time),
+    Moved(Moved),
+}
+
+pub(super) struct Moved {
+    pub(super) senders: Senders,
+    /// By sender. Empty unless a lookup depends on the order of this input.
+    frontiers: Vec<Time>,
+    /// The lowest of them.
+    frontier: Time,
+    has_new_marks: bool,
+    has_new_frontiers: bool,
+}
+
+impl Timing {
+    pub(super) fn open(
+        plan: &Plan,
+        (step, reading): (&PlannedStep, &Reading),
+        store: &Store,
+        progress: Progress,
+        now: Now,
+    ) -> Result<Self> {
+        let topic = &reading.topic;
+        if let Some(sender) = plan.sender_of(reading) {
+            let senders = plan.stages[sender].tasks;
+            let mut frontiers = Vec::new();
+            if step.needs.is_ordered() {
+                frontiers = load(store, "frontiers", &topic.name)?;
+                frontiers.resize(senders as usize, Time::MIN);
+            }
+            return Ok(Self::Moved(Moved {
+                senders: Senders::new(load(store, "watermarks", &topic.name)?, senders),
+                frontier: lowest(&frontiers),
+                frontiers,
+                has_new_marks: false,
+                has_new_frontiers: false,
+            }));
+        }
+        if topic.clock == Clock::Processing {
+            return Ok(Self::Processing(progress.task_watermark));
+        }
+        let writers = match plan.writers.contains_key(&*topic.name) {
+            false => Writers::None,
+            true if topic.is_timed_by_value => Writers::Limit(Time::MIN),
+            true => Writers::Decide(Time::MIN),
+        };
+        let known = (progress.watermark, progress.pace);
+        let time = PartitionTime::new(topic.time(), known, writers, now);
+        Ok(Self::Partition(time))
+    }
+
+    #[inline]
+    pub(super) fn bounds(&self, now: Now) -> Bounds {
+        match self {
+            Self::Partition(time) => time.bounds(now),
+            Self::Processing(clock) => Bounds::of(*clock, false),
+            Self::Moved(moved) => moved.senders.bounds(),
+        }
+    }
+
+    /// Events older than this will not come from the senders of a moved topic.
+    #[inline]
+    pub(super) fn frontier_of_senders(&self) -> Time {
+        match self {
+            Self::Moved(moved) => moved.frontier,
+            _ => Time::MAX,
+        }
+    }
+
+    /// The time that the input has reached, to keep the others near it.
+    pub(super) fn reached(&self) -> Time {
+        match self {
+            Self::Partition(time) => time.newest,
+            Self::Processing(_) => Time::MAX,
+            Self::Moved(moved) => moved.senders.bounds().hold,
+        }
+    }
+
+    pub(super) fn hold_reason(&self, task: Bounds, now: Now) -> HoldReason {
+        match self {
+            Self::Partition(time) => time.hold_reason(now),
+            Self::Processing(_) => HoldReason::Oldest,
+            Self::Moved(moved) => moved.senders.hold_reason(task),
+        }
+    }
+
+    pub(super) fn wait(&self, now: Now) -> Option<Wait> {
+        match self {
+            Self::Partition(time) => time.wait(now),
+            _ => None,
+        }
+    }
+}
+
+impl Moved {
+    pub(super) fn observe(&mut self, sender: u16, mark: Mark, frontier: Time) {
+        self.has_new_marks |= self.senders.observe(sender, mark);
+        if !self.frontiers.is_empty() {
+            let index = usize::from(sender);
+            let count = self.frontiers.len().max(index + 1);
+            self.frontiers.resize(count, Time::MIN);
+            self.has_new_frontiers |= self.frontiers[index] != frontier;
+            self.frontiers[index] = frontier;
+            self.frontier = lowest(&self.frontiers);
+        }
+    }
+
+    /// Stores what the senders have reported, which may be too much for an offset's metadata.
+    pub(super) fn flush(&mut self, topic: &str, log: &mut StateLog) -> Result<(), BoxError> {
+        if std::mem::take(&mut self.has_new_marks) {
+            let marks = postcard::to_stdvec(&self.senders.marks())?;
+            log.write(&key("watermarks", topic), Some(&marks))?;
+        }
+        if std::mem::take(&mut self.has_new_frontiers) {
+            let frontiers = postcard::to_stdvec(&self.frontiers)?;
+            log.write(&key("frontiers", topic), Some(&frontiers))?;
+        }
+        Ok(())
+    }
+}
+
+fn lowest(frontiers: &[Time]) -> Time {
+    frontiers.iter().copied().min().unwrap_or(Time::MAX)
+}
+
+fn load<T: crate::Stored>(store: &Store, what: &str, topic: &str) -> Result<Vec<T>> {
+    let stored = store.get(&key(what, topic))?;
+    let read = stored.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+    Ok(read.unwrap_or_default())
+}
+
+/// No step has an empty name, so no cache uses this key.
+fn key(what: &str, topic: &str) -> Vec<u8> {
+    format!("/{what}/{topic}").into_bytes()
+}

@@ -1,0 +1,398 @@
+//! The watermark of one partition of an input topic.
+//!
+//! Events raise it. While none arrives, it follows the clock if the input is known to be live, and
+//! stands still otherwise. Only a leader's confirmation that there is nothing to read moves it
+//! without an event, so time stops while the brokers cannot be reached. Decision 0030 has the
+//! reasons.
+
+use std::time::Duration;
+
+use highwater_streams_plan::HoldReason;
+
+use super::{Bounds, Now, Time};
+
+/// How long the newest event must stay the newest before time follows the clock.
+const QUIET_AFTER: Duration = Duration::from_secs(1);
+/// How long a leader's confirmation that there is nothing to read stays valid.
+const CONFIRMATION_LASTS: Duration = Duration::from_secs(3);
+/// After a leader was away, nothing is concluded from silence for this long.
+const RECOVERY: Duration = Duration::from_secs(3);
+/// An event is recent if it is less than this, and the stated delay, behind the clock.
+const RECENT: Duration = Duration::from_mins(1);
+/// Unless a delay is stated, an event may take this much longer to arrive than the last one did.
+const ALLOWANCE: Duration = Duration::from_secs(30);
+/// History counts as being loaded until nothing has arrived for this long.
+const LOADING_PAUSE: Duration = Duration::from_mins(5);
+
+/// What the program says about the times of a topic's events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TimeSettings {
+    pub(crate) disorder: Duration,
+    pub(crate) max_delay: Option<Duration>,
+    pub(crate) idle_after: Option<Duration>,
+    pub(crate) max_lead: Duration,
+    /// The broker stamps the events, so none arrives delayed.
+    pub(crate) is_stamped: bool,
+}
+
+impl Default for TimeSettings {
+    fn default() -> Self {
+        Self {
+            disorder: Duration::from_secs(1),
+            max_delay: None,
+            idle_after: None,
+            max_lead: Duration::from_secs(1),
+            is_stamped: false,
+        }
+    }
+}
+
+/// What a partition's events have shown about its producers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pace {
+    /// It has had no event.
+    Unknown,
+    /// Its events are old, and may have been written long ago.
+    Old,
+    /// Its newest event was old when it was written.
+    Loading,
+    /// An event was recent when it was read, and this far behind the clock.
+    Live { delay: Duration },
+}
+
+/// What all partitions of a topic have shown, in whichever copy they are read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TopicTime {
+    newest: Time,
+    /// The newest event of a live partition, and its delay.
+    live: Option<(Time, Duration)>,
+    is_loading: bool,
+    /// The newest event of a live topic whose watermark meets this one's.
+    live_neighbour: Option<Time>,
+}
+
+impl TopicTime {
+    pub(crate) const UNKNOWN: Self = Self {
+        newest: Time::MIN,
+        live: None,
+        is_loading: false,
+        live_neighbour: None,
+    };
+
+    pub(crate) fn add_partition(&mut self, newest: Time, pace: Pace) {
+        self.newest = self.newest.max(newest);
+        self.is_loading |= pace == Pace::Loading;
+        if let Pace::Live { delay } = pace {
+            self.live = self.live.max(Some((newest, delay)));
+        }
+    }
+
+    pub(crate) fn add_neighbour(&mut self, other: Self) {
+        let newest = other.live.map(|(newest, _)| newest);
+        self.live_neighbour = self.live_neighbour.max(newest);
+    }
+}
+
+/// The watermark of the apps that write the topic, less its disorder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Writers {
+    None,
+    /// It speaks of the timestamps of records, and the events have their time in the value.
+    Limit(Time),
+    Decide(Time),
+}
+
+/// Why a partition's watermark is not higher, if a setting changes that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wait {
+    FirstEvent,
+    MoreHistory,
+    /// It follows the clock at this distance, which the program has not stated.
+    Delay(Duration),
+    Writers,
+}
+
+pub(crate) struct PartitionTime {
+    settings: TimeSettings,
+    /// By its events alone.
+    pub(crate) watermark: Time,
+    pub(crate) newest: Time,
+    pub(crate) pace: Pace,
+    /// By the clock.
+    followed: Time,
+    /// How far behind the clock it was at the last confirmation, if it followed.
+    distance: Option<Duration>,
+    writers: Writers,
+    /// A reading of the clock that an event has agreed with. A later jump ahead is not believed.
+    anchor: Now,
+    arrived_at: Duration,
+    rose_at: Duration,
+    away_until: Option<Duration>,
+    /// The last confirmation, unless records have come since.
+    quiet_at: Option<Duration>,
+    is_idle: bool,
+}
+
+impl PartitionTime {
+    pub(crate) fn new(
+        settings: TimeSettings,
+        (watermark, pace): (Time, Pace),
+        writers: Writers,
+        now: Now,
+    ) -> Self {
+        Self {
+            settings,
+            watermark,
+            newest: Self::newest_at(watermark, settings),
+            pace,
+            followed: Time::MIN,
+            distance: None,
+            writers,
+            anchor: now,
+            arrived_at: now.elapsed,
+            rose_at: now.elapsed,
+            away_until: None,
+            quiet_at: None,
+            is_idle: false,
+        }
+    }
+
+    /// The time of the event that has set a watermark.
+    pub(crate) fn newest_at(watermark: Time, settings: TimeSettings) -> Time {
+        if watermark == Time::MIN {
+            watermark
+        } else {
+            watermark + settings.disorder
+        }
+    }
+
+    pub(crate) fn records_arrived(&mut self, now: Now) {
+        self.arrived_at = now.elapsed;
+        (self.quiet_at, self.is_idle) = (None, false);
+    }
+
+    /// `is_new` if the event was written after the task had read to the end.
+    #[inline]
+    pub(crate) fn observe(&mut self, time: Time, is_new: bool, now: Now) {
+        if time > self.newest {
+            self.observe_newest(time, is_new, now);
+        }
+    }
+
+    fn observe_newest(&mut self, time: Time, is_new: bool, now: Now) {
+        if time > now.wall + self.settings.max_lead {
+            // If all clocks are fast, only the clock can move time.
+            if self.pace == Pace::Unknown {
+                let delay = Duration::ZERO;
+                (self.pace, self.anchor) = (Pace::Live { delay }, now);
+            }
+            return;
+        }
+        self.watermark = self.watermark.max(time - self.settings.disorder);
+        (self.newest, self.rose_at) = (time, now.elapsed);
+        if self.is_recent(time, now) {
+            let age = now.wall.as_millis().saturating_sub(time.as_millis());
+            let delay = Duration::from_millis(age.try_into().unwrap_or(0));
+            (self.pace, self.anchor) = (Pace::Live { delay }, now);
+        } else if is_new {
+            self.pace = Pace::Loading;
+        } else if self.pace == Pace::Unknown {
+            self.pace = Pace::Old;
+        }
+    }
+
+    fn is_recent(&self, time: Time, now: Now) -> bool {
+        let stated = self.settings.max_delay.unwrap_or_default();
+        time > now.wall - RECENT.saturating_add(stated)
+    }
+
+    /// Believes a clock that a test has set.
+    pub(crate) fn trust_clock(&mut self, now: Now) {
+        self.anchor = now;
+    }
+
+    /// The leader may have been away until now. That time was no silence of the producers.
+    pub(crate) fn leader_was_away(&mut self, now: Now) {
+        self.away_until = Some(now.elapsed);
+        (self.quiet_at, self.is_idle) = (None, false);
+    }
+
+    /// Everything that the leader had when it was `asked` is processed.
+    pub(crate) fn confirm_end(&mut self, asked: Now, topic: TopicTime) {
+        let has_passed = |since: Duration, span| asked.elapsed >= since.saturating_add(span);
+        if self.away_until.is_some_and(|at| !has_passed(at, RECOVERY)) {
+            return;
+        }
+        if self.pace == Pace::Loading && has_passed(self.arrived_at, LOADING_PAUSE) {
+            self.pace = Pace::Old;
+        }
+        if topic.live_neighbour.max(Some(topic.newest)) > Some(asked.wall - RECENT) {
+            self.anchor = asked;
+        }
+        let seen = self.seen_delay(asked, topic);
+        let stated = self.settings.max_delay;
+        self.distance = seen.map(|seen| stated.unwrap_or(seen + ALLOWANCE));
+        if let Some((seen, distance)) = seen.zip(self.distance)
+            && has_passed(self.rose_at, QUIET_AFTER)
+        {
+            let since_anchor = asked.elapsed.saturating_sub(self.anchor.elapsed);
+            let mut clock = asked.wall.min(self.anchor.wall + since_anchor);
+            // While producers catch up, the newest event of the topic says how far they are.
+            let is_recovering = self.away_until.is_some_and(|at| !has_passed(at, ALLOWANCE));
+            if topic.is_loading || (is_recovering && stated.is_none()) {
+                clock = clock.min(topic.newest + seen);
+            }
+            if clock > Time::MIN + seen {
+                self.followed = self.followed.max(clock - distance - self.settings.disorder);
+            }
+        }
+        self.quiet_at = has_passed(self.arrived_at, QUIET_AFTER).then_some(asked.elapsed);
+        let may_idle = self.distance.is_none() || matches!(self.writers, Writers::Decide(_));
+        let idle_after = self.settings.idle_after.filter(|_| may_idle);
+        self.is_idle = self.quiet_at.is_some()
+            && idle_after.is_some_and(|span| has_passed(self.arrived_at, span));
+    }
+
+    /// The delay with which its producers deliver, if they are known to be at the present.
+    fn seen_delay(&self, asked: Now, topic: TopicTime) -> Option<Duration> {
+        let stated = self.settings.max_delay;
+        match (self.pace, topic.live) {
+            _ if stated == Some(Duration::MAX) => None,
+            _ if self.settings.is_stamped => Some(Duration::ZERO),
+            (Pace::Loading, _) => None,
+            (Pace::Live { delay }, _) | (_, Some((_, delay))) => Some(delay),
+            // A topic that is rarely written, beside one that is live. An empty one may yet get its
+            // history.
+            _ => {
+                let is_rare =
+                    topic.newest > Time::MIN && asked.elapsed >= self.arrived_at + ALLOWANCE;
+                let follows = topic.live_neighbour.is_some()
+                    && !topic.is_loading
+                    && (is_rare || stated.is_some());
+                follows.then_some(Duration::ZERO)
+            }
+        }
+    }
+
+    pub(crate) fn writers_reached(&mut self, watermark: Time) {
+        if let Writers::Limit(known) | Writers::Decide(known) = &mut self.writers
+            && watermark > Time::MIN
+        {
+            *known = (watermark - self.settings.disorder).max(*known);
+        }
+    }
+
+    fn is_quiet(&self, now: Now) -> bool {
+        self.quiet_at
+            .is_some_and(|at| now.elapsed <= at + CONFIRMATION_LASTS)
+    }
+
+    #[inline]
+    pub(crate) fn bounds(&self, now: Now) -> Bounds {
+        let own = self.watermark.max(self.followed);
+        let watermark = match self.writers {
+            Writers::None => own,
+            Writers::Limit(limit) => own.min(limit),
+            Writers::Decide(watermark) => watermark,
+        };
+        Bounds::of(watermark, self.is_idle && self.is_quiet(now))
+    }
+
+    pub(crate) fn hold_reason(&self, now: Now) -> HoldReason {
+        match self.wait(now) {
+            Some(Wait::FirstEvent | Wait::MoreHistory) => HoldReason::NoRecentEvents,
+            _ if !self.is_quiet(now) && now.elapsed > self.arrived_at + CONFIRMATION_LASTS => {
+                HoldReason::Unconfirmed
+            }
+            _ => HoldReason::Oldest,
+        }
+    }
+
+    pub(crate) fn wait(&self, now: Now) -> Option<Wait> {
+        match (self.writers, self.distance) {
+            (Writers::Decide(_), _) => Some(Wait::Writers),
+            (Writers::Limit(limit), _) if limit < self.watermark.max(self.followed) => {
+                Some(Wait::Writers)
+            }
+            _ if !self.is_quiet(now) => None,
+            (_, Some(distance)) => {
+                let is_guessed = self.settings.max_delay.is_none();
+                is_guessed.then_some(Wait::Delay(distance))
+            }
+            _ if self.pace == Pace::Unknown => Some(Wait::FirstEvent),
+            _ => Some(Wait::MoreHistory),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn second(second: u64) -> Now {
+        let elapsed = Duration::from_secs(second);
+        Now {
+            wall: Time::from_millis(0) + elapsed,
+            elapsed,
+        }
+    }
+
+    fn partition(settings: TimeSettings) -> PartitionTime {
+        let settings = TimeSettings {
+            disorder: Duration::ZERO,
+            ..settings
+        };
+        let start = (Time::MIN, Pace::Unknown);
+        PartitionTime::new(settings, start, Writers::None, second(0))
+    }
+
+    /// With an event of second 0, which has arrived at once.
+    fn live() -> (PartitionTime, TopicTime) {
+        let (mut partition, mut topic) = (partition(TimeSettings::default()), TopicTime::UNKNOWN);
+        partition.observe(second(0).wall, true, second(0));
+        topic.add_partition(partition.newest, partition.pace);
+        (partition, topic)
+    }
+
+    #[test]
+    fn a_partition_is_idle_only_while_its_leader_confirms_it() {
+        let mut partition = partition(TimeSettings {
+            idle_after: Some(Duration::from_secs(1)),
+            ..TimeSettings::default()
+        });
+        partition.confirm_end(second(0), TopicTime::UNKNOWN);
+        assert!(!partition.bounds(second(2)).is_idle());
+        partition.confirm_end(second(2), TopicTime::UNKNOWN);
+        assert!(partition.bounds(second(2)).is_idle());
+        assert!(!partition.bounds(second(9)).is_idle());
+        assert_eq!(partition.hold_reason(second(9)), HoldReason::Unconfirmed);
+    }
+
+    #[test]
+    fn an_outage_does_not_count_as_silence() {
+        let (mut partition, topic) = live();
+        partition.leader_was_away(second(100));
+        partition.confirm_end(second(129), topic);
+        assert_eq!(partition.bounds(second(129)).watermark(), second(0).wall);
+        partition.confirm_end(second(130), topic);
+        assert_eq!(partition.bounds(second(130)).watermark(), second(100).wall);
+    }
+
+    #[test]
+    fn time_follows_the_clock_only_up_to_the_last_confirmation() {
+        let (mut partition, topic) = live();
+        partition.confirm_end(second(35), topic);
+        assert_eq!(partition.bounds(second(37)).watermark(), second(5).wall);
+    }
+
+    #[test]
+    fn a_clock_that_jumps_ahead_is_not_followed() {
+        let (mut partition, topic) = live();
+        let jumped = Now {
+            wall: second(3600).wall,
+            ..second(40)
+        };
+        partition.confirm_end(jumped, topic);
+        assert_eq!(partition.bounds(jumped).watermark(), second(10).wall);
+    }
+}

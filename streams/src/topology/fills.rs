@@ -1,0 +1,151 @@
+//! Finds the steps that an upgrade adds and that need what the app has read already, and the steps
+//! that lead old records to them.
+//!
+//! A lookup takes its rows directly. Each other such step gets moved topics of its own, and so a
+//! stage whose time begins with the history.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_streams_plan as stored;
+
+use super::needs::sources;
+use super::planner::Placed;
+use super::{Node, Rows};
+
+/// What a step does while its task fills new steps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FillRole {
+    Run,
+    /// A lookup takes the rows, and no events.
+    TakeRows,
+    /// An aggregate gives the rows that it has, and takes nothing.
+    GiveRows,
+}
+
+impl FillRole {
+    pub(crate) fn takes(self, input: usize) -> bool {
+        self == Self::Run || (self == Self::TakeRows && input == 1)
+    }
+}
+
+pub(super) fn is_lookup(node: &Node) -> bool {
+    matches!(node.rows, Rows::LooksUp | Rows::LooksUpVersions) && !node.wants_history
+}
+
+/// The new steps that need old records. Those before a step that wants history want it too.
+pub(super) fn wanting(nodes: &mut [Node], old: &stored::Plan) -> BTreeSet<String> {
+    let is_new = |node: &Node| node.is_keyed && !old.state.contains_key(&node.name);
+    let mut wanted = vec![false; nodes.len()];
+    for (index, node) in nodes.iter_mut().enumerate().rev() {
+        // A step that an earlier upgrade has filled must plan as it did then.
+        let was_filled = old.fills.iter().any(|fill| fill.steps.contains(&node.name));
+        node.wants_history |= wanted[index] && (is_new(node) || was_filled);
+        if node.wants_history || (wanted[index] && !node.is_keyed) {
+            node.inputs
+                .iter()
+                .for_each(|it| wanted[it.from.node] = true);
+        }
+    }
+    // Whether the app has read something that a node stems from.
+    let mut has_past: Vec<bool> = Vec::new();
+    let mut steps = BTreeSet::new();
+    for node in nodes.iter() {
+        let mut inputs = node.inputs.iter().map(|edge| has_past[edge.from.node]);
+        let is_wanting = match node.reading() {
+            None if is_lookup(node) => {
+                let is_used = old.state.get(&node.name).is_some_and(|it| it.is_used);
+                !is_used && inputs.clone().nth(1) == Some(true)
+            }
+            None if node.wants_history || node.rows == Rows::Derives => {
+                is_new(node) && inputs.clone().any(|has| has)
+            }
+            _ => false,
+        };
+        steps.extend(is_wanting.then(|| node.name.clone()));
+        let own = match node.reading() {
+            Some(reading) => old.input(&reading.topic.name).is_some(),
+            None if is_new(node) && node.rows == Rows::Aggregates && !is_wanting => false,
+            None => inputs.any(|has| has),
+        };
+        has_past.push(own);
+    }
+    steps
+}
+
+/// The names of the steps with state and of the moved topics that `old` does not have.
+pub(super) fn added(placed: &[Placed], old: &stored::Plan) -> BTreeSet<String> {
+    let names = placed.iter().filter_map(|Placed { node, .. }| {
+        let moved = node.target.as_ref().filter(|_| node.is_move);
+        let topic = moved.filter(|topic| old.input(&topic.name).is_none());
+        let step = (node.is_keyed && !old.state.contains_key(&node.name)).then_some(&node.name);
+        topic.map(|topic| topic.name.to_string()).or(step.cloned())
+    });
+    names.collect()
+}
+
+/// The part of each node in a fill.
+pub(super) struct Route<'a> {
+    placed: &'a [Placed],
+    fill: &'a stored::Fill,
+    pub(super) roles: BTreeMap<usize, FillRole>,
+    /// The steps that old records cannot reach, each with the reason.
+    pub(super) blocked: Vec<(&'a Node, String)>,
+}
+
+impl<'a> Route<'a> {
+    pub(super) fn new(placed: &'a [Placed], fill: &'a stored::Fill) -> Self {
+        let mut route = Self {
+            placed,
+            fill,
+            roles: BTreeMap::new(),
+            blocked: Vec::new(),
+        };
+        for (index, Placed { node, .. }) in placed.iter().enumerate() {
+            if !node.is_keyed || !fill.steps.contains(&node.name) {
+                continue;
+            }
+            let skipped = usize::from(is_lookup(node));
+            let mut runs = false;
+            for (_, source) in sources(placed, index).into_iter().skip(skipped) {
+                match route.lead_through(source) {
+                    Ok(is_filled) => runs |= is_filled,
+                    Err(reason) => route.blocked.push((node, reason)),
+                }
+            }
+            if runs && is_lookup(node) {
+                route.roles.insert(index, FillRole::TakeRows);
+            }
+        }
+        route
+    }
+
+    /// Lets old records come out of a node. Returns whether its stage has to fill for that.
+    fn lead_through(&mut self, index: usize) -> Result<bool, String> {
+        let (node, added) = (&self.placed[index].node, &self.fill.added);
+        if let Some(reading) = node.reading().filter(|it| it.moved_format.is_some()) {
+            let topic = &*reading.topic.name;
+            if !added.contains(topic) {
+                return Err(format!("its events have passed {topic}, which keeps none"));
+            }
+            return self.lead_through(index - 1).map(|_| false);
+        }
+        let role = match node.rows {
+            _ if !node.is_keyed => FillRole::Run,
+            _ if self.fill.steps.contains(&node.name) => return Ok(false),
+            Rows::Passes => FillRole::Run,
+            _ if added.contains(&node.name) => return Ok(false),
+            Rows::Aggregates => FillRole::GiveRows,
+            _ => return Err(format!("step `{}` before it has seen them", node.name)),
+        };
+        let mut runs = role == FillRole::GiveRows || node.reading().is_some();
+        if role == FillRole::Run {
+            for (_, source) in sources(self.placed, index) {
+                runs |= self.lead_through(source)?;
+            }
+        }
+        if runs {
+            self.roles.insert(index, role);
+        }
+        Ok(runs)
+    }
+}

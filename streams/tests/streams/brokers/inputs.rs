@@ -1,0 +1,123 @@
+//! Topics that are not as an app expects them, or that come while it runs.
+
+use highwater_client::{Record, partition_of_key};
+use highwater_streams::{App, Compression, TableReader, Topic, at};
+
+use super::{Cluster, app, runs, until, word_count};
+use crate::fixture::{patient, text};
+
+fn counting(input: &Topic<String, String>) -> App {
+    let app = app();
+    app.stream(input).count().to(&Topic::json("out"));
+    app
+}
+
+async fn send_at(cluster: &Cluster, key: &str, partition: u32) {
+    let record = Record::to("in").partition(partition).key(key).value("v");
+    cluster.producer.send(record).await.unwrap().await.unwrap();
+}
+
+#[tokio::test]
+async fn misplaced_keys_are_named_and_one_call_moves_them() {
+    for is_repartitioned in [false, true] {
+        let cluster = Cluster::new(2).await;
+        send_at(&cluster, "a", 0).await;
+        send_at(&cluster, "a", 1).await;
+        if is_repartitioned {
+            cluster.run(counting(&text("in").repartition())).await;
+            assert_eq!(cluster.shown("out").await, "a=2");
+            continue;
+        }
+        let mut copy = cluster.start(counting(&text("in"))).await;
+        until(&mut copy, |status| {
+            status.misplaced == 1
+                && status
+                    .notes
+                    .iter()
+                    .any(|it| it.contains("Topic::repartition"))
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_topic_that_grows_under_a_running_count_changes_no_count() {
+    let cluster = Cluster::new(2).await;
+    let keys = Vec::from_iter((0..30).map(|key| key.to_string()));
+    let mut copy = cluster.start(counting(&text("in"))).await;
+    for partitions in [2, 3] {
+        for key in &keys {
+            send_at(&cluster, key, partition_of_key(key.as_bytes(), partitions)).await;
+        }
+        until(&mut copy, |it| {
+            it.summary.records == 30 * u64::from(partitions - 1)
+        })
+        .await;
+        if partitions == 2 {
+            cluster
+                .client
+                .admin()
+                .add_partitions("in", 3)
+                .await
+                .unwrap();
+        }
+    }
+    copy.stop().await.unwrap();
+    cluster.run(counting(&text("in"))).await;
+    let counts = cluster.table("out").await;
+    assert_eq!(
+        counts,
+        keys.into_iter().map(|key| (key, "2".to_owned())).collect()
+    );
+}
+
+#[tokio::test]
+async fn a_topic_that_matches_is_read_when_it_comes_and_chosen_ones_are_created() {
+    let (cluster, app) = (Cluster::new(1).await, app());
+    (app.stream(&text("in*"))).to_each(&text("o*"), |_, value| value.clone());
+    let mut copy = cluster.start(app).await;
+    until(&mut copy, runs(1)).await;
+    // The app does not know this topic, and would take it to have one partition.
+    cluster.create("out", 3).await;
+    cluster.send_to("in", "a", "other", at("10:00")).await;
+    cluster.create("in-2", 2).await;
+    cluster.send_to("in-2", "b", "out", at("10:00")).await;
+    cluster.await_output("b=out").await;
+    copy.stop().await.unwrap();
+    assert_eq!(
+        cluster.records("out").await[0].partition,
+        partition_of_key(b"b", 3)
+    );
+    assert_eq!(cluster.shown("other").await, "a=other");
+}
+
+#[tokio::test]
+async fn a_table_is_written_compacted_and_can_be_read_while_the_app_runs() {
+    let cluster = Cluster::new(3).await;
+    let mut copy = cluster
+        .start(word_count(app().compression(Compression::Lz4)))
+        .await;
+    let out = cluster.client.admin().topic("out").await.unwrap();
+    assert_eq!(out.configs["cleanup.policy"], "compact");
+    let counts = Topic::<String, u64>::json("out");
+    let counts = TableReader::open(&cluster.client, &counts).await.unwrap();
+    assert_eq!(counts.get(&"a".into()).await.unwrap(), None);
+    for (count, shown) in [(1, "a=1 b=1"), (2, "a=2 b=2")] {
+        cluster.send(&["a b"]).await;
+        cluster.await_output(shown).await;
+        assert_eq!(counts.get(&"a".into()).await.unwrap(), Some(count));
+    }
+    let mut rows = counts.rows().await.unwrap();
+    rows.sort();
+    assert_eq!(rows, [("a".to_owned(), 2), ("b".to_owned(), 2)]);
+    until(&mut copy, |status| status.summary.records == 2).await;
+}
+
+#[tokio::test]
+async fn an_empty_partition_that_holds_time_back_is_named_with_the_setting() {
+    let (cluster, app) = (Cluster::new(1).await, app());
+    app.stream(&patient("in")).sort_by_time();
+    let mut copy = cluster.start(app).await;
+    let is_advice = |it: &String| it.contains("in/0 has had no event") && it.contains("idle_after");
+    until(&mut copy, |status| status.notes.iter().any(is_advice)).await;
+}
