@@ -2,11 +2,14 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod arrivals;
 mod brokers;
 mod examples;
 mod fixture;
 mod joins;
+mod lookups;
 mod mistakes;
+mod operators;
 mod patterns;
 mod pictures;
 #[path = "../../examples/support/mod.rs"]
@@ -16,3 +19,4 @@ mod tables;
 mod time;
 mod timeline;
 mod topics;
+mod waiting;

@@ -1,0 +1,124 @@
+//! Which row an event finds.
+
+use std::collections::BTreeMap;
+
+use highwater_streams::{App, Topic, at};
+use rand::prelude::*;
+
+use crate::fixture::{Fixture, minutes, seconds, text};
+
+/// Rows and events are there before the app starts. A value is its key and its second.
+fn look_up(seed: u64, is_loaded_first: bool) {
+    let mut chance = StdRng::seed_from_u64(seed);
+    let [events, mut rows] = ["events", "rows"]
+        .map(|name| Topic::<u8, (u8, u64)>::json(name).partitions(chance.random_range(1..4)));
+    if is_loaded_first {
+        rows = rows.load_first();
+    }
+    let (app, out, is_rekeyed) = (App::new("app"), Topic::json("out"), chance.random());
+    let mut stream = app.stream(&events);
+    if is_rekeyed {
+        stream = stream.key_by(|(key, _)| *key);
+    }
+    let pair = |(_, event): (u8, u64), row: Option<&(u8, u64)>| Some((event, row.map(|it| it.1)));
+    stream.with_table(&app.table(&rows), pair).to(&out);
+    let driver = app.test();
+    let (mut current, mut expected) = (BTreeMap::new(), Vec::new());
+    for second in 0..60 {
+        let (key, time) = (chance.random_range(0..6), at("10:00") + seconds(second));
+        if chance.random() {
+            driver.input(&rows).send(key, (key, second), time);
+            current.insert(key, second);
+        } else {
+            let first_key = if is_rekeyed { chance.random() } else { key };
+            driver.input(&events).send(first_key, (key, second), time);
+            expected.push((key, (second, current.get(&key).copied())));
+        }
+    }
+    for (key, (_, row)) in expected.iter_mut().filter(|_| is_loaded_first) {
+        *row = current.get(key).copied();
+    }
+    driver.crash();
+    let mut found = driver.output(&out).take();
+    found.sort_by_key(|(_, (second, _))| *second);
+    assert_eq!(found, expected, "seed {seed}");
+}
+
+#[test]
+fn an_event_finds_the_row_of_its_time_with_any_number_of_partitions() {
+    (0..100).for_each(|seed| look_up(seed, false));
+}
+
+#[test]
+fn an_event_finds_the_newest_row_of_a_table_that_is_loaded_first() {
+    (0..100).for_each(|seed| look_up(seed, true));
+}
+
+#[test]
+fn a_delete_does_not_hold_back_the_rows_behind_it() {
+    let rows = text("rows").event_time(|row| at(row));
+    let test = Fixture::of(|app| {
+        (app.stream(&text("in"))).with_table(&app.table(&rows), |_, row| row.cloned())
+    });
+    let input = test.driver.input(&rows);
+    input.send("k".into(), "09:00:00".into(), at("20:00"));
+    input.delete("other".into(), at("20:00"));
+    input.send("k".into(), "09:00:01".into(), at("20:00"));
+    test.send("x", "09:01");
+    test.driver.crash();
+    assert_eq!(test.take(), ["09:00:01"]);
+}
+
+#[test]
+fn a_row_that_has_expired_is_not_found() {
+    let test = Fixture::of(|app| {
+        let rows = app.table(&text("rows")).expire_after(minutes(5));
+        (app.stream(&text("in"))).with_table(&rows, |_, row| Some(row.is_some()))
+    });
+    test.send_to("rows", "k", "row", "10:00");
+    for (time, is_found) in [("10:04", true), ("10:06", false)] {
+        test.driver.advance_clock(minutes(3));
+        test.restart();
+        test.send("x", time);
+        assert_eq!(test.take(), [is_found]);
+    }
+}
+
+/// Orders name their customer. Both change at random, and the joined table follows.
+#[test]
+fn a_join_on_a_foreign_key_follows_both_tables() {
+    for seed in 0..30 {
+        let mut chance = StdRng::seed_from_u64(seed);
+        let topics = ["orders", "customers"].map(Topic::<u8, u8>::json);
+        let (app, out) = (App::new("app"), Topic::json("out"));
+        let [orders, customers] = topics.each_ref().map(|topic| app.table(topic));
+        let joined = orders.join_on(&customers, |customer| *customer, |_, name| name.copied());
+        joined.to(&out);
+        let driver = app.test().partitions(3);
+        let mut tables = [BTreeMap::new(), BTreeMap::new()];
+        for _ in 0..80 {
+            let (side, key) = (chance.random_range(0..2), chance.random_range(0..5));
+            let input = driver.input(&topics[side]);
+            if chance.random_ratio(1, 4) {
+                input.delete(key, at("10:00"));
+                tables[side].remove(&key);
+            } else {
+                let value = chance.random_range(0..5);
+                input.send(key, value, at("10:00"));
+                tables[side].insert(key, value);
+            }
+            match chance.random_range(0..12) {
+                0 => driver.crash(),
+                1 => driver.commit(),
+                _ => {}
+            }
+        }
+        let mut found = BTreeMap::from_iter(driver.output(&out).take_changes());
+        found.retain(|_, row| row.is_some());
+        let expected = tables[0]
+            .iter()
+            .map(|(order, of)| (*order, tables[1].get(of).copied()));
+        let expected = expected.filter(|(_, name)| name.is_some());
+        assert_eq!(found, expected.collect(), "seed {seed}");
+    }
+}
