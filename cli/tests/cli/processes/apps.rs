@@ -1,6 +1,7 @@
 //! `highwater app`, on an app that runs in this process.
 
 mod replay;
+mod savepoints;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

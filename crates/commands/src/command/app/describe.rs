@@ -3,8 +3,8 @@
 use clap::Args;
 use highwater_client::age::{since, span};
 use highwater_diagnosis::now_ms;
-use highwater_streams_plan::{Stage, TaskStatus};
-use highwater_terminal::{Summary, Table, human_bytes};
+use highwater_streams_plan::{Stage, TaskReport, TaskStatus};
+use highwater_terminal::{Summary, Table, human_bytes, visible};
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -25,7 +25,7 @@ struct Described {
     app: String,
     copies: Vec<String>,
     stages: Vec<Stage>,
-    tasks: Vec<TaskStatus>,
+    tasks: Vec<TaskReport>,
     /// Steps that the program has dropped, and whose state is kept.
     unused_state: Vec<String>,
 }
@@ -83,7 +83,16 @@ fn text(app: &Described, now_ms: i64) -> String {
         "WATERMARK",
         "HELD BY",
     ]);
-    for task in &app.tasks {
+    let mut notes = String::new();
+    for TaskReport {
+        status: task,
+        notes: own,
+    } in &app.tasks
+    {
+        for note in own {
+            let note = format!("{}/{}: {note}", task.stage, task.partition);
+            notes.extend([&*visible(note.as_bytes()), "\n"]);
+        }
         let owner = if app.copies.contains(&task.owner) {
             &task.owner
         } else {
@@ -99,7 +108,8 @@ fn text(app: &Described, now_ms: i64) -> String {
             &held_by(task),
         ]);
     }
-    format!("{summary}\n{stages}\n{tasks}")
+    let gap = if notes.is_empty() { "" } else { "\n" };
+    format!("{summary}\n{stages}\n{tasks}{gap}{notes}")
 }
 
 fn watermark(task: &TaskStatus) -> String {

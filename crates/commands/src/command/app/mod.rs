@@ -1,4 +1,4 @@
-//! `highwater app`: list, describe, reset, late, dead, delete.
+//! `highwater app`: list, describe, reset, savepoint, restore, late, dead, delete.
 
 mod delete;
 mod describe;
@@ -7,8 +7,12 @@ mod progress;
 mod reach;
 mod replay;
 mod rereading;
+mod rescale;
 mod reset;
+mod restore;
 mod rows;
+mod savepoint;
+mod savepoint_file;
 mod set_aside;
 mod skip;
 mod stored;
@@ -29,6 +33,10 @@ pub(crate) enum Command {
     Describe(describe::Options),
     /// Discard the state of a stopped app, and set where it resumes reading
     Reset(reset::Options),
+    /// Save the state and the offsets of a stopped app in a file
+    Savepoint(savepoint::Options),
+    /// Set a stopped app back to a savepoint, with another number of tasks if you like
+    Restore(restore::Options),
     /// Show the events that came too late
     Late(set_aside::Options),
     /// Show the records that could not be processed, or send them back
@@ -51,6 +59,8 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
         Command::List => list::run(context).await,
         Command::Describe(options) => describe::run(options, context).await,
         Command::Reset(options) => reset::run(options, context).await,
+        Command::Savepoint(options) => savepoint::run(options, context).await,
+        Command::Restore(options) => restore::run(options, context).await,
         Command::Late(options) => set_aside::run(options, topics::late, context).await,
         Command::Dead {
             options,

@@ -134,6 +134,16 @@ async fn reset(
     let offset = |start: &Start| (start.topic.clone(), start.partition, Offset(start.offset));
     let offsets: Vec<_> = starts.iter().map(offset).collect();
     admin.set_group_offsets(&app.name, &offsets).await?;
+    discard_state(client, app, left).await
+}
+
+/// Deletes the topics with an app's state, and leaves only `left` in its plan topic.
+pub(super) async fn discard_state(
+    client: &Client,
+    app: &StoredApp,
+    left: &[(&str, Value)],
+) -> Result<(), Error> {
+    let admin = client.admin().override_owner();
     let kept = [topics::plan, topics::late, topics::dead].map(|topic| topic(&app.name));
     for topic in app
         .topics

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use highwater_client::{Admin, Client, Error, Reason, TopicDescription};
-use highwater_streams_plan::{PLAN_KEY, Plan, TABLES_KEY, TaskStatus, task_key, topics};
+use highwater_streams_plan::{PLAN_KEY, Plan, TABLES_KEY, TaskReport, task_key, topics};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -84,8 +84,8 @@ impl StoredApp {
     }
 
     /// What a task reported last.
-    pub(super) fn status(&self, stage: &str, partition: u32) -> Option<TaskStatus> {
-        TaskStatus::deserialize(self.records.get(&task_key(stage, partition))?).ok()
+    pub(super) fn status(&self, stage: &str, partition: u32) -> Option<TaskReport> {
+        TaskReport::deserialize(self.records.get(&task_key(stage, partition))?).ok()
     }
 
     /// One of the topics that it owns.

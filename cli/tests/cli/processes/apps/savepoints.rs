@@ -1,0 +1,209 @@
+//! `highwater app savepoint` and `restore`.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use highwater_client::{Client, Record};
+use highwater_kit::until;
+use highwater_streams::{App, Backend, TableReader, Topic, Tumbling, Within, at};
+use serde_json::Value;
+
+use super::super::{client, run};
+use crate::support::DevBroker;
+
+const KEYS: u64 = 12;
+/// A savepoint of [`app`] with `step` 1 after the first ten rounds, in version 1 of the file.
+const GOLDEN: &str = include_str!("savepoint-1.jsonl");
+
+/// A total, a window behind a moved topic, and a join. A bad release has another `step` than 1.
+fn app(step: u64) -> App {
+    let app = App::new("sums").workers(1).state(Backend::Memory);
+    let input = Topic::<u64, u64>::json("in").idle_after(Duration::from_secs(1));
+    let events = app.stream(&input);
+    let total = events.fold(0, move |total, _| *total += step);
+    total.to(&Topic::json("total"));
+    let moved = events.rekey(|key, _| *key);
+    let hours = moved.window(Tumbling::of(Duration::from_hours(1))).count();
+    hours.map(|hour| hour.value).to(&Topic::json("hours"));
+    let pairs = moved.join(&moved, Within::after(Duration::from_hours(1)));
+    pairs.inner(|_, _| ()).count().to(&Topic::json("pairs"));
+    app
+}
+
+struct Scene {
+    broker: DevBroker,
+    client: Client,
+    folder: tempfile::TempDir,
+}
+
+impl Scene {
+    async fn new() -> Self {
+        let broker = DevBroker::ephemeral();
+        run(broker.address(), &["topic", "create", "in", "-p", "2"]);
+        let scene = Self {
+            client: Client::connect(broker.address()).await.unwrap(),
+            folder: tempfile::tempdir().unwrap(),
+            broker,
+        };
+        scene.send(0..10).await;
+        scene
+    }
+
+    async fn send(&self, rounds: Range<u64>) {
+        let producer = self.client.producer().build().unwrap();
+        for (round, key) in rounds.flat_map(|round| (0..KEYS).map(move |key| (round, key))) {
+            let (key, time) = (key.to_string(), at("10:00") + Duration::from_secs(round));
+            let record = Record::to("in").key(&key).value("1");
+            drop(
+                producer
+                    .send(record.timestamp_ms(time.as_millis()))
+                    .await
+                    .unwrap(),
+            );
+        }
+        producer.close().await.unwrap();
+    }
+
+    /// Stops the app as soon as it has read the input, so that events are still on their way.
+    async fn read(&self, app: App, rounds: u64) {
+        let copy = app.start(&self.client).await.unwrap();
+        let has_read = async || copy.status().summary.records == rounds * KEYS;
+        until("the app reads its input", has_read).await;
+        copy.stop().await.unwrap();
+    }
+
+    fn file(&self, name: &str) -> String {
+        self.folder.path().join(name).display().to_string()
+    }
+
+    fn refusal(&self, words: &[&str]) -> String {
+        let output = client(self.broker.address(), words).output().unwrap();
+        assert!(!output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    }
+
+    async fn assert_twenty_rounds(&self) {
+        let summary = app(1).run_to_end_on(&self.client).await.unwrap();
+        assert_eq!((summary.records, summary.late), (10 * KEYS, 0));
+        for (topic, value) in [("total", 20), ("hours", 20), ("pairs", 210)] {
+            let table = Topic::<u64, u64>::json(topic);
+            let table = TableReader::open(&self.client, &table).await.unwrap();
+            let expected = BTreeMap::from_iter((0..KEYS).map(|key| (key, value)));
+            assert_eq!(
+                BTreeMap::from_iter(table.rows().await.unwrap()),
+                expected,
+                "{topic}"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_savepoint_undoes_a_bad_release_and_changes_the_number_of_tasks() {
+    let scene = Scene::new().await;
+    let (address, file) = (scene.broker.address(), scene.file("saved"));
+    scene.read(app(1), 10).await;
+    run(address, &["app", "savepoint", "sums", &file]);
+    scene.send(10..20).await;
+    scene.read(app(1000), 10).await;
+    for tasks in ["2", "5", "1"] {
+        run(
+            address,
+            &["app", "restore", "sums", &file, "--tasks", tasks],
+        );
+        scene.assert_twenty_rounds().await;
+        let described = run(address, &["app", "describe", "sums", "--format", "json"]);
+        let described: Value = serde_json::from_slice(&described.stdout).unwrap();
+        let mut stages = described["stages"].as_array().unwrap().iter();
+        let total = stages.find(|stage| stage["name"] == "fold").unwrap();
+        assert_eq!(total["tasks"].to_string(), tasks);
+    }
+    run(address, &["app", "delete", "sums"]);
+    run(address, &["app", "restore", "sums", &file]);
+    scene.assert_twenty_rounds().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_savepoint_that_does_not_fit_changes_nothing() {
+    let scene = Scene::new().await;
+    let (address, file, other) = (
+        scene.broker.address(),
+        scene.file("saved"),
+        scene.file("other"),
+    );
+    scene.read(app(1), 10).await;
+    run(address, &["app", "savepoint", "sums", &file]);
+    assert!(
+        scene
+            .refusal(&["app", "savepoint", "sums", &file])
+            .contains("exists")
+    );
+    assert!(
+        scene
+            .refusal(&["app", "restore", "else", &file])
+            .contains(r#"is of app "sums""#)
+    );
+    let text = std::fs::read_to_string(&file).unwrap();
+    for (changed, reason) in [
+        (
+            text[..text.trim_end().rfind('\n').unwrap()].to_owned(),
+            "its end is missing",
+        ),
+        (
+            text.replacen(r#""partition":0"#, r#""partition":1"#, 1),
+            "its checksum is wrong",
+        ),
+        ("words".to_owned(), "it is no savepoint"),
+    ] {
+        std::fs::write(&other, changed).unwrap();
+        let refusal = scene.refusal(&["app", "restore", "sums", &other]);
+        assert!(refusal.contains(reason), "{refusal}");
+    }
+    scene.send(10..20).await;
+    scene.assert_twenty_rounds().await;
+    scene
+        .client
+        .admin()
+        .trim_partition("in", 0, None)
+        .await
+        .unwrap();
+    let refusal = scene.refusal(&["app", "restore", "sums", &file]);
+    assert!(refusal.contains("in/0 no longer has offset"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_savepoint_of_version_1_is_restored() {
+    let scene = Scene::new().await;
+    let file = scene.file("golden");
+    // The input of this broker has another id, which the checksum covers.
+    let id = scene
+        .client
+        .admin()
+        .topic("in")
+        .await
+        .unwrap()
+        .id
+        .to_string();
+    let mut lines = Vec::from_iter(GOLDEN.lines().map(String::from));
+    let head: Value = serde_json::from_str(&lines[0]).unwrap();
+    let saved_id = head["plan"]["stages"][0]["inputs"][0]["id"]
+        .as_str()
+        .unwrap();
+    let end = |lines: &[String]| {
+        format!(
+            r#"{{"crc32":{}}}"#,
+            crc32fast::hash(lines.concat().as_bytes())
+        )
+    };
+    assert_eq!(lines.pop(), Some(end(&lines)));
+    lines[0] = lines[0].replace(saved_id, &id);
+    lines.push(end(&lines));
+    std::fs::write(&file, lines.join("\r\n")).unwrap();
+    scene.send(10..20).await;
+    run(
+        scene.broker.address(),
+        &["app", "restore", "sums", &file, "--tasks", "3"],
+    );
+    scene.assert_twenty_rounds().await;
+}

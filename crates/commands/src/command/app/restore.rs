@@ -1,0 +1,234 @@
+//! `highwater app restore`
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use clap::Args;
+use highwater_client::{
+    Admin, Client, Error, Header, NewTopic, Offset, OffsetCommit, Producer, Record, TopicPartition,
+};
+use highwater_streams_plan::{PLAN_KEY, Plan, RESTORING, topics};
+use serde_json::json;
+
+use super::rereading::{REREADINGS_KEY, Reread, Rereading};
+use super::rescale::Rescaling;
+use super::reset::discard_state;
+use super::savepoint_file::{Head, Reader, SavedRecord, SavedTopic};
+use super::stored::{StoredApp, or_no_group};
+use crate::confirm::Consent;
+use crate::context::CommandContext;
+use crate::explain::explain;
+use crate::failure::Failure;
+
+/// The `max.message.bytes` of an app's topics.
+const MAX_BATCH_BYTES: usize = 8 << 20;
+
+/// Options of `highwater app restore`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Results that the app has written stay, and those after the savepoint are \
+                        written again. If the command fails, run it again."
+)]
+pub(crate) struct Options {
+    /// Name of the app
+    app: String,
+
+    /// A file that `app savepoint` has written
+    file: PathBuf,
+
+    /// Spread the state of each stage over this many tasks
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=4096))]
+    tasks: Option<u32>,
+
+    #[command(flatten)]
+    consent: Consent,
+}
+
+pub(super) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
+    let (what, path) = (
+        format!("cannot restore app \"{}\"", options.app),
+        &options.file,
+    );
+    let unreadable = |error| Failure::new(&what, format!("{}: {error}", path.display()));
+    // Nothing is changed before the whole file has been read once.
+    let (mut head, mut file) = Reader::open(path).map_err(unreadable)?;
+    let mut written = BTreeSet::new();
+    while let Some(record) = file.record().map_err(unreadable)? {
+        written.insert(record.topic);
+    }
+    check_names(&head, written, &options.app).map_err(|why| Failure::new(&what, why))?;
+    let rescaling = options.tasks.map(|tasks| Rescaling::new(&mut head, tasks));
+    let mut rescaling = rescaling.transpose().map_err(|why| {
+        Failure::new(&what, why).remedy("start the rebuilt app once, and make a new savepoint")
+    })?;
+    let client = context.connect(&what).await?;
+    let found = StoredApp::find(&client, &head.app).await;
+    let app = found.map_err(|error| explain(&what, &error))?;
+    app.as_ref()
+        .map_or(Ok(()), |it| it.require_stopped(&what))?;
+    let inputs = check_inputs(&client.admin(), &head, &what).await?;
+    let deed = format!("replace the state of app {}", head.app);
+    options.consent.ask_of_cluster(context, &what, &deed)?;
+
+    let failure = |error| explain(&what, &error).remedy("run the command again");
+    let producer = client.producer().max_batch_bytes(MAX_BATCH_BYTES);
+    let producer = producer.override_owner().build().map_err(failure)?;
+    let cleared = clear(&client, &producer, app, &head, inputs).await;
+    cleared.map_err(failure)?;
+    let (_, mut file) = Reader::open(path).map_err(unreadable)?;
+    while let Some(record) = file.record().map_err(unreadable)? {
+        let record = match &mut rescaling {
+            Some(rescaling) => rescaling.place(record),
+            None => Some(record),
+        };
+        send(&producer, record).await.map_err(failure)?;
+    }
+    let last = rescaling.map(Rescaling::finish).unwrap_or_default();
+    send(&producer, last).await.map_err(failure)?;
+    finish(&client, &producer, &head).await.map_err(failure)?;
+    context.answer(
+        || format!("restored app {}\n", head.app),
+        || json!({ "app": head.app, "stages": head.plan.stages }),
+    )
+}
+
+/// The command overrides owners, so a file must not lead it to topics of others.
+fn check_names(head: &Head, mut written: BTreeSet<String>, app: &str) -> Result<(), String> {
+    written.retain(|name| head.topics.iter().all(|topic| topic.name != *name));
+    let is_own = |topic: &SavedTopic| {
+        topic.name.starts_with(&format!("{app}-"))
+            && topic.configs.get("owner").is_some_and(|owner| owner == app)
+    };
+    if head.app != app {
+        Err(format!("the savepoint is of app {:?}", head.app))
+    } else if !head.topics.iter().all(is_own) || !written.is_empty() {
+        Err("the savepoint has topics that are not the app's".to_owned())
+    } else {
+        Ok(())
+    }
+}
+
+/// Checks that the inputs still have what the app reads next. Returns where that is.
+async fn check_inputs(
+    admin: &Admin,
+    head: &Head,
+    what: &str,
+) -> Result<BTreeMap<String, Reread>, Failure> {
+    let refusal = |why: String| {
+        Failure::new(what, format!("{why}; nothing was done"))
+            .remedy("use a newer savepoint, or: highwater app reset")
+    };
+    let mut inputs = BTreeMap::new();
+    let planned = head.plan.stages.iter().flat_map(|stage| &stage.inputs);
+    for input in planned.filter(|input| input.moved_format.is_none()) {
+        let (name, topic) = (&input.topic, admin.topic(&input.topic).await);
+        let topic = topic.map_err(|error| explain(what, &error))?;
+        if topic.id.to_string() != input.id {
+            return Err(refusal(format!(
+                "its input {name} is another topic of that name"
+            )));
+        }
+        let mut offsets = Vec::new();
+        for held in &topic.partitions {
+            let mut saved = head.offsets.iter();
+            let saved = saved.find(|it| it.topic == *name && it.partition == held.partition);
+            let offset = saved.map_or(held.start.0, |saved| saved.offset);
+            if !(held.start.0..=held.end.0).contains(&offset) {
+                let place = format!("{name}/{}", held.partition);
+                return Err(refusal(format!("{place} no longer has offset {offset}")));
+            }
+            offsets.push(offset);
+        }
+        inputs.insert(name.clone(), (input.id.clone(), offsets));
+    }
+    Ok(inputs)
+}
+
+/// Leaves the app with empty topics, no offsets, and a plan on which no program starts.
+async fn clear(
+    client: &Client,
+    producer: &Producer,
+    app: Option<StoredApp>,
+    head: &Head,
+    inputs: BTreeMap<String, Reread>,
+) -> Result<(), Error> {
+    let (admin, plan_topic) = (client.admin().override_owner(), topics::plan(&head.app));
+    let unfinished = Plan {
+        version: RESTORING,
+        ..Plan::default()
+    };
+    let (plans, others): (Vec<_>, Vec<_>) =
+        head.topics.iter().partition(|it| it.name == plan_topic);
+    for topic in plans.into_iter().filter(|_| app.is_none()) {
+        admin.create_topic(new_topic(topic)).await?;
+    }
+    write_plan(producer, &head.app, &unfinished).await?;
+    // This fails if a copy has started meanwhile.
+    or_no_group(admin.delete_group(&head.app).await)?;
+    if let Some(app) = app {
+        let rereadings = Rereading::after_reset(&app, &head.plan, inputs, true);
+        let left = [
+            (PLAN_KEY, json!(unfinished)),
+            (REREADINGS_KEY, json!(rereadings)),
+        ];
+        discard_state(client, &app, &left).await?;
+    }
+    for topic in others {
+        admin.create_topic(new_topic(topic)).await?;
+    }
+    Ok(())
+}
+
+fn new_topic(saved: &SavedTopic) -> NewTopic {
+    let topic = NewTopic::new(&saved.name).partitions(saved.partitions);
+    let topic = topic.replication_factor(saved.replication_factor);
+    (saved.configs.iter()).fold(topic, |topic, (name, value)| topic.config(name, value))
+}
+
+async fn send(
+    producer: &Producer,
+    records: impl IntoIterator<Item = SavedRecord>,
+) -> Result<(), Error> {
+    for saved in records {
+        let headers = saved.headers.into_iter().map(|(key, value)| Header {
+            key,
+            value: value.map(|value| value.0.into()),
+        });
+        let headers = Vec::from_iter(headers);
+        let mut record = Record::to(&saved.topic).partition(saved.partition);
+        if let Some(key) = &saved.key {
+            record = record.key(&key.0);
+        }
+        if let Some(value) = &saved.value {
+            record = record.value(&value.0);
+        }
+        drop(producer.send(record.headers(&headers)).await?);
+    }
+    Ok(())
+}
+
+async fn finish(client: &Client, producer: &Producer, head: &Head) -> Result<(), Error> {
+    producer.flush().await?;
+    let offsets = head.offsets.iter().map(|saved| OffsetCommit {
+        partition: TopicPartition {
+            topic: saved.topic.as_str().into(),
+            partition: saved.partition,
+        },
+        offset: Offset(saved.offset),
+        metadata: saved.metadata.clone(),
+    });
+    let offsets = Vec::from_iter(offsets);
+    if !offsets.is_empty() {
+        client
+            .admin()
+            .set_group_commits(&head.app, &offsets)
+            .await?;
+    }
+    write_plan(producer, &head.app, &head.plan).await
+}
+
+async fn write_plan(producer: &Producer, app: &str, plan: &Plan) -> Result<(), Error> {
+    let (topic, json) = (topics::plan(app), json!(plan).to_string());
+    let sending = producer.send(Record::to(&topic).key(PLAN_KEY).value(&json));
+    sending.await?.await.map(drop)
+}

@@ -1,0 +1,169 @@
+//! `highwater app savepoint`
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use clap::Args;
+use highwater_client::{Client, Consumer, Error, GroupCommits, StartOffset, TopicDescription};
+use highwater_streams_plan::{Plan, VERSION, topics};
+use highwater_terminal::counted;
+use serde_json::json;
+
+use super::savepoint_file::{self, Binary, Head, SavedOffset, SavedRecord, SavedTopic, Writer};
+use super::stored::{StoredApp, or_no_group};
+use crate::context::CommandContext;
+use crate::explain::explain;
+use crate::failure::Failure;
+
+/// Options of `highwater app savepoint`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Name of the app
+    app: String,
+
+    /// The file to create
+    file: PathBuf,
+}
+
+pub(super) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
+    let (what, path) = (
+        format!("cannot save app \"{}\"", options.app),
+        &options.file,
+    );
+    let failure = |error| explain(&what, &error);
+    let unwritable = |error| Failure::new(&what, format!("{}: {error}", path.display()));
+    if path.exists() {
+        let why = format!("{} exists", path.display());
+        return Err(Failure::new(&what, why).remedy("name a new file"));
+    }
+    let client = context.connect(&what).await?;
+    let app = StoredApp::get(&client, &options.app, &what).await?;
+    app.require_stopped(&what)?;
+    let plan = app.plan(&what)?;
+    if plan.version != VERSION {
+        let why = "it has not started since a reset, its restore is unfinished, or it is newer \
+                   than this highwater";
+        return Err(Failure::new(&what, why));
+    }
+    let commits = async || or_no_group(client.admin().commits(&app.name).await).map_err(failure);
+    let before = commits().await?;
+    let head = head(&app, plan, &before);
+    let mut file = Writer::beside(path).map_err(unwritable)?;
+    file.line(&head).map_err(unwritable)?;
+    let mut records = 0;
+    for topic in head
+        .topics
+        .iter()
+        .filter(|it| it.name != topics::plan(&app.name))
+    {
+        for partition in 0..topic.partitions {
+            let unread = unread(&client, &topic.name, partition, &before).await;
+            let mut consumer = unread.map_err(failure)?;
+            while let Some(record) = consumer.next_until_end().await.map_err(failure)? {
+                let binary = |bytes: bytes::Bytes| Binary(bytes.into());
+                let saved = SavedRecord {
+                    topic: topic.name.clone(),
+                    partition,
+                    key: record.key.map(binary),
+                    value: record.value.map(binary),
+                    headers: Vec::from_iter(
+                        record.headers.map(|it| (it.key, it.value.map(binary))),
+                    ),
+                };
+                file.line(&saved).map_err(unwritable)?;
+                records += 1;
+            }
+        }
+    }
+    let after = commits().await?;
+    if after.offsets != before.offsets || !after.unstable.is_empty() {
+        return Err(
+            Failure::new(&what, "it has run meanwhile; nothing was saved")
+                .remedy("stop all its copies, and try again"),
+        );
+    }
+    file.finish(path).map_err(unwritable)?;
+    context.answer(
+        || {
+            format!(
+                "saved {} in {}\n",
+                counted(records, "record"),
+                path.display()
+            )
+        },
+        || json!({ "app": app.name, "file": path.display().to_string(), "records": records }),
+    )
+}
+
+fn head(app: &StoredApp, plan: Plan, commits: &GroupCommits) -> Head {
+    let logs = plan.stages.iter().filter_map(|it| it.state_topic.clone());
+    let of_steps = plan
+        .state
+        .values()
+        .map(|it| topics::state(&app.name, &it.stage));
+    let names = BTreeSet::from_iter(logs.chain(of_steps).chain([topics::plan(&app.name)]));
+    let is_moved = |topic: &str| {
+        plan.input(topic)
+            .is_some_and(|it| it.moved_format.is_some())
+    };
+    let offsets = commits.offsets.iter().map(|(of, commit)| SavedOffset {
+        topic: of.topic.to_string(),
+        partition: of.partition,
+        offset: if is_moved(&of.topic) {
+            0
+        } else {
+            commit.offset.0
+        },
+        metadata: commit.metadata.clone(),
+    });
+    let topics = app.topics.iter();
+    let topics = topics.filter(|topic| names.contains(&topic.name) || is_moved(&topic.name));
+    Head {
+        savepoint: savepoint_file::VERSION,
+        app: app.name.clone(),
+        offsets: offsets
+            .filter(|it| plan.input(&it.topic).is_some())
+            .collect(),
+        topics: topics.map(saved_topic).collect(),
+        plan,
+    }
+}
+
+fn saved_topic(topic: &TopicDescription) -> SavedTopic {
+    let mut configs = topic.configs.clone();
+    configs.retain(|name, _| topic.overrides(name));
+    SavedTopic {
+        name: topic.name.clone(),
+        partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
+        replication_factor: topic.replication_factor,
+        configs,
+    }
+}
+
+/// A reader of the records behind the group's offset, once the app's last transaction has ended in
+/// the partition.
+async fn unread(
+    client: &Client,
+    topic: &str,
+    partition: u32,
+    commits: &GroupCommits,
+) -> Result<Consumer, Error> {
+    let admin = client.admin();
+    let end = admin.high_watermark(topic, partition).await?;
+    let stable = || admin.find_offset(topic, partition, StartOffset::Latest);
+    while stable().await?.offset < end {
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
+    let committed = commits
+        .offsets
+        .iter()
+        .find(|(of, _)| of.is(topic, partition));
+    let start = committed.map_or(StartOffset::Earliest, |(_, at)| {
+        StartOffset::at(at.offset.0)
+    });
+    client
+        .consumer()
+        .assign(topic, partition, start)
+        .build()
+        .await
+}
