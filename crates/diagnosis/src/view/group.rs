@@ -12,6 +12,9 @@ use serde::Serialize;
 use crate::age::since;
 use crate::now_ms;
 
+/// Longer than an election. The client would wait a whole request timeout for a missing leader.
+const LEADER_PATIENCE: std::time::Duration = std::time::Duration::from_secs(8);
+
 /// A group in a list.
 #[derive(Debug, Serialize)]
 pub struct Listed {
@@ -180,10 +183,13 @@ async fn partitions(
 
 /// Adds what the partition's leader says.
 async fn measure(admin: &Admin, mut at: Partition) -> Partition {
-    let (start, end) = futures::join!(
+    let asking = futures::future::join(
         admin.find_offset(&at.topic, at.partition, StartOffset::Earliest),
-        admin.find_offset(&at.topic, at.partition, StartOffset::Latest)
+        admin.find_offset(&at.topic, at.partition, StartOffset::Latest),
     );
+    let Ok((start, end)) = tokio::time::timeout(LEADER_PATIENCE, asking).await else {
+        return at;
+    };
     at.end = end.ok().map(|found| found.offset.0);
     let start = start.ok().map(|found| found.offset.0);
     if let (Some(start), Some(end)) = (start.or(at.committed), at.end) {
