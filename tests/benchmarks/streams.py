@@ -1,4 +1,4 @@
-"""Measures the delay, a restore or a takeover of highwater-streams.
+"""Measures asynchronous calls, the delay, a restore or a takeover of highwater-streams.
 
 See docs/reference/benchmarks.md.
 """

@@ -1,8 +1,9 @@
 //! Queries of the Nexmark benchmark. docs/reference/benchmarks.md has the method and the figures.
 //!
 //! `NEXMARK_EVENTS` sets the size of the input, `NEXMARK_QUERY` the query, and `NEXMARK_APP` the
-//! app's name. With `--delay`, `--restore` or `--takeover` it measures that instead of a query.
+//! app's name. With `--calls`, `--delay`, `--restore` or `--takeover` it measures that instead.
 
+mod calls;
 mod delay;
 mod events;
 mod queries;
@@ -22,6 +23,7 @@ async fn main() -> Result<(), BoxError> {
     let count = setting("NEXMARK_EVENTS", "1000000").parse()?;
     let name = setting("NEXMARK_APP", "nexmark");
     match std::env::args().nth(1).as_deref() {
+        Some("--calls") => return calls::measure(&name, count).await,
         Some("--delay") => return delay::measure(&name, count).await,
         Some("--restore") => return recovery::restore(&name, count).await,
         Some("--takeover") => return recovery::takeover(&name, count).await,
