@@ -9,6 +9,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub mod pattern;
 pub mod state_log;
 
 /// The names of the topics that an app creates.
@@ -382,7 +383,7 @@ pub enum HoldReason {
 impl fmt::Display for HoldReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Oldest => f.write_str("its events are the oldest"),
+            Self::Oldest => f.write_str("its watermark is the lowest"),
             Self::Unconfirmed => {
                 f.write_str("its leader does not answer, or a transaction is open in it")
             }

@@ -118,8 +118,8 @@ impl App {
         self
     }
 
-    /// How all that the app writes is compressed: results, moved events and state. Not at all unless
-    /// set.
+    /// How all that the app writes is compressed: results, moved events and state. Not at all
+    /// unless set.
     pub fn compression(mut self, compression: Compression) -> Self {
         self.settings.compression = compression;
         self

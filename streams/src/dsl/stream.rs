@@ -67,12 +67,12 @@ impl<K: Key, V: Value> Stream<K, V> {
         self.each("filter_map", move |_, value| Ok(map(value)))
     }
 
-    /// Replaces each value, with a function that sees the topic, partition and offset of the event's
-    /// record, and can read and change its headers.
+    /// Replaces each value, with a function that sees the topic, partition and offset of the
+    /// event's record, and can read and change its headers.
     ///
-    /// An event keeps these through all steps that make it of one record. A pair of a join has those
-    /// of the event that arrived last. Results of windows and patterns and changes of tables have
-    /// none.
+    /// An event keeps these through all steps that make it of one record. A pair of a join has
+    /// those of the event that arrived last. Results of windows and patterns and changes of tables
+    /// have none.
     pub fn map_with_metadata<W: Value>(
         &self,
         map: impl Fn(&K, V, &mut Metadata) -> W + Send + Sync + 'static,

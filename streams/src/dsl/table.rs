@@ -182,10 +182,10 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     }
 
     /// Deletes a row when the watermark is `time_to_live` past its last change, also from the steps
-    /// that keep the table's rows.
+    /// that keep the table's rows. In a backlog, lookups find it for up to 1,024 further records.
     ///
-    /// Directly after `count`, `aggregate`, `reduce` or `fold` it deletes their state, for all steps
-    /// that use the table. The key then begins anew.
+    /// Directly after `count`, `aggregate`, `reduce` or `fold` it deletes their state, for all
+    /// steps that use the table. A key also begins anew with an event that is that much newer.
     pub fn expire_after(&self, time_to_live: Duration) -> Self {
         {
             let node = &mut self.updates.graph.lock().nodes[self.updates.subject];

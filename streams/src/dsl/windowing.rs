@@ -55,8 +55,8 @@ impl<K: Key, V: Value + Stored> Windowing<K, V> {
         self.aggregate(reduce(combine))
     }
 
-    /// For each window, `initial` after `add` has changed it for each value. Sessions merge, so they
-    /// need [`Windowing::reduce`] or an [`Aggregate`].
+    /// For each window, `initial` after `add` has changed it for each value. Sessions merge, so
+    /// they need [`Windowing::reduce`] or an [`Aggregate`].
     pub fn fold<S: Value + Stored>(
         &self,
         initial: S,

@@ -96,7 +96,11 @@ impl Deployment {
     /// Whether no topic has grown or been deleted, and no input has come.
     pub(super) async fn is_current(&self, instance: &Instance) -> Result<bool> {
         let existing = catalog(&instance.client.admin()).await?;
-        let mut known = self.topics.iter();
+        // A newer program deletes the watermarks of outputs that it drops, and its plan must stay.
+        let known = self.topics.iter();
+        let mut known = known.filter(|(name, _)| {
+            topics::parse_watermarks(name).is_none_or(|(app, _)| app != self.plan.app)
+        });
         Ok(known.all(|(name, known)| existing.get(name) == Some(known))
             && found_topics(instance, &self.plan, &existing) == self.found)
     }

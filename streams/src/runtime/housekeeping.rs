@@ -97,9 +97,10 @@ impl<'a> Housekeeping<'a> {
 
     /// Whether a task still waits for its first event, which an app may be about to write.
     fn may_get_a_writer(&self) -> bool {
-        let is_waiting =
-            |task: &TaskReport| task.status.held_by.is_some() && task.status.watermark_ms.is_none();
-        self.session.instance.board().tasks.values().any(is_waiting)
+        let (stages, board) = (&self.session.plan().stages, self.session.instance.board());
+        let mut tasks = board.tasks.iter();
+        tasks
+            .any(|(id, task)| stages[id.stage].carries_time() && task.status.watermark_ms.is_none())
     }
 
     /// Whether a task has come, gone, finished restoring, or got a note since the last round.

@@ -34,6 +34,9 @@ impl Status {
         for step in &self.steps {
             page.sample("", &labels(step), step.busy_time.as_secs_f64())?;
         }
+        let help = "Age of the oldest call of a function that has not returned.";
+        page.family("longest_call_seconds", "gauge", help)?;
+        page.sample("", "", self.longest_call.as_secs_f64())?;
         let help = "Records that were not in the partition of their key.";
         page.family("misplaced_total", "counter", help)?;
         page.sample("", "", self.misplaced)

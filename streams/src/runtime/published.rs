@@ -17,7 +17,7 @@ use super::Instance;
 use super::deployment::Catalog;
 use super::session::Session;
 use crate::Time;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::task::{TaskId, read_records};
 use crate::time::Mark;
 use crate::topology::Plan;
@@ -61,13 +61,18 @@ impl<'a> Publisher<'a> {
         }
     }
 
-    /// A failure is a warning, and the next round tries again.
+    /// A failure is a warning, and the next round tries again unless a topic is gone.
     pub(super) async fn round(&mut self) {
         for output in Vec::from_iter(self.stages.keys().cloned()) {
-            if let Err(error) = self.publish(&output).await {
-                let message = format_args!("cannot publish the watermark of {output}: {error}");
-                self.session.instance.warn("watermarks", message);
+            let Err(error) = self.publish(&output).await else {
+                continue;
+            };
+            let is_gone = [Reason::UnknownTopicOrPartition, Reason::UnknownTopicId];
+            if matches!(&error, Error::Client(cause) if is_gone.contains(&cause.reason())) {
+                self.stages.remove(&output);
             }
+            let message = format_args!("cannot publish the watermark of {output}: {error}");
+            self.session.instance.warn("watermarks", message);
         }
     }
 

@@ -52,6 +52,8 @@ pub struct Status {
     pub steps: Vec<StepStatus>,
     /// Records that a step by key got in another partition than that of their key.
     pub misplaced: u64,
+    /// How long the longest call of a function that has not returned has lasted.
+    pub longest_call: Duration,
     /// What `highwater app describe` says about this copy's tasks, such as a function that does not
     /// return or a setting that would let time go on. The wording may change.
     pub notes: Vec<String>,
@@ -157,6 +159,7 @@ impl Board {
     pub(super) fn forget_tasks(&mut self) {
         self.tasks.clear();
         self.long_calls.clear();
+        self.totals.longest_call = Duration::ZERO;
         self.output_marks.clear();
         self.writers.clear();
         self.behind.clear();

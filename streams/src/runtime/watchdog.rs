@@ -63,7 +63,10 @@ impl<'a> Watchdog<'a> {
                 instance.warn(&format!("call of {step}"), &note);
                 notes.push((call.task, note));
             }
-            instance.board().long_calls = notes.into_iter().collect();
+            let calls = self.workers.iter().filter(|(_, call, _)| call.is_some());
+            let mut board = instance.board();
+            board.totals.longest_call = calls.map(|it| it.2).max().unwrap_or_default();
+            board.long_calls = notes.into_iter().collect();
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Reads values that were stored before their type gained optional fields.
 //!
 //! A stored value has only the hash of its shape. So this leaves out sets of the optional fields
-//! until the rest has that hash. Postcard has no names, and is then read as the fields that are left.
+//! until the rest has that hash. Postcard has no names, and is then read as the fields that are
+//! left.
 
 use postcard::Error;
 use postcard::de_flavors::Slice;

@@ -1,6 +1,7 @@
 //! Makes an asynchronous call for each event, while the task goes on and commits.
 //!
-//! An event is state until its result is passed on, so a task that opens makes the open calls again.
+//! An event is state until its result is passed on, so a task that opens makes the open calls
+//! again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, mpsc};

@@ -58,6 +58,7 @@ impl<K: Key, E, V, A: Aggregate<V>, F> Fold<K, E, V, A, F> {
             None => {
                 let mut keys = Timers::new();
                 (self.states).scan(pass.store, |key, (time, _)| {
+                    pass.host.beat();
                     keys.add(time, key);
                 })?;
                 self.to_give.insert(keys)

@@ -194,6 +194,8 @@ impl<K: Key, V: Value + Stored> Step for Sender<K, V> {
         self.send_events(pass)?;
         if pass.watermark != Time::MAX {
             self.watermark = pass.watermark;
+        } else if pass.step().is_direct {
+            self.watermark = pass.reached;
         }
         self.frontier = pass.frontier;
         if matches!(pass.occasion, Occasion::Commit(what) if what != Announce::Nothing) {

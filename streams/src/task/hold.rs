@@ -60,7 +60,12 @@ impl Task {
                  delayed. `Topic::max_delay` sets that distance",
                 distance.as_secs()
             ),
-            Wait::Delay(_) => return None,
+            Wait::Lead(lead) if time_matters => format!(
+                "the events of {place} are {} s ahead of the clock, so they do not move time. \
+                 Correct the clocks, or raise `Topic::max_lead`",
+                lead.as_secs()
+            ),
+            Wait::Delay(_) | Wait::Lead(_) => return None,
             _ if !self.stage().carries_time() || !(time_matters || is_still) => return None,
             Wait::FirstEvent => format!(
                 "{place} has had no event, and time waits in case it gets old ones. \
@@ -69,7 +74,7 @@ impl Task {
             Wait::MoreHistory => format!(
                 "{place} has had only old events lately, and time waits in case it gets more. \
                  `Topic::idle_after` lets the other partitions go on, and `App::run_to_end` closes \
-                 all windows"
+                 all windows. If the events are live and take minutes, set `Topic::max_delay`"
             ),
             Wait::Writers if !is_still => return None,
             Wait::Writers => format!(
@@ -80,7 +85,11 @@ impl Task {
         };
         Some(Advice {
             text,
-            is_urgent: time_matters && is_still && !matches!(wait, Wait::Delay(_)),
+            is_urgent: match wait {
+                Wait::Delay(_) => false,
+                Wait::Lead(_) => true,
+                _ => time_matters && is_still,
+            },
         })
     }
 }

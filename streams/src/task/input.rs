@@ -120,7 +120,7 @@ impl Input {
             counts &= planned.fills.contains_key(&epoch);
             if planned.fills.contains_key(&epoch) && committed.epoch < epoch {
                 progress = Progress::start(committed.fill.0.min(end), epoch);
-                progress.watermark = committed.fill.1;
+                progress.known.watermark = committed.fill.1;
             }
         }
         let needs = planned.needs;
@@ -250,7 +250,7 @@ impl Input {
 
     pub(crate) fn raise_watermark(&mut self, watermark: Time) {
         if let Timing::Partition(time) = &mut self.timing {
-            time.watermark = time.watermark.max(watermark);
+            time.known.watermark = time.known.watermark.max(watermark);
         }
     }
 
@@ -465,7 +465,7 @@ impl Input {
             ..Progress::start(self.position, self.opened_at.epoch)
         };
         if let Timing::Partition(time) = &self.timing {
-            (progress.watermark, progress.pace) = (time.watermark, time.pace);
+            progress.known = time.known;
         }
         progress
     }

@@ -314,6 +314,7 @@ impl Task {
                 before: std::mem::replace(&mut open.watermark, watermark),
                 watermark,
                 is_idle: sources().all(|source| source.is_idle),
+                reached: self.watermark,
                 frontier,
                 lookups_from,
                 fill: self.fill.map(|epoch| planned[open.index].fills[&epoch]),

@@ -9,6 +9,7 @@
 //! ```text
 //! d<ms>                  the delay of a live partition
 //! loading                old events are being written to it
+//! h<ms>                  the clock when the last such event was
 //! e<epoch>               the last upgrade whose new steps it has filled
 //! f<offset>,<watermark>  how far it has filled those of the next
 //! ```
@@ -16,14 +17,13 @@
 use std::time::Duration;
 
 use crate::Time;
-use crate::time::Pace;
+use crate::time::{Known, Pace};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub(crate) offset: u64,
     pub(super) task_watermark: Time,
-    pub(crate) watermark: Time,
-    pub(crate) pace: Pace,
+    pub(crate) known: Known,
     pub(crate) epoch: u64,
     /// The offset and the partition's watermark in the records that are read once more.
     pub(super) fill: (u64, Time),
@@ -35,8 +35,7 @@ impl Progress {
         Self {
             offset,
             task_watermark: Time::MIN,
-            watermark: Time::MIN,
-            pace: Pace::Unknown,
+            known: Known::NOTHING,
             epoch,
             fill: Self::NOT_FILLING,
         }
@@ -50,26 +49,27 @@ impl Progress {
         let mut words = metadata.strip_prefix("w1 ")?.split(' ');
         let mut progress = Self {
             task_watermark: time(words.next()?)?,
-            watermark: time(words.next()?)?,
             ..Self::start(offset, 0)
         };
+        progress.known.watermark = time(words.next()?)?;
         let live = |ms| Pace::Live {
             delay: Duration::from_millis(ms),
         };
         if words.next()?.parse().ok()? {
-            progress.pace = live(0);
-        } else if progress.watermark > Time::MIN {
-            progress.pace = Pace::Old;
+            progress.known.pace = live(0);
+        } else if progress.known.watermark > Time::MIN {
+            progress.known.pace = Pace::Old;
         }
         for word in words {
             match word.split_at_checked(1)? {
-                ("d", ms) => progress.pace = live(ms.parse().ok()?),
+                ("d", ms) => progress.known.pace = live(ms.parse().ok()?),
+                ("h", ms) => progress.known.loaded_at = time(ms)?,
                 ("e", epoch) => progress.epoch = epoch.parse().ok()?,
                 ("f", place) => {
                     let (offset, watermark) = place.split_once(',')?;
                     progress.fill = (offset.parse().ok()?, time(watermark)?);
                 }
-                _ if word == "loading" => progress.pace = Pace::Loading,
+                _ if word == "loading" => progress.known.pace = Pace::Loading,
                 _ => {}
             }
         }
@@ -83,13 +83,18 @@ impl Progress {
     }
 
     pub(crate) fn metadata(&self) -> String {
-        let (task, own) = (self.task_watermark.as_millis(), self.watermark.as_millis());
-        let pace = match self.pace {
+        let (task, own) = (
+            self.task_watermark.as_millis(),
+            self.known.watermark.as_millis(),
+        );
+        let pace = match self.known.pace {
             Pace::Live { delay } => format!("true d{}", delay.as_millis()),
             Pace::Loading => "false loading".to_owned(),
             Pace::Unknown | Pace::Old => "false".to_owned(),
         };
         let mut words = vec![format!("w1 {task} {own} {pace}")];
+        let loaded_at = Some(self.known.loaded_at).filter(|at| *at > Time::MIN);
+        words.extend(loaded_at.map(|at| format!("h{}", at.as_millis())));
         words.extend((self.epoch > 0).then(|| format!("e{}", self.epoch)));
         let (offset, watermark) = self.fill;
         words.extend((offset > 0).then(|| format!("f{offset},{}", watermark.as_millis())));
@@ -107,7 +112,7 @@ mod tests {
         for metadata in [
             "w1 -5 9 false",
             "w1 -5 9 true d15000",
-            "w1 -5 9 false loading e3 f4,-8",
+            "w1 -5 9 false loading h20 e3 f4,-8",
         ] {
             assert_eq!(again(metadata).as_deref(), Some(metadata));
         }

@@ -118,7 +118,7 @@ impl Task {
                 ..input.opened_at
             },
             Some(_) => Progress {
-                fill: (own.offset, own.watermark),
+                fill: (own.offset, own.known.watermark),
                 ..input.opened_at
             },
         }

@@ -19,6 +19,8 @@ use crate::topic::key_bytes;
 use crate::topology::{FillRole, PlannedStep};
 use crate::{BoxError, Key, Late, LateReason, Stored, Time, Value};
 
+type Written = Result<(), BoxError>;
+
 pub(crate) trait Step: Send + 'static {
     /// Handles the events of a chunk, then the timers that the new watermark makes due.
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()>;
@@ -92,6 +94,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) watermark: Time,
     /// No input is active, and no step up to here waits for the watermark.
     pub(crate) is_idle: bool,
+    /// The task's watermark, which the end of a bounded run does not raise.
+    pub(crate) reached: Time,
     /// The task has read all records older than this, of those that were there when it started.
     pub(crate) frontier: Time,
     /// Events that look up a table and are older than this have passed. See [`Pass::is_early`].
@@ -211,9 +215,9 @@ impl<'a> Pass<'a> {
     }
 
     /// The next key that may have expired, and the time of that. The end of a bounded run expires
-    /// nothing, because a later run continues.
+    /// no more, because a later run continues.
     pub(crate) fn expire<K>(&mut self, expiry: &mut Expiry<K>) -> Option<(Time, K)> {
-        let until = Some(self.watermark).filter(|until| *until < Time::MAX)?;
+        let until = self.watermark.min(self.reached);
         let (due, _, key) = self.fire(&mut expiry.timers, until)?;
         Some((due, key))
     }
@@ -300,7 +304,7 @@ impl<'a> Pass<'a> {
         &mut self,
         topic: &str,
         events: &[Event<K, V>],
-        mut write: impl FnMut(&mut TopicWriter, u32, &Event<K, V>, &[Header]) -> Result<(), BoxError>,
+        mut write: impl FnMut(&mut TopicWriter, u32, &Event<K, V>, &[Header]) -> Written,
     ) -> Result<()> {
         let is_bare = !self.has_headers && self.carried.is_empty() && !self.step().needs.place;
         let mut events = events.iter();

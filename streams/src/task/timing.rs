@@ -64,8 +64,7 @@ impl Timing {
             true if topic.is_timed_by_value => Writers::Limit(Time::MIN),
             true => Writers::Decide(Time::MIN),
         };
-        let known = (progress.watermark, progress.pace);
-        let time = PartitionTime::new(topic.time(), known, writers, now);
+        let time = PartitionTime::new(topic.time(), progress.known, writers, now);
         Ok(Self::Partition(time))
     }
 

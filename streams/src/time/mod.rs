@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::partition::{Pace, PartitionTime, TimeSettings, TopicTime, Wait, Writers};
+pub(crate) use self::partition::{
+    Known, Pace, PartitionTime, TimeSettings, TopicTime, Wait, Writers,
+};
 pub(crate) use self::timers::{Expiry, Timers};
 pub(crate) use self::watermark::{Bounds, Mark, Senders};
 pub(crate) use self::writers::WriterLog;

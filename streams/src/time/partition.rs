@@ -60,6 +60,31 @@ pub(crate) enum Pace {
     Live { delay: Duration },
 }
 
+/// What a partition's events have shown, as it is committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Known {
+    pub(crate) watermark: Time,
+    pub(crate) pace: Pace,
+    /// The clock when an old event was last written to it.
+    pub(crate) loaded_at: Time,
+}
+
+impl Known {
+    pub(crate) const NOTHING: Self = Self {
+        watermark: Time::MIN,
+        pace: Pace::Unknown,
+        loaded_at: Time::MIN,
+    };
+
+    /// The time of the event that has set the watermark.
+    fn newest(self, settings: TimeSettings) -> Time {
+        match self.watermark {
+            Time::MIN => Time::MIN,
+            watermark => watermark + settings.disorder,
+        }
+    }
+}
+
 /// What all partitions of a topic have shown, in whichever copy they are read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TopicTime {
@@ -67,6 +92,8 @@ pub(crate) struct TopicTime {
     /// The newest event of a live partition, and its delay.
     live: Option<(Time, Duration)>,
     is_loading: bool,
+    /// See [`Known::loaded_at`].
+    loaded_at: Time,
     /// The newest event of a live topic whose watermark meets this one's.
     live_neighbour: Option<Time>,
 }
@@ -76,13 +103,16 @@ impl TopicTime {
         newest: Time::MIN,
         live: None,
         is_loading: false,
+        loaded_at: Time::MIN,
         live_neighbour: None,
     };
 
-    pub(crate) fn add_partition(&mut self, newest: Time, pace: Pace) {
+    pub(crate) fn add_partition(&mut self, known: Known, settings: TimeSettings) {
+        let newest = known.newest(settings);
         self.newest = self.newest.max(newest);
-        self.is_loading |= pace == Pace::Loading;
-        if let Pace::Live { delay } = pace {
+        self.is_loading |= known.pace == Pace::Loading;
+        self.loaded_at = self.loaded_at.max(known.loaded_at);
+        if let Pace::Live { delay } = known.pace {
             self.live = self.live.max(Some((newest, delay)));
         }
     }
@@ -109,15 +139,17 @@ pub(crate) enum Wait {
     MoreHistory,
     /// It follows the clock at this distance, which the program has not stated.
     Delay(Duration),
+    /// Its newest events are this far ahead of the clock, and do not count.
+    Lead(Duration),
     Writers,
 }
 
 pub(crate) struct PartitionTime {
     settings: TimeSettings,
-    /// By its events alone.
-    pub(crate) watermark: Time,
+    pub(crate) known: Known,
     pub(crate) newest: Time,
-    pub(crate) pace: Pace,
+    /// The newest event that was too far ahead of the clock to count.
+    ahead: Time,
     /// By the clock.
     followed: Time,
     /// How far behind the clock it was at the last confirmation, if it followed.
@@ -134,17 +166,12 @@ pub(crate) struct PartitionTime {
 }
 
 impl PartitionTime {
-    pub(crate) fn new(
-        settings: TimeSettings,
-        (watermark, pace): (Time, Pace),
-        writers: Writers,
-        now: Now,
-    ) -> Self {
+    pub(crate) fn new(settings: TimeSettings, known: Known, writers: Writers, now: Now) -> Self {
         Self {
             settings,
-            watermark,
-            newest: Self::newest_at(watermark, settings),
-            pace,
+            known,
+            newest: known.newest(settings),
+            ahead: Time::MIN,
             followed: Time::MIN,
             distance: None,
             writers,
@@ -154,15 +181,6 @@ impl PartitionTime {
             away_until: None,
             quiet_at: None,
             is_idle: false,
-        }
-    }
-
-    /// The time of the event that has set a watermark.
-    pub(crate) fn newest_at(watermark: Time, settings: TimeSettings) -> Time {
-        if watermark == Time::MIN {
-            watermark
-        } else {
-            watermark + settings.disorder
         }
     }
 
@@ -181,23 +199,24 @@ impl PartitionTime {
 
     fn observe_newest(&mut self, time: Time, is_new: bool, now: Now) {
         if time > now.wall + self.settings.max_lead {
+            self.ahead = self.ahead.max(time);
             // If all clocks are fast, only the clock can move time.
-            if self.pace == Pace::Unknown {
+            if self.known.pace == Pace::Unknown {
                 let delay = Duration::ZERO;
-                (self.pace, self.anchor) = (Pace::Live { delay }, now);
+                (self.known.pace, self.anchor) = (Pace::Live { delay }, now);
             }
             return;
         }
-        self.watermark = self.watermark.max(time - self.settings.disorder);
+        self.known.watermark = self.known.watermark.max(time - self.settings.disorder);
         (self.newest, self.rose_at) = (time, now.elapsed);
         if self.is_recent(time, now) {
             let age = now.wall.as_millis().saturating_sub(time.as_millis());
             let delay = Duration::from_millis(age.try_into().unwrap_or(0));
-            (self.pace, self.anchor) = (Pace::Live { delay }, now);
+            (self.known.pace, self.anchor) = (Pace::Live { delay }, now);
         } else if is_new {
-            self.pace = Pace::Loading;
-        } else if self.pace == Pace::Unknown {
-            self.pace = Pace::Old;
+            (self.known.pace, self.known.loaded_at) = (Pace::Loading, now.wall);
+        } else if self.known.pace == Pace::Unknown {
+            self.known.pace = Pace::Old;
         }
     }
 
@@ -223,8 +242,8 @@ impl PartitionTime {
         if self.away_until.is_some_and(|at| !has_passed(at, RECOVERY)) {
             return;
         }
-        if self.pace == Pace::Loading && has_passed(self.arrived_at, LOADING_PAUSE) {
-            self.pace = Pace::Old;
+        if self.known.pace == Pace::Loading && has_passed(self.arrived_at, LOADING_PAUSE) {
+            self.known.pace = Pace::Old;
         }
         if topic.live_neighbour.max(Some(topic.newest)) > Some(asked.wall - RECENT) {
             self.anchor = asked;
@@ -243,7 +262,12 @@ impl PartitionTime {
                 clock = clock.min(topic.newest + seen);
             }
             if clock > Time::MIN + seen {
-                self.followed = self.followed.max(clock - distance - self.settings.disorder);
+                let mut followed = clock - distance - self.settings.disorder;
+                // Each change costs a mark in each partition of the next stage.
+                if stated.is_none() {
+                    followed = followed.plus(-followed.as_millis().rem_euclid(1000));
+                }
+                self.followed = self.followed.max(followed);
             }
         }
         self.quiet_at = has_passed(self.arrived_at, QUIET_AFTER).then_some(asked.elapsed);
@@ -256,11 +280,16 @@ impl PartitionTime {
     /// The delay with which its producers deliver, if they are known to be at the present.
     fn seen_delay(&self, asked: Now, topic: TopicTime) -> Option<Duration> {
         let stated = self.settings.max_delay;
-        match (self.pace, topic.live) {
+        match (self.known.pace, topic.live) {
             _ if stated == Some(Duration::MAX) => None,
             _ if self.settings.is_stamped => Some(Duration::ZERO),
             (Pace::Loading, _) => None,
-            (Pace::Live { delay }, _) | (_, Some((_, delay))) => Some(delay),
+            (Pace::Live { delay }, _) => Some(delay),
+            // History that has reached the present in another partition may yet come to this one.
+            (_, Some((_, delay))) => {
+                let is_loaded = topic.loaded_at + LOADING_PAUSE <= asked.wall;
+                (is_loaded || stated.is_some()).then_some(delay)
+            }
             // A topic that is rarely written, beside one that is live. An empty one may yet get its
             // history.
             _ => {
@@ -282,6 +311,13 @@ impl PartitionTime {
         }
     }
 
+    /// Whether it has had events lately, but only such as are too far ahead.
+    fn is_ahead(&self, now: Now) -> bool {
+        self.ahead > now.wall + self.settings.max_lead
+            && !self.is_recent(self.newest, now)
+            && now.elapsed < self.arrived_at + RECENT
+    }
+
     fn is_quiet(&self, now: Now) -> bool {
         self.quiet_at
             .is_some_and(|at| now.elapsed <= at + CONFIRMATION_LASTS)
@@ -289,7 +325,7 @@ impl PartitionTime {
 
     #[inline]
     pub(crate) fn bounds(&self, now: Now) -> Bounds {
-        let own = self.watermark.max(self.followed);
+        let own = self.known.watermark.max(self.followed);
         let watermark = match self.writers {
             Writers::None => own,
             Writers::Limit(limit) => own.min(limit),
@@ -311,15 +347,19 @@ impl PartitionTime {
     pub(crate) fn wait(&self, now: Now) -> Option<Wait> {
         match (self.writers, self.distance) {
             (Writers::Decide(_), _) => Some(Wait::Writers),
-            (Writers::Limit(limit), _) if limit < self.watermark.max(self.followed) => {
+            (Writers::Limit(limit), _) if limit < self.known.watermark.max(self.followed) => {
                 Some(Wait::Writers)
+            }
+            _ if self.is_ahead(now) => {
+                let lead = self.ahead.as_millis().abs_diff(now.wall.as_millis());
+                Some(Wait::Lead(Duration::from_millis(lead)))
             }
             _ if !self.is_quiet(now) => None,
             (_, Some(distance)) => {
                 let is_guessed = self.settings.max_delay.is_none();
                 is_guessed.then_some(Wait::Delay(distance))
             }
-            _ if self.pace == Pace::Unknown => Some(Wait::FirstEvent),
+            _ if self.known.pace == Pace::Unknown => Some(Wait::FirstEvent),
             _ => Some(Wait::MoreHistory),
         }
     }
@@ -342,15 +382,14 @@ mod tests {
             disorder: Duration::ZERO,
             ..settings
         };
-        let start = (Time::MIN, Pace::Unknown);
-        PartitionTime::new(settings, start, Writers::None, second(0))
+        PartitionTime::new(settings, Known::NOTHING, Writers::None, second(0))
     }
 
     /// With an event of second 0, which has arrived at once.
     fn live() -> (PartitionTime, TopicTime) {
         let (mut partition, mut topic) = (partition(TimeSettings::default()), TopicTime::UNKNOWN);
         partition.observe(second(0).wall, true, second(0));
-        topic.add_partition(partition.newest, partition.pace);
+        topic.add_partition(partition.known, partition.settings);
         (partition, topic)
     }
 
@@ -383,6 +422,16 @@ mod tests {
         let (mut partition, topic) = live();
         partition.confirm_end(second(35), topic);
         assert_eq!(partition.bounds(second(37)).watermark(), second(5).wall);
+    }
+
+    #[test]
+    fn events_that_are_all_ahead_of_the_clock_are_named() {
+        let mut partition = partition(TimeSettings::default());
+        partition.observe(second(1800).wall, true, second(0));
+        let lead = Wait::Lead(Duration::from_secs(1799));
+        assert_eq!(partition.wait(second(1)), Some(lead));
+        partition.observe(second(1).wall, true, second(1));
+        assert_eq!(partition.wait(second(1)), None);
     }
 
     #[test]

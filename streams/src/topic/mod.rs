@@ -2,7 +2,6 @@
 
 mod codec;
 mod key;
-pub(crate) mod pattern;
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -10,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_proto::batch::Record;
+pub(crate) use highwater_streams_plan::pattern;
 
 pub use self::codec::{Codec, Fetch};
 pub use self::key::Key;

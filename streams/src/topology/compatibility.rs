@@ -31,8 +31,8 @@ impl Plan {
         }
         if let Some(name) = duplicate(self.stages.iter().map(|stage| &*stage.name)) {
             return Err(Error::Incompatible(format!(
-                "the steps of stage `{name}` no longer run together, but share a state log. Give \
-                 some of them new names, and let those begin `from_history`"
+                "the steps of stage `{name}` no longer run together, but share a state log. Keep \
+                 what led their events to one moved topic, or restore a savepoint"
             )));
         }
         let mut new = stored::Plan {
@@ -45,15 +45,23 @@ impl Plan {
         new.state
             .values_mut()
             .for_each(|state| state.is_used = false);
+        let mut with_new_state = BTreeSet::new();
         for (index, stage) in self.stages.iter().enumerate() {
-            let mut has_new_state = false;
             for step in stage.steps.iter().filter(|step| step.node.is_keyed) {
                 let before = old.state.get(&step.node.name);
                 let state = step_state(&stage.name, step, before)?;
-                has_new_state |= before != Some(&state);
+                with_new_state.extend((before != Some(&state)).then_some(index));
                 new.state.insert(step.node.name.clone(), state);
             }
-            new.stages.push(self.describe(index, old, has_new_state));
+        }
+        for (index, stage) in self.stages.iter().enumerate() {
+            // A new step may need marks that the old program does not send to its moved topic.
+            let moved = stage.outputs().filter(|output| self.is_moved(output));
+            let mut affected = moved
+                .flat_map(|topic| self.stages_after(topic))
+                .chain([index]);
+            let is_changed = affected.any(|stage| with_new_state.contains(&stage));
+            new.stages.push(self.describe(index, old, is_changed));
         }
         Ok(new)
     }
@@ -71,8 +79,8 @@ impl Plan {
         let unchanged = old.stages.iter().find(|old| {
             !has_new_state
                 && old.name == stage.name
-                && old.inputs == inputs
-                && old.outputs == outputs
+                && has_same(&old.inputs, &inputs)
+                && has_same(&old.outputs, &outputs)
         });
         // Not part of the format: older plans do not have it.
         for (input, (reading, _)) in inputs.iter_mut().zip(stage.inputs()) {
@@ -115,6 +123,11 @@ impl Plan {
                 })
             })
     }
+}
+
+/// In any order: moved topics are planned earlier once they exist.
+fn has_same<T: PartialEq>(one: &[T], other: &[T]) -> bool {
+    one.iter().all(|it| other.contains(it)) && other.iter().all(|it| one.contains(it))
 }
 
 fn converts(node: &Node, from: u32, to: u32) -> bool {

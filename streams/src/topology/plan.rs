@@ -12,7 +12,7 @@ use super::planner::{self, Given, Placed};
 use super::{Graph, Node, Reading};
 use crate::error::{Error, Result};
 use crate::task::{Limits, Progress, TaskId, Tolerance};
-use crate::time::{PartitionTime, TopicTime};
+use crate::time::TopicTime;
 use crate::topic::pattern;
 
 /// How long a task waits for a slower input that does not advance.
@@ -214,10 +214,9 @@ impl Plan {
         let mut own = BTreeMap::new();
         for (topic, progress) in partitions {
             if let Some(reading) = self.reading(topic).filter(|it| it.moved_format.is_none()) {
-                let newest = PartitionTime::newest_at(progress.watermark, reading.topic.time);
                 let entry = own.entry(Arc::clone(&reading.topic.name));
                 let time = entry.or_insert(TopicTime::UNKNOWN);
-                time.add_partition(newest, progress.pace);
+                time.add_partition(progress.known, reading.topic.time);
             }
         }
         let reached = BTreeMap::from_iter(own.keys().map(|it| (it, self.stages_after(it))));
@@ -283,7 +282,7 @@ impl Plan {
     }
 
     /// The stages that the records of a topic can reach.
-    fn stages_after(&self, topic: &str) -> BTreeSet<usize> {
+    pub(super) fn stages_after(&self, topic: &str) -> BTreeSet<usize> {
         let (mut reached, mut topics) = (BTreeSet::new(), vec![topic]);
         while let Some(topic) = topics.pop() {
             if let Some(stage) = self.reader_of(topic)

@@ -77,10 +77,8 @@ pub(super) fn place(nodes: &[Node], given: Given<'_>) -> Vec<Placed> {
             None => planner.connect(&mut node),
         };
         indexes.push(planner.push(node, partitions));
-        if planner.placed[indexes[index]].node.scatters_keys {
-            let readers = sharing::readers(nodes, index);
-            behind_moves.extend(planner.keep_moves(&readers, indexes[index]));
-        }
+        let readers = sharing::readers(nodes, index);
+        behind_moves.extend(planner.keep_moves(&readers, indexes[index]));
     }
     planner.reunite();
     planner.placed
@@ -111,7 +109,8 @@ impl<'a> Planner<'a> {
     }
 
     /// Adds the moved topics behind a node that exist already. Steps share such a topic, and a new
-    /// step must not rename it by coming first. Returns the nodes that read one instead of `placed`.
+    /// step must not rename it by coming first. Returns the nodes that read one instead of
+    /// `placed`.
     fn keep_moves(&mut self, readers: &[Reader<'_>], placed: usize) -> Vec<(usize, Port)> {
         let from = Port {
             node: placed,
@@ -133,7 +132,8 @@ impl<'a> Planner<'a> {
                 from,
                 ..reader.edge().clone()
             };
-            let is_first = self.moved_copies(&edge).next().is_none();
+            let is_first =
+                self.placed[placed].node.scatters_keys && self.moved_copies(&edge).next().is_none();
             if reader.node.inputs.len() == 1 && (is_first || self.had_move(reader.node, 0)) {
                 self.keep_move(reader, edge);
             }
@@ -143,6 +143,9 @@ impl<'a> Planner<'a> {
 
     fn keep_move(&mut self, reader: &Reader<'_>, edge: Edge) -> Option<Port> {
         let topic = self.moved_topic(reader.node, reader.side);
+        if self.moves.iter().any(|moved| moved.topic == topic) {
+            return None;
+        }
         let partitions = *self.given.existing.get(&topic)?;
         let mut node = reader.node.clone();
         node.inputs[reader.side] = edge;
@@ -255,8 +258,9 @@ impl<'a> Planner<'a> {
         });
         let home = self.home_of_state(node);
         let stage_home = |port: &Port| self.home_of_stage(self.placed[port.node].stage);
-        let mut ports = own.into_iter().chain(shared);
-        ports.find(|port| home.zip(stage_home(port)).is_none_or(|(a, b)| a == b))
+        let ports = own.into_iter().chain(shared);
+        let ports = ports.filter(|port| home.zip(stage_home(port)).is_none_or(|(a, b)| a == b));
+        ports.min_by_key(|port| home.is_some() && stage_home(port) != home)
     }
 
     fn moved_copies(&self, edge: &Edge) -> impl Iterator<Item = Port> {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use highwater_client::partition_of_key;
 use highwater_streams::{App, Pattern, Stream, Topic, Tumbling, Within, at};
 
 use crate::fixture::{Fixture, Texts, minutes, patient, seconds, show};
@@ -69,6 +70,27 @@ fn a_join_waits_for_history_that_is_loaded_later() {
         }
     }
     assert_eq!(test.finish(), [true; 3]);
+}
+
+#[test]
+fn an_empty_partition_waits_for_history_that_has_reached_the_present_in_another() {
+    let test = counting(&patient("in"));
+    let keys = (0..).map(|key: u32| key.to_string());
+    for partition in 0..2 {
+        let mut keys = keys.clone();
+        let key = keys.find(|key| partition_of_key(key.as_bytes(), 3) == partition);
+        for time in ["09:00", "09:30", "10:00"] {
+            test.send_to("in", key.as_ref().unwrap(), "x", time);
+        }
+        test.driver.advance_clock(minutes(2));
+    }
+    assert!(test.take().is_empty());
+    test.driver.advance_clock(minutes(3));
+    let counts = test
+        .take()
+        .into_iter()
+        .map(|window| window[18..].to_owned());
+    assert_eq!(Vec::from_iter(counts), ["2"; 3]);
 }
 
 #[test]

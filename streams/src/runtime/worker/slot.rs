@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_client::{Assignment, BatchConsumer, BatchEvent, StartOffset};
-use highwater_streams_plan::{TaskReport, TaskStatus};
+use highwater_streams_plan::{TaskReport, TaskStatus, topics};
 
 use super::lookup::{self, Ends, Handover, Lookup};
 use super::pacing::Pacing;
@@ -427,7 +427,11 @@ impl Slot {
         }
         for (step, (topic, reason)) in &counts.set_aside {
             let subject = format!("step `{step}` sends records to {topic}");
-            instance.warn(&subject, format_args!("{subject}: {reason:?}"));
+            let advice = match *topic == topics::late(&instance.settings.name) {
+                true => ". `Topic::disorder` allows for disorder, and `max_delay` for pauses",
+                false => "",
+            };
+            instance.warn(&subject, format_args!("{subject}: {reason:?}{advice}"));
         }
     }
 

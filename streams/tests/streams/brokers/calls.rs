@@ -104,6 +104,7 @@ async fn a_stuck_function_is_named_and_does_not_hold_a_stop() {
         status.notes.iter().any(|it| it.contains(named))
     })
     .await;
+    assert!(stuck.status().longest_call >= Duration::from_secs(5));
     let address = stuck.http_address().unwrap();
     let (status, page) = http_get(address, "/readyz").await;
     assert!(status == 503 && page.contains(named), "{page}");

@@ -4,7 +4,7 @@ use highwater_client::{Record, partition_of_key};
 use highwater_streams::{App, Compression, TableReader, Topic, at};
 
 use super::{Cluster, app, runs, until, word_count};
-use crate::fixture::{patient, text};
+use crate::fixture::{minutes, patient, text};
 
 fn counting(input: &Topic<String, String>) -> App {
     let app = app();
@@ -111,6 +111,19 @@ async fn a_table_is_written_compacted_and_can_be_read_while_the_app_runs() {
     rows.sort();
     assert_eq!(rows, [("a".to_owned(), 2), ("b".to_owned(), 2)]);
     until(&mut copy, |status| status.summary.records == 2).await;
+}
+
+#[tokio::test]
+async fn a_run_to_the_end_expires_what_its_last_events_have_passed() {
+    let (cluster, app) = (Cluster::new(1).await, app());
+    // Chunks begin small, so the last one has the last two events.
+    for (key, time) in [("old", "10:00"), ("new", "10:01"), ("new", "10:06")] {
+        cluster.send_to("in", key, "v", at(time)).await;
+    }
+    let counts = app.stream(&text("in")).rekey(|key, _| key.clone()).count();
+    counts.expire_after(minutes(6)).to(&Topic::json("out"));
+    cluster.run(app).await;
+    assert_eq!(cluster.shown("out").await, "new=2");
 }
 
 #[tokio::test]

@@ -177,7 +177,8 @@ upgrades! {
         total(&events.filter(|_| true), "a");
         window(&events, "b");
     }, BOTH;
-    a_join_between_two_counts: two_counts, joined_counts, [("a", ROUNDS), ("b", ROUNDS), ("pairs", ROUNDS - 1)];
+    a_join_between_two_counts: two_counts, joined_counts,
+        [("a", ROUNDS), ("b", ROUNDS), ("pairs", ROUNDS - 1)];
     a_join_that_is_removed: joined_counts, two_counts, BOTH;
     an_optional_field: |app| {
         let last = by_user(app).reduce(|one, next| Click { round: one.round + next.round, ..one });
@@ -206,9 +207,14 @@ upgrades! {
     }, [("a", ROUNDS)];
     a_join_of_tables: one_lookup, |app| {
         one_lookup(app);
-        rows(app).join(&rows(app).map(|_, row| row + 1), |one, two| one + two).to(&topic("b"));
+        let sums = rows(app).join(&rows(app).map(|_, row| row + 1), |one, two| one + two);
+        sums.to(&topic("b"));
     }, [("a", ROUNDS), ("b", 3)];
     a_key_by: |app| total(&clicks(app), "a"), |app| total(&by_user(app), "a"), [("a", ROUNDS)];
+    a_key_by_that_is_removed: count_and_window, |app| {
+        window(&clicks(app), "b");
+        total(&clicks(app), "a");
+    }, BOTH;
     steps_from_history: |app| total(&by_user(app), "a"), |app| {
         let events = by_user(app);
         let windows = events.window(Tumbling::of(minutes(60))).count().from_history();

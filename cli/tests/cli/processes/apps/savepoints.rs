@@ -154,6 +154,7 @@ async fn a_savepoint_that_does_not_fit_changes_nothing() {
             text.replacen(r#""partition":0"#, r#""partition":1"#, 1),
             "its checksum is wrong",
         ),
+        (text.repeat(2), "it goes on after its end"),
         ("words".to_owned(), "it is no savepoint"),
     ] {
         std::fs::write(&other, changed).unwrap();

@@ -34,6 +34,9 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let what = format!("cannot describe app \"{}\"", options.app);
     let app = StoredApp::get(&context.connect(&what).await?, &options.app, &what).await?;
     let plan = app.plan(&what)?;
+    if app.is_being_restored() {
+        context.note("`app restore` has not finished, so no copy starts. Run it again");
+    }
     let mut tasks = Vec::new();
     for stage in &plan.stages {
         tasks.extend((0..stage.tasks).filter_map(|task| app.status(&stage.name, task)));
@@ -89,7 +92,7 @@ fn text(app: &Described, now_ms: i64) -> String {
         notes: own,
     } in &app.tasks
     {
-        for note in own {
+        for note in own.iter().filter(|_| app.copies.contains(&task.owner)) {
             let note = format!("{}/{}: {note}", task.stage, task.partition);
             notes.extend([&*visible(note.as_bytes()), "\n"]);
         }
@@ -154,7 +157,7 @@ mod tests {
         };
         assert_eq!(
             held_by(&task),
-            "views/3 for 3 min: its events are the oldest"
+            "views/3 for 3 min: its watermark is the lowest"
         );
     }
 }

@@ -107,8 +107,9 @@ fn definitions<'a>(plan: &'a Plan, stage: &'a Stage) -> impl Iterator<Item = Opt
 
 /// Whether a step stops waiting for events once the watermark has passed them.
 fn closes(definition: &str) -> bool {
-    let kind = definition.split(' ').next();
-    matches!(kind, Some("windows" | "sessions" | "join" | "pattern"))
+    let kind = definition.split(' ').next().unwrap_or_default();
+    let windows = ["windows", "sessions", "days", "weeks", "months", "years"];
+    windows.contains(&kind) || ["join", "pattern", "sort_by_time"].contains(&kind)
 }
 
 /// What events reach in a stage without passing an aggregate. An aggregate adds an old event to
@@ -137,8 +138,8 @@ impl<'a> Direct<'a> {
                     .extend(outputs.next().filter(|_| !gets_newest));
             }
             is_newest.push(match definition {
-                Some("aggregate" | "regroup" | "table_join") => true,
-                None | Some("at_most_every" | LATEST) => gets_newest,
+                Some("aggregate" | "regroup" | "table_join" | "join_on") => true,
+                None | Some("at_most_every" | "expire_after" | LATEST) => gets_newest,
                 Some(_) => false,
             });
         }

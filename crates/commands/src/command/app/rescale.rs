@@ -1,7 +1,7 @@
 //! Spreads the state of a savepoint over another number of tasks.
 //!
-//! Each key goes to the partition that murmur2 gives for it. What tasks have stored about each other
-//! is dropped, and each begins at the lowest watermark that a task of its stage had.
+//! Each key goes to the partition that murmur2 gives for it. What tasks have stored about each
+//! other is dropped, and each begins at the lowest watermark that a task of its stage had.
 
 use std::collections::{BTreeMap, BTreeSet};
 

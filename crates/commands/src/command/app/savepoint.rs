@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
-use highwater_client::{Client, Consumer, Error, GroupCommits, StartOffset, TopicDescription};
+use highwater_client::{
+    Client, ConsumedRecord, Consumer, Error, GroupCommits, StartOffset, TopicDescription,
+};
 use highwater_streams_plan::{Plan, VERSION, topics};
 use highwater_terminal::counted;
 use serde_json::json;
@@ -41,8 +43,11 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     app.require_stopped(&what)?;
     let plan = app.plan(&what)?;
     if plan.version != VERSION {
-        let why = "it has not started since a reset, its restore is unfinished, or it is newer \
-                   than this highwater";
+        let why = match plan.version {
+            _ if app.is_being_restored() => "`app restore` has not finished",
+            0 => "it has not started since its reset",
+            _ => "its library is newer than this highwater",
+        };
         return Err(Failure::new(&what, why));
     }
     let commits = async || or_no_group(client.admin().commits(&app.name).await).map_err(failure);
@@ -60,17 +65,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
             let unread = unread(&client, &topic.name, partition, &before).await;
             let mut consumer = unread.map_err(failure)?;
             while let Some(record) = consumer.next_until_end().await.map_err(failure)? {
-                let binary = |bytes: bytes::Bytes| Binary(bytes.into());
-                let saved = SavedRecord {
-                    topic: topic.name.clone(),
-                    partition,
-                    key: record.key.map(binary),
-                    value: record.value.map(binary),
-                    headers: Vec::from_iter(
-                        record.headers.map(|it| (it.key, it.value.map(binary))),
-                    ),
-                };
-                file.line(&saved).map_err(unwritable)?;
+                file.line(&saved_record(record)).map_err(unwritable)?;
                 records += 1;
             }
         }
@@ -126,6 +121,17 @@ fn head(app: &StoredApp, plan: Plan, commits: &GroupCommits) -> Head {
             .collect(),
         topics: topics.map(saved_topic).collect(),
         plan,
+    }
+}
+
+fn saved_record(record: ConsumedRecord) -> SavedRecord {
+    let binary = |bytes: bytes::Bytes| Binary(bytes.into());
+    SavedRecord {
+        topic: record.topic.to_string(),
+        partition: record.partition,
+        key: record.key.map(binary),
+        value: record.value.map(binary),
+        headers: Vec::from_iter(record.headers.map(|it| (it.key, it.value.map(binary)))),
     }
 }
 

@@ -146,6 +146,9 @@ impl Reader {
         }
         if line.starts_with(br#"{"crc32""#) {
             let End { crc32 } = serde_json::from_slice(&line).map_err(damaged)?;
+            if !self.file.fill_buf()?.trim_ascii().is_empty() {
+                return Err(damaged("it goes on after its end"));
+            }
             let is_right = crc32 == self.checksum.clone().finalize();
             return is_right
                 .then_some(None)

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use highwater_client::{Admin, Client, Error, Reason, TopicDescription};
-use highwater_streams_plan::{PLAN_KEY, Plan, TABLES_KEY, TaskReport, task_key, topics};
+use highwater_streams_plan::{PLAN_KEY, Plan, RESTORING, TABLES_KEY, TaskReport, task_key, topics};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -62,6 +62,12 @@ impl StoredApp {
                 )
                 .remedy("use a highwater that is as new as the app's library")
             })
+    }
+
+    pub(super) fn is_being_restored(&self) -> bool {
+        self.records
+            .get(PLAN_KEY)
+            .is_some_and(|plan| plan["version"] == RESTORING)
     }
 
     /// The inputs that it reads as tables.

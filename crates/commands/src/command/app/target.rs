@@ -6,7 +6,7 @@ use highwater_client::{
     Admin, BatchBuilder, Compression, Error, NewRecord, Reason, TopicDescription,
 };
 use highwater_diagnosis::now_ms;
-use highwater_streams_plan::{Plan, moved_format};
+use highwater_streams_plan::{Plan, moved_format, pattern};
 
 use super::reach::{Overwrites, Reach};
 use super::rows::Place;
@@ -128,8 +128,15 @@ pub(super) async fn compacted_outputs(
     let outputs = plan.stages.iter().flat_map(|stage| &stage.outputs);
     let mut compacted = plan.everywhere.clone();
     for output in outputs.filter(|output| !is_moved(app, plan, output)) {
-        let topic = describe(admin, output).await?;
-        compacted.extend(topic.filter(is_compacted).map(|topic| topic.name));
+        let mut names = vec![output.clone()];
+        if pattern::is_pattern(output) {
+            let all = admin.topics().await?.into_iter().map(|topic| topic.name);
+            names = all.filter(|name| pattern::matches(output, name)).collect();
+        }
+        for name in names {
+            let topic = describe(admin, &name).await?;
+            compacted.extend(topic.filter(is_compacted).map(|_| output.clone()));
+        }
     }
     Ok(compacted)
 }

@@ -2,12 +2,13 @@
 
 const MAX_NAME_BYTES: usize = 249;
 
-pub(crate) fn is_pattern(name: &str) -> bool {
+/// Whether a name stands for several topics.
+pub fn is_pattern(name: &str) -> bool {
     name.contains('*')
 }
 
 /// Whether `name` is the pattern with any text for each `*`. Without one they must be equal.
-pub(crate) fn matches(pattern: &str, name: &str) -> bool {
+pub fn matches(pattern: &str, name: &str) -> bool {
     let Some((first, others)) = pattern.split_once('*') else {
         return pattern == name;
     };
@@ -24,7 +25,7 @@ fn after_first<'a>(text: &'a str, part: &str) -> Option<&'a str> {
 }
 
 /// Whether brokers take this as the name of a topic.
-pub(crate) fn is_valid_name(name: &str) -> bool {
+pub fn is_valid_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     (1..=MAX_NAME_BYTES).contains(&name.len())
         && name.bytes().all(is_allowed)
