@@ -1,5 +1,6 @@
 //! TLS and logins, between the client crate and brokers.
 
+mod apps;
 mod before_login;
 mod certificates;
 mod closing;

@@ -159,6 +159,8 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-kit",
             "highwater-proto",
             "highwater-storage",
+            // Only in tests.
+            "highwater-streams",
         ],
     ),
 ];
