@@ -110,6 +110,15 @@ mod tests {
     }
 
     #[test]
+    fn the_published_form_is_stable() {
+        let json = r#"{"topic_id":"t","stages":{"copy":1},"ends":[4],
+            "tasks":[{"stage":"copy","partition":0,"watermark_ms":7,"is_idle":false}]}"#;
+        let mut log = WriterLog::default();
+        log.apply(serde_json::from_str(json).unwrap(), 1, Time::MIN);
+        assert_eq!(log.watermark_at(0, 4).as_millis(), 7);
+    }
+
+    #[test]
     fn an_idle_task_is_passed_only_while_it_repeats_that() {
         let mut log = WriterLog::default();
         report(&mut log, (0, 10, true), 0);

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use highwater_client::{Client, Record};
 use highwater_kit::until;
-use highwater_streams::{App, Backend, TableReader, Topic, Tumbling, Within, at};
+use highwater_streams::aggregate::count;
+use highwater_streams::{App, Backend, Calendar, TableReader, Topic, Tumbling, Within, at};
 use serde_json::Value;
 
 use super::super::{client, run};
@@ -16,7 +17,7 @@ const KEYS: u64 = 12;
 /// A savepoint of [`app`] with `step` 1 after the first ten rounds, in version 1 of the file.
 const GOLDEN: &str = include_str!("savepoint-1.jsonl");
 
-/// A total, a window behind a moved topic, and a join. A bad release has another `step` than 1.
+/// Steps with many kinds of state. A bad release has another `step` than 1.
 fn app(step: u64) -> App {
     let app = App::new("sums").workers(1).state(Backend::Memory);
     let input = Topic::<u64, u64>::json("in").idle_after(Duration::from_secs(1));
@@ -28,6 +29,15 @@ fn app(step: u64) -> App {
     hours.map(|hour| hour.value).to(&Topic::json("hours"));
     let pairs = moved.join(&moved, Within::after(Duration::from_hours(1)));
     pairs.inner(|_, _| ()).count().to(&Topic::json("pairs"));
+    let days = events.window(Calendar::days("UTC")).count().named("days");
+    days.map(|day| day.value).to(&Topic::json("days"));
+    let fours = events.sort_by_time().window_by_count(4, count());
+    fours.count().named("fours").to(&Topic::json("fours"));
+    let firsts = events.deduplicate(Duration::from_hours(1));
+    firsts.count().named("firsts").to(&Topic::json("firsts"));
+    let lasts = events.latest().expire_after(Duration::from_hours(1));
+    let sums = total.join_on(&lasts, |_| 0, |total, last| Some(total + last?));
+    sums.to(&Topic::json("sums"));
     app
 }
 
@@ -86,7 +96,15 @@ impl Scene {
     async fn assert_twenty_rounds(&self) {
         let summary = app(1).run_to_end_on(&self.client).await.unwrap();
         assert_eq!((summary.records, summary.late), (10 * KEYS, 0));
-        for (topic, value) in [("total", 20), ("hours", 20), ("pairs", 210)] {
+        for (topic, value) in [
+            ("total", 20),
+            ("hours", 20),
+            ("pairs", 210),
+            ("days", 20),
+            ("fours", 5),
+            ("firsts", 1),
+            ("sums", 21),
+        ] {
             let table = Topic::<u64, u64>::json(topic);
             let table = TableReader::open(&self.client, &table).await.unwrap();
             let expected = BTreeMap::from_iter((0..KEYS).map(|key| (key, value)));
@@ -177,6 +195,8 @@ async fn a_savepoint_that_does_not_fit_changes_nothing() {
 async fn a_savepoint_of_version_1_is_restored() {
     let scene = Scene::new().await;
     let file = scene.file("golden");
+    // A savepoint does not have the results that were written before it.
+    scene.read(app(1), 10).await;
     // The input of this broker has another id, which the checksum covers.
     let id = scene
         .client
