@@ -1,6 +1,7 @@
 //! An app: its inputs, its settings, and the ways to run it.
 
 use std::marker::PhantomData;
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use super::{Everywhere, SharedGraph, Stream, Table};
@@ -134,13 +135,13 @@ impl App {
 
     /// Lets [`App::run`] and [`App::run_to_end`] connect with TLS.
     pub fn tls(mut self, tls: Tls) -> Self {
-        self.settings.tls = Some(tls);
+        self.settings.tls = Some(AssertUnwindSafe(tls));
         self
     }
 
     /// Lets [`App::run`] and [`App::run_to_end`] log in.
     pub fn credentials(mut self, credentials: Credentials) -> Self {
-        self.settings.credentials = Some(credentials);
+        self.settings.credentials = Some(AssertUnwindSafe(credentials));
         self
     }
 

@@ -24,12 +24,7 @@ impl<K: Key, V: Value + Stored> Stream<K, V> {
         self.add(stateless::node("merge", inputs, stateless::merge::<K, V>))
     }
 
-    /// The last value of each key.
-    pub fn latest(&self) -> Table<K, V> {
-        self.latest_of(Some)
-    }
-
-    fn latest_of<W: Value>(&self, row: fn(V) -> Option<W>) -> Table<K, W> {
+    pub(super) fn latest_of<W: Value>(&self, row: fn(V) -> Option<W>) -> Table<K, W> {
         // Keyed, so that one task decides which value of a key is the last.
         let node = stateless::node(LATEST, vec![self.movable(false)], move |pass| {
             let call = |_: &Event<K, ()>, value: V| Ok(Some(row(value)));

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::marker::PhantomData;
 
-use super::{Everywhere, SharedGraph};
+use super::{Everywhere, SharedGraph, Table};
 use crate::error::Result;
 use crate::state::Upgrade;
 use crate::steps::{RESULTS, moved, sink, stateless};
@@ -217,6 +217,14 @@ impl<K: Key, V: Value> Stream<K, V> {
         choose: impl Fn(&K, &V) -> String + Send + Sync + 'static,
     ) {
         self.add::<K, V>(sink::chosen(self.edge(), topics, choose));
+    }
+
+    /// The last value of each key.
+    pub fn latest(&self) -> Table<K, V>
+    where
+        V: Stored,
+    {
+        self.latest_of(Some)
     }
 
     pub(super) fn write<W: Value>(

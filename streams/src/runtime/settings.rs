@@ -1,5 +1,6 @@
 //! How one copy of an app runs.
 
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use crate::error::{Error, Result};
@@ -42,8 +43,9 @@ pub(crate) struct Settings {
     pub(crate) max_call_time: Duration,
     pub(crate) compression: Compression,
     pub(crate) http: Option<String>,
-    pub(crate) tls: Option<Tls>,
-    pub(crate) credentials: Option<Credentials>,
+    /// These are only cloned, so they need not take `UnwindSafe` from an `App`.
+    pub(crate) tls: Option<AssertUnwindSafe<Tls>>,
+    pub(crate) credentials: Option<AssertUnwindSafe<Credentials>>,
 }
 
 impl Settings {
@@ -74,10 +76,10 @@ impl Settings {
 
     pub(crate) async fn connect(&self, brokers: &str) -> Result<Client> {
         let mut client = Client::builder();
-        if let Some(tls) = &self.tls {
+        if let Some(AssertUnwindSafe(tls)) = &self.tls {
             client = client.tls(tls.clone());
         }
-        if let Some(credentials) = &self.credentials {
+        if let Some(AssertUnwindSafe(credentials)) = &self.credentials {
             client = client.credentials(credentials.clone());
         }
         Ok(client.connect(brokers).await?)
