@@ -1,7 +1,6 @@
 //! What the log holds.
 
-use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use highwater_proto::Offset;
 
@@ -80,7 +79,7 @@ fn offsets_keep_their_records(evidence: &Evidence<'_>, violations: &mut Vec<Viol
 
 /// A read of an acknowledged offset returns the acknowledged record, even if it expired later.
 fn reads_agree_with_acks(evidence: &Evidence<'_>, violations: &mut Vec<Violation>) {
-    let acked = acked_records(evidence);
+    let acked: HashMap<_, _> = acked_records(evidence).into_iter().collect();
     for (read, _, page) in evidence.pages() {
         for record in &page.records {
             if let Ok(stamp) = record.stamp
@@ -99,8 +98,9 @@ fn reads_agree_with_acks(evidence: &Evidence<'_>, violations: &mut Vec<Violation
     }
 }
 
-fn acked_records(evidence: &Evidence<'_>) -> HashMap<Offset, Stamp> {
-    let mut acked = HashMap::new();
+/// A broker that loses a record can acknowledge another at its offset, so an offset may come twice.
+fn acked_records(evidence: &Evidence<'_>) -> Vec<(Offset, Stamp)> {
+    let mut acked = Vec::new();
     for send in &evidence.sends {
         if let Some((_, base_offset)) = send.acked() {
             acked.extend((base_offset.0..).map(Offset).zip(send.stamps()));
@@ -257,15 +257,12 @@ fn final_log_holds_everything(
         .iter()
         .map(|record| (record.offset, record.stamp))
         .collect();
-    let mut promised: HashMap<Offset, (Stamp, Rule)> = acked_records(evidence)
-        .into_iter()
-        .map(|(offset, stamp)| (offset, (stamp, Rule::AckedIsKept)))
-        .collect();
-    for (stamp, offset) in &evidence.seen {
-        if let Entry::Vacant(entry) = promised.entry(*offset) {
-            entry.insert((*stamp, Rule::ReadIsKept));
-        }
-    }
+    let acked = acked_records(evidence);
+    let mut covered: HashSet<_> = acked.iter().map(|(offset, _)| *offset).collect();
+    let acked = acked.into_iter();
+    let mut promised = Vec::from_iter(acked.map(|(at, stamp)| (at, (stamp, Rule::AckedIsKept))));
+    let read = (evidence.seen.iter()).filter(|(_, offset)| covered.insert(**offset));
+    promised.extend(read.map(|(stamp, offset)| (*offset, (*stamp, Rule::ReadIsKept))));
     let mut broken: Vec<_> = promised
         .into_iter()
         .filter(|(offset, (stamp, _))| {

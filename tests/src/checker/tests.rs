@@ -185,6 +185,22 @@ fn an_acked_record_replaced_by_another_is_found() {
 }
 
 #[test]
+fn an_acked_record_is_missed_although_another_was_acked_in_its_place() {
+    let mut scene = Scene::new();
+    let (base_offset, log_start) = (Offset(0), Offset(0));
+    scene.lost(
+        2,
+        0..1,
+        SendOutcome::Acked {
+            base_offset,
+            log_start,
+        },
+    );
+    scene.acked(1, 0..2);
+    assert!(scene.broken().contains(&Rule::AckedIsKept));
+}
+
+#[test]
 fn an_acked_offset_read_as_another_record_is_found_even_when_it_expired() {
     let mut scene = Scene::new();
     scene.acked(1, 0..2);
