@@ -11,6 +11,7 @@ mod ids;
 pub mod lag;
 mod re2;
 mod reason;
+mod topic_name;
 pub mod transaction;
 
 /// Messages and services for clients, generated from `proto/highwater/v1`.
@@ -56,6 +57,7 @@ pub use ids::{
 };
 pub use re2::whole_name_pattern;
 pub use reason::{Reason, UnknownReason};
+pub use topic_name::{is_topic_name, topic_name_problem};
 
 /// The feature level of a new cluster, which every version of the broker understands.
 pub const FIRST_FEATURE_LEVEL: u32 = 1;

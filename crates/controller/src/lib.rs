@@ -37,6 +37,7 @@ pub use command::{
 pub use delta::Delta;
 pub use error::Error;
 pub use feature::{FIRST_FEATURE_LEVEL, Feature, LATEST_FEATURE_LEVEL};
+pub use highwater_proto::is_topic_name;
 pub use image::{
     Broker, BrokerState, CONTROLLER_GROUP, ClusterImage, DeletedTopic, FIRST_PARTITION_GROUP,
     FOUNDING_REPLICA, Listener, Start, Topic,
@@ -45,7 +46,6 @@ pub use logs::{ControllerLogs, DIRECTORY, is_controller_log};
 pub use machine::{
     AWAY_AFTER, ControllerMachine, Limits, PRODUCER_ID_BLOCK, default_replication_factor,
 };
-pub use name::is_topic_name;
 pub use partition::{Partition, Reassignment, Recovery, RemovedReplica, ReplicaAssignment};
 pub use registrations::Registrations;
 pub use replica::{ClusterView, ControllerReplica};

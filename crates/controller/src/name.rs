@@ -1,9 +1,9 @@
-//! Which names topics may have: Kafka's rules.
+//! Which names new topics may have.
+
+use highwater_proto::topic_name_problem;
 
 use super::error::Error;
 
-/// Longest name in bytes: Kafka's, which comes from file names.
-const MAX_NAME_BYTES: usize = 249;
 /// The topic whose partitions are the group coordinators.
 pub(super) const COORDINATOR_TOPIC: &str = "__consumer_groups";
 /// The broker's own topic, and Kafka's internal ones. Tools create others that begin with `__`.
@@ -22,7 +22,7 @@ const SHOWN_CHARS: usize = 64;
 /// # Errors
 /// [`Error::InvalidName`] with the rule that it breaks.
 pub(super) fn check(name: &str) -> Result<(), Error> {
-    let problem = if let Some(problem) = malformed(name) {
+    let problem = if let Some(problem) = topic_name_problem(name) {
         problem
     } else if RESERVED.contains(&name) {
         "the name is reserved"
@@ -33,23 +33,6 @@ pub(super) fn check(name: &str) -> Result<(), Error> {
     };
     let name = name.chars().take(SHOWN_CHARS).collect();
     Err(Error::InvalidName { name, problem })
-}
-
-/// Whether a topic could have this name, reserved or not.
-#[must_use]
-pub fn is_topic_name(name: &str) -> bool {
-    malformed(name).is_none()
-}
-
-fn malformed(name: &str) -> Option<&'static str> {
-    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    match name {
-        "" => Some("it is empty"),
-        "." | ".." => Some("`.` and `..` are not allowed"),
-        _ if name.len() > MAX_NAME_BYTES => Some("it is longer than 249 bytes"),
-        _ if name.bytes().all(is_legal) => None,
-        _ => Some("only a-z, A-Z, 0-9, `.`, `_` and `-` are allowed"),
-    }
 }
 
 /// The name with `.` as `_`. Metric names cannot tell the two apart, so no two topics may share

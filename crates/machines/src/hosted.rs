@@ -7,11 +7,11 @@ use arc_swap::ArcSwap;
 use highwater_consensus::{
     Acks, Answer, GroupId, RepairStep, ReplicaId, Reply, Request, ShardOperation, Shards,
 };
-use highwater_controller::is_topic_name;
 use highwater_coordinator::CoordinatorView;
 use highwater_partition::{
     self as partition, Leaderships, PartitionLog, PartitionRole, PartitionShared, ProducerBudget,
 };
+use highwater_proto::is_topic_name;
 use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId, TopicIdPartition};
 use highwater_storage::LogReader;
 use tokio::time::Instant;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use highwater_controller::Topic;
-use highwater_controller::is_topic_name;
 use highwater_machines::{unknown_topic, unknown_topic_id};
 use highwater_net::access::{Caller, Permission, Resource};
+use highwater_proto::is_topic_name;
 use highwater_proto::{ApiError, BrokerId, Reason, TopicId};
 
 use super::cluster::Cluster;

@@ -94,6 +94,9 @@ pub const RESTORING: u32 = u32::MAX;
 /// The key of the [`Plan`]. Without this record the app starts as a new one.
 pub const PLAN_KEY: &str = "plan";
 
+/// The `max.message.bytes` of the topics that an app owns, and so the limit of one result.
+pub const MAX_WRITE_BYTES: usize = 8 << 20;
+
 /// The key of a list of the inputs that are tables. A reset writes it when it removes the plan.
 pub const TABLES_KEY: &str = "tables";
 

@@ -1,7 +1,5 @@
 //! Names of topics with `*` in them.
 
-const MAX_NAME_BYTES: usize = 249;
-
 /// Whether a name stands for several topics.
 pub fn is_pattern(name: &str) -> bool {
     name.contains('*')
@@ -22,14 +20,6 @@ pub fn matches(pattern: &str, name: &str) -> bool {
 
 fn after_first<'a>(text: &'a str, part: &str) -> Option<&'a str> {
     Some(text.split_once(part)?.1)
-}
-
-/// Whether brokers take this as the name of a topic.
-pub fn is_valid_name(name: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    (1..=MAX_NAME_BYTES).contains(&name.len())
-        && name.bytes().all(is_allowed)
-        && ![".", ".."].contains(&name)
 }
 
 #[cfg(test)]

@@ -237,7 +237,7 @@ fn written_topics(plan: &Plan, stored: &stored::Plan) -> Vec<(String, u32, Optio
     }
     let watermarks = plan.published().into_keys();
     let watermarks = watermarks.map(|output| topics::watermarks(&plan.app, &output));
-    let watermarks = watermarks.filter(|name| pattern::is_valid_name(name));
+    let watermarks = watermarks.filter(|name| highwater_proto::is_topic_name(name));
     written.extend(watermarks.map(|name| compacted(name, 1, PLAN_SEGMENT_BYTES)));
     for (name, partitions) in &plan.outputs {
         let topic = plan.is_moved(name).then(|| lasting(name, SEGMENT_BYTES));
@@ -287,12 +287,17 @@ async fn create_topics(
     for pattern in Vec::from_iter(plan.output_patterns().cloned()) {
         let assumed = Limits {
             batch_bytes: DEFAULT_BATCH_BYTES,
-            ahead_ms: DEFAULT_AHEAD_MS / 10 * 9,
+            ahead_ms: with_margin(DEFAULT_AHEAD_MS),
             needs_key: false,
         };
         plan.limits.insert(pattern, assumed);
     }
     Ok(created)
+}
+
+/// Allows for a broker whose clock is behind.
+fn with_margin(ahead_ms: i64) -> i64 {
+    ahead_ms / 10 * 9
 }
 
 fn limits(configs: &BTreeMap<String, String>) -> Limits {
@@ -304,8 +309,7 @@ fn limits(configs: &BTreeMap<String, String>) -> Limits {
         .and_then(|ms| ms.parse().ok());
     Limits {
         batch_bytes: batch_bytes.unwrap_or(MAX_WRITE_BYTES).min(MAX_WRITE_BYTES),
-        // The rest allows for a broker whose clock is behind.
-        ahead_ms: ahead_ms.unwrap_or(i64::MAX) / 10 * 9,
+        ahead_ms: with_margin(ahead_ms.unwrap_or(i64::MAX)),
         needs_key: configs
             .get("cleanup.policy")
             .is_some_and(|policy| policy.contains("compact")),

@@ -31,6 +31,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use highwater_client::{Client, ProducerBuilder, TopicPartition};
+use highwater_streams_plan::MAX_WRITE_BYTES;
 use tokio_util::sync::CancellationToken;
 
 pub use self::reader::TableReader;
@@ -43,9 +44,6 @@ pub use self::status::{Status, StepStatus, Summary};
 use crate::Time;
 use crate::time::Now;
 use crate::topology::Graph;
-
-/// The largest batch that an app writes, and so the limit of one result.
-const MAX_WRITE_BYTES: usize = 8 << 20;
 
 /// One running copy of an app.
 struct Instance {

@@ -66,7 +66,7 @@ fn admit(
     if let Some(known) = used.get(&*topic) {
         return Ok(Arc::clone(known));
     }
-    let problem = if !pattern::is_valid_name(&topic) {
+    let problem = if !highwater_proto::is_topic_name(&topic) {
         "which is no name of a topic".to_owned()
     } else if !pattern::matches(allowed, &topic) {
         format!("which does not match {allowed}")

@@ -7,10 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Task;
 use super::chunk::{Arrival, Origin};
 use super::input::Decoded;
 use super::timing::Timing;
+use super::{Input, Task};
 use crate::Time;
 use crate::error::Result;
 use crate::time::{Bounds, Now};
@@ -71,10 +71,12 @@ impl Task {
 
     /// Whether an event of a backfill would only wait in a step's state for a slower input.
     fn is_ahead(&mut self, input: usize, time: Time, now: Now) -> bool {
-        let (patience, near) = (self.patience, time - ALIGNMENT_SLACK);
+        let approaches = |other: &mut Input| {
+            other.is_approaching(time - ALIGNMENT_SLACK, self.effects.plan.patience, now)
+        };
         self.inputs[input].counts
             && time < now.wall - BACKFILL_AGE
-            && (self.inputs.iter_mut()).any(|other| other.is_approaching(near, patience, now))
+            && self.inputs.iter_mut().any(approaches)
     }
 
     /// A table can hold time back, but cannot move it beyond the streams that it is joined with.
@@ -92,7 +94,7 @@ impl Task {
     /// The oldest event that is still to look up a table.
     pub(super) fn lookups_from(&self) -> Time {
         let lookups = self.inputs.iter().filter(|input| input.has_lookups);
-        let oldest = lookups.map(super::Input::oldest_to_come).min();
+        let oldest = lookups.map(Input::oldest_to_come).min();
         oldest.unwrap_or(Time::MAX)
     }
 
@@ -125,11 +127,12 @@ impl Task {
                 if let Timing::Moved(moved) = &mut input.timing {
                     moved.observe(sender, mark, frontier);
                 }
-                let watermark = self.bounds(now).unlimited();
-                if let (Timing::Moved(moved), true) = (&mut self.inputs[index].timing, mark.is_idle)
-                {
-                    let sent_at = Time::from_millis(record.timestamp_ms);
-                    moved.senders.allow(sender, watermark, sent_at, now);
+                if mark.is_idle {
+                    let watermark = self.bounds(now).unlimited();
+                    if let Timing::Moved(moved) = &mut self.inputs[index].timing {
+                        let sent_at = Time::from_millis(record.timestamp_ms);
+                        moved.senders.allow(sender, watermark, sent_at, now);
+                    }
                 }
             }
             Decoded::Event(time) => {

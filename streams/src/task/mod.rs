@@ -20,7 +20,6 @@ mod step;
 mod timing;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use highwater_streams_plan::state_log::WATERMARK_KEY;
 
@@ -121,8 +120,6 @@ pub(crate) struct Task {
     host: Arc<Host>,
     /// The upgrade whose new steps it fills.
     fill: Option<u64>,
-    /// How long it waits for a slower input that does not advance.
-    patience: Duration,
     has_timed_stream: bool,
     /// A moved input is not in the order of time, so rows may pass events that look them up.
     reads_rows_ahead: bool,
@@ -185,7 +182,6 @@ impl Task {
             },
             host: Arc::clone(opening.host),
             fill,
-            patience: plan.patience,
             has_timed_stream: inputs.iter().any(|input| input.counts && !input.is_table),
             reads_rows_ahead: inputs.iter().any(|it| it.is_moved() && is_ordered(it)),
             watermark: opening.watermark(&inputs)?,

@@ -20,9 +20,6 @@ use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 
-/// The `max.message.bytes` of an app's topics.
-const MAX_BATCH_BYTES: usize = 8 << 20;
-
 /// Options of `highwater app restore`.
 #[derive(Debug, Args)]
 #[command(
@@ -71,7 +68,9 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     options.consent.ask_of_cluster(context, &what, &deed)?;
 
     let failure = |error| explain(&what, &error).remedy("run the command again");
-    let producer = client.producer().max_batch_bytes(MAX_BATCH_BYTES);
+    let producer = client
+        .producer()
+        .max_batch_bytes(highwater_streams_plan::MAX_WRITE_BYTES);
     let producer = producer.override_owner().build().map_err(failure)?;
     let cleared = clear(&client, &producer, app, &head, inputs).await;
     cleared.map_err(failure)?;
