@@ -1,21 +1,24 @@
 //! One partition that a task reads: its buffered batches, its position and its watermark.
 
+mod fetching;
+
 use std::collections::VecDeque;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_client::partition_of_key;
 use highwater_proto::batch::{Record, Records};
 
+use self::fetching::Fetching;
 use super::chunk::{Events, Origin};
 use super::timing::Timing;
 use super::{MAX_BATCH_BYTES, Opening, Progress, Setup};
+use crate::Time;
 use crate::error::{Error, Result, catch_panic};
-use crate::host::{Host, Job};
+use crate::host::Host;
 use crate::time::{Bounds, Mark, Now, TopicTime};
 use crate::topology::{FetchFor, Reading, ToJson};
-use crate::{BoxError, Time};
 
 /// An input asks for more batches while it holds less than this.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -47,13 +50,6 @@ pub(crate) enum Decoded {
     Unreadable(String),
     /// The program leaves it out.
     Skipped,
-}
-
-/// What the codec fetches before it can decode the next record.
-struct Fetching {
-    _job: Job,
-    done: mpsc::Receiver<Result<(), BoxError>>,
-    record: Record,
 }
 
 pub(crate) struct Input {
@@ -366,40 +362,6 @@ impl Input {
             *time = partition.newest;
         }
         Ok(())
-    }
-
-    /// Lets the codec fetch what it lacks for the next record.
-    #[cold]
-    fn begin_fetching(&mut self) -> Result<()> {
-        let value = self.head.as_ref().and_then(|head| head.0.value.as_ref());
-        let (Some((fetch, host)), Some(value)) = (&self.fetch, value) else {
-            return Ok(());
-        };
-        if let Ok(Some(future)) = catch_panic(|| fetch(value))
-            && let Some((record, _)) = self.head.take()
-        {
-            let (sender, done) = mpsc::channel();
-            let _job = host.spawn(future, &sender);
-            self.fetching = Some(Fetching { _job, done, record });
-            self.finish_fetching()?;
-        }
-        Ok(())
-    }
-
-    #[cold]
-    fn finish_fetching(&mut self) -> Result<()> {
-        let fetched = match self.fetching.as_ref().map(|it| it.done.try_recv()) {
-            None | Some(Err(mpsc::TryRecvError::Empty)) => return Ok(()),
-            Some(answer) => answer.unwrap_or_else(|_| Err("it panicked".into())),
-        };
-        if let Err(error) = fetched {
-            let topic = &self.topic;
-            let cause = format!("the codec of {topic} cannot fetch what it needs: {error}");
-            return Err(Error::step("read", cause));
-        }
-        let record = self.fetching.take().map(|fetching| fetching.record);
-        self.head = record.map(|record| (record, Decoded::Skipped));
-        self.decode_head()
     }
 
     /// Puts the next record into `head`, with a placeholder for [`Input::decode_head`] to replace.

@@ -5,6 +5,7 @@
 
 mod commits;
 mod lookup;
+mod notes;
 mod pacing;
 mod slot;
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_client::{Assignment, BatchConsumer, BatchEvent, StartOffset};
-use highwater_streams_plan::{TaskReport, TaskStatus, topics};
+use highwater_streams_plan::{TaskReport, TaskStatus};
 
 use super::lookup::{self, Ends, Handover, Lookup};
+use super::notes::Notes;
 use super::pacing::Pacing;
 use crate::Time;
 use crate::error::Result;
@@ -15,7 +16,7 @@ use crate::runtime::session::Session;
 use crate::runtime::stores::Stores;
 use crate::runtime::{Until, partition_of};
 use crate::state::Store;
-use crate::task::{Commit, Counts, Input, Opening, Progress, Quarantine, Task, TaskId, Worked};
+use crate::task::{Commit, Input, Opening, Progress, Quarantine, Task, TaskId, Worked};
 use crate::time::{Now, TopicTime};
 
 /// How often leaders are asked for their ends where a step depends on the watermark, where only
@@ -25,9 +26,6 @@ const PUBLISHED_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const LAG_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The client retries by itself, so an answer that took this long indicates an outage.
 const SLOW_PROBE: Duration = Duration::from_secs(1);
-/// A step that takes longer for an event is named in the task's report, for this long.
-const SLOW_EVENT: Duration = Duration::from_millis(10);
-const SLOW_NOTE_LASTS: Duration = Duration::from_secs(15);
 /// How long state is followed without being asked for. The group ends a standby some time before it
 /// hands over the task.
 const LINGER: Duration = Duration::from_secs(30);
@@ -57,10 +55,7 @@ pub(super) struct Slot {
     next_probe: Duration,
     host: Arc<Host>,
     pacing: Pacing,
-    /// A sentence about a slow step, and when that was measured.
-    slow: Option<(String, Duration)>,
-    /// A sentence about keys in the wrong partition.
-    misplaced: Option<String>,
+    notes: Notes,
 }
 
 impl Slot {
@@ -91,8 +86,7 @@ impl Slot {
             next_probe: Duration::ZERO,
             host: Arc::clone(host),
             pacing: Pacing::START,
-            slow: None,
-            misplaced: None,
+            notes: Notes::default(),
         };
         slot.stand_by(consumer).await?;
         Ok(slot)
@@ -367,7 +361,7 @@ impl Slot {
                 .sum();
             status.watermark_ms = task.watermark().map(Time::as_millis);
             status.held_by = task.held_by(now);
-            notes = self.notes(task, now);
+            notes = self.notes.current(&self.session, self.id, task, now);
         } else {
             behind = self
                 .ends
@@ -387,57 +381,9 @@ impl Slot {
         };
     }
 
-    fn notes(&self, task: &Task, now: Now) -> Vec<String> {
-        let advice = task.advice(now);
-        if let Some(advice) = advice.as_ref().filter(|advice| advice.is_urgent) {
-            let subject = format!("time of stage {}", self.id.stage);
-            self.session.instance.warn(&subject, &advice.text);
-        }
-        let slow = self.slow.iter();
-        let slow = slow.filter(|(_, at)| now.elapsed < *at + SLOW_NOTE_LASTS);
-        let notes = slow.map(|(note, _)| note).chain(&self.misplaced).cloned();
-        notes.chain(advice.map(|advice| advice.text)).collect()
-    }
-
-    /// Remembers and logs what an operator should know of a commit.
-    fn take_note(&mut self, counts: &Counts) {
-        let instance = &self.session.instance;
-        let steps = &self.session.plan().stages[self.id.stage].steps;
-        let each = counts
-            .steps
-            .iter()
-            .zip(steps)
-            .filter_map(|((events, time), step)| {
-                Some((
-                    time.checked_div((*events).try_into().ok()?)?,
-                    &step.node.name,
-                ))
-            });
-        if let Some((time, step)) = each.max().filter(|(time, _)| *time >= SLOW_EVENT) {
-            let note = format!("step `{step}` takes {} ms for an event", time.as_millis());
-            self.slow = Some((note, instance.now().elapsed));
-        }
-        for topic in counts.misplaced.keys() {
-            let note = format!(
-                "{topic} has keys in other partitions than murmur2 gives for them, so joins and \
-                 counts by key may be wrong. `Topic::repartition` moves them"
-            );
-            instance.warn(&note, &note);
-            self.misplaced = Some(note);
-        }
-        for (step, (topic, reason)) in &counts.set_aside {
-            let subject = format!("step `{step}` sends records to {topic}");
-            let advice = match *topic == topics::late(&instance.settings.name) {
-                true => ". `Topic::disorder` allows for disorder, and `max_delay` for pauses",
-                false => "",
-            };
-            instance.warn(&subject, format_args!("{subject}: {reason:?}{advice}"));
-        }
-    }
-
     /// The task's last commit is durable.
     pub(super) fn committed(&mut self, commit: Commit, state_offset: Option<u64>) {
-        self.take_note(&commit.counts);
+        self.notes.take(&self.session, self.id, &commit.counts);
         let instance = &self.session.instance;
         commit
             .changes
