@@ -117,6 +117,27 @@ fn changed_windows_answer_early() {
 }
 
 #[test]
+fn late_events_correct_a_result_until_it_is_final() {
+    for windows in [Tumbling::of(minutes(1)), Session::with_gap(minutes(1))] {
+        let windows = windows.allowed_lateness(minutes(5));
+        let test = Fixture::new(|events| events.window(windows).count().map(show));
+        test.send("x", "10:00");
+        test.watermark("in", "10:00:59");
+        assert_eq!(test.take(), [""; 0]);
+        test.restart();
+        test.watermark("in", "10:01");
+        assert_eq!(test.take(), ["10:00:00-10:01:00 1 so far"]);
+        test.restart();
+        test.send("x", "10:00");
+        assert_eq!(test.take(), ["10:00:00-10:01:00 2 so far"]);
+        test.watermark("in", "10:06");
+        test.send("x", "10:00");
+        assert_eq!(test.finish(), ["10:00:00-10:01:00 2"]);
+        assert_eq!(test.driver.late().len(), 1);
+    }
+}
+
+#[test]
 fn results_of_many_windows_with_grace_are_not_late_for_the_next_window() {
     let test = Fixture::new(|events| {
         events

@@ -20,7 +20,7 @@ pub struct Windowed<A> {
     pub end: Time,
     /// The aggregate of its events.
     pub value: A,
-    /// False for the results of [`Windows::early`].
+    /// False for the provisional results of [`Windows::early`] and [`Windows::allowed_lateness`].
     pub is_final: bool,
 }
 
@@ -111,6 +111,7 @@ pub struct Windows {
     pub(super) shape: Shape,
     pub(super) offset_ms: i64,
     pub(super) grace: Duration,
+    pub(super) lateness: Duration,
     pub(super) early: Option<Duration>,
 }
 
@@ -120,6 +121,7 @@ impl Windows {
             shape,
             offset_ms: 0,
             grace: Duration::ZERO,
+            lateness: Duration::ZERO,
             early: None,
         }
     }
@@ -127,6 +129,12 @@ impl Windows {
     /// Keeps windows open this much longer for events behind the watermark.
     pub fn grace(self, grace: Duration) -> Self {
         Self { grace, ..self }
+    }
+
+    /// Corrects results. A window gives a provisional result when it would close, another after
+    /// each late event, and its final one this much later.
+    pub fn allowed_lateness(self, lateness: Duration) -> Self {
+        Self { lateness, ..self }
     }
 
     /// Also gives a provisional result of each changed window at this interval of the clock.
@@ -143,6 +151,15 @@ impl Windows {
             offset_ms: millis(offset),
             ..self
         }
+    }
+
+    /// How long after its end a window takes events.
+    pub(super) fn open_for(&self) -> Duration {
+        self.grace.saturating_add(self.lateness)
+    }
+
+    pub(super) fn has_previews(&self) -> bool {
+        self.early.is_some() || !self.lateness.is_zero()
     }
 
     pub(crate) fn problem(&self) -> Option<String> {

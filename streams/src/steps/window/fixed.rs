@@ -71,7 +71,7 @@ impl<K: Key, S: Stored> FixedWindows<K, S> {
     pub(super) fn open(setup: &Setup<'_>, grid: Grid, windows: &Windows) -> Result<Self> {
         let mut open = Self {
             grid,
-            has_previews: windows.early.is_some(),
+            has_previews: windows.has_previews(),
             states: Cache::paired(setup, 0),
             timers: Timers::new(),
             to_preview: Timers::new(),
@@ -157,8 +157,13 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for FixedWindows<K, A::Sta
         Ok(())
     }
 
-    fn preview(&mut self, pass: &mut Pass<'_>, results: &mut Results<K, V, A>) -> Result<()> {
-        while let Some((end, _, key)) = self.to_preview.pop(Time::MAX) {
+    fn preview(
+        &mut self,
+        pass: &mut Pass<'_>,
+        until: Time,
+        results: &mut Results<K, V, A>,
+    ) -> Result<()> {
+        while let Some((end, _, key)) = self.to_preview.pop(until) {
             self.states
                 .update(pass.store, &(end, key.clone()), |entry| {
                     let Some((window, state)) = entry else {

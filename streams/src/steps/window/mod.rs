@@ -107,8 +107,13 @@ trait OpenWindows<K, V, A: Aggregate<V>>: Send {
         until: Time,
         results: &mut Results<K, V, A>,
     ) -> Result<()>;
-    /// Gives the early results of the windows that changed since the last call.
-    fn preview(&mut self, pass: &mut Pass<'_>, results: &mut Results<K, V, A>) -> Result<()>;
+    /// Gives provisional results of the changed windows that end at or before `until`.
+    fn preview(
+        &mut self,
+        pass: &mut Pass<'_>,
+        until: Time,
+        results: &mut Results<K, V, A>,
+    ) -> Result<()>;
     fn take_withdrawn(&mut self) -> Vec<Event<K, Time>> {
         Vec::new()
     }
@@ -152,7 +157,7 @@ struct WindowStep<K, V, A: Aggregate<V>> {
 
 impl<K: Key, V: Value + Stored, A: Aggregate<V>> Step for WindowStep<K, V, A> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let closed = pass.before.held_back(self.windows.grace);
+        let closed = pass.before.held_back(self.windows.open_for());
         for event in pass.take::<K, V>(0) {
             pass.begin(event.origin);
             let late = self
@@ -164,7 +169,7 @@ impl<K: Key, V: Value + Stored, A: Aggregate<V>> Step for WindowStep<K, V, A> {
                 pass.late(LATE, event, reason)?;
             }
         }
-        let until = pass.hold_back(self.windows.grace);
+        let until = pass.hold_back(self.windows.open_for());
         self.open.close(pass, until, &mut self.results)?;
         let last_early = self.last_early.get_or_insert(pass.now.elapsed);
         if self
@@ -173,7 +178,10 @@ impl<K: Key, V: Value + Stored, A: Aggregate<V>> Step for WindowStep<K, V, A> {
             .is_some_and(|every| pass.now.elapsed - *last_early >= every)
         {
             *last_early = pass.now.elapsed;
-            self.open.preview(pass, &mut self.results)?;
+            self.open.preview(pass, Time::MAX, &mut self.results)?;
+        } else if !self.windows.lateness.is_zero() {
+            let due = pass.watermark.held_back(self.windows.grace);
+            self.open.preview(pass, due, &mut self.results)?;
         }
         pass.put(WITHDRAWN, self.open.take_withdrawn());
         pass.put(RESULTS, std::mem::take(&mut self.results.events));

@@ -36,7 +36,7 @@ impl<K: Key, S: Stored> Sessions<K, S> {
     pub(super) fn open(setup: &Setup<'_>, gap_ms: i64, windows: &Windows) -> Result<Self> {
         let mut open = Self {
             gap_ms,
-            has_previews: windows.early.is_some(),
+            has_previews: windows.has_previews(),
             states: Cache::new(setup, 0),
             timers: Timers::new(),
             to_preview: Timers::new(),
@@ -138,8 +138,13 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for Sessions<K, A::State> 
         Ok(())
     }
 
-    fn preview(&mut self, pass: &mut Pass<'_>, results: &mut Results<K, V, A>) -> Result<()> {
-        while let Some((_, sequence, key)) = self.to_preview.pop(Time::MAX) {
+    fn preview(
+        &mut self,
+        pass: &mut Pass<'_>,
+        until: Time,
+        results: &mut Results<K, V, A>,
+    ) -> Result<()> {
+        while let Some((_, sequence, key)) = self.to_preview.pop(until) {
             self.states.update(pass.store, &key, |entry| {
                 let mut sessions = entry
                     .iter_mut()
@@ -148,6 +153,10 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for Sessions<K, A::State> 
                 let Some((span, state)) = sessions.find(|(span, _)| is_due(span)) else {
                     return Ok(());
                 };
+                if span.end > until {
+                    self.to_preview.restore(span.end, sequence, key.clone());
+                    return Ok(());
+                }
                 span.needs_preview = false;
                 results.push(pass, key.clone(), span.start..span.end, state, false)
             })??;
