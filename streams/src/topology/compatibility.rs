@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use highwater_streams_plan as stored;
 
+use super::fills::is_lookup;
 use super::{Node, Plan, PlannedStep, Work, duplicate};
 use crate::error::{Error, Result};
 use crate::state::{Persist, Store};
@@ -50,6 +51,13 @@ impl Plan {
             for step in stage.steps.iter().filter(|step| step.node.is_keyed) {
                 let before = old.state.get(&step.node.name);
                 let state = step_state(&stage.name, step, before)?;
+                if before.is_some_and(|it| !it.is_used) && !is_lookup(&step.node) {
+                    self.warnings.push(format!(
+                        "step `{}` is back with its old state, and lacks the events that were read \
+                         without it. Under another name it can begin with `from_history`",
+                        step.node.name
+                    ));
+                }
                 with_new_state.extend((before != Some(&state)).then_some(index));
                 new.state.insert(step.node.name.clone(), state);
             }
