@@ -2320,6 +2320,10 @@ pub struct PartitionDescription {
     /// The replica on the answering broker; absent: it has none.
     #[prost(message, optional, tag = "10")]
     pub replica: ::core::option::Option<ReplicaDescription>,
+    /// Present if the offsets from this one to the high watermark hold no committed record, as after
+    /// an aborted transaction. They do not count as lag.
+    #[prost(uint64, optional, tag = "11")]
+    pub end_of_records: ::core::option::Option<u64>,
 }
 /// A replica in detail.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -66,6 +66,9 @@ pub struct PartitionDescription {
     pub start: Offset,
     /// Offset after the last committed record, which the next record gets.
     pub end: Offset,
+    /// As `end`, without the offsets behind the last record that a consumer gets, such as those of
+    /// an aborted transaction. A group's lag counts up to here.
+    pub end_of_records: Offset,
     /// Size of the partition's log in bytes, on one broker.
     pub log_bytes: u64,
     /// Grows with each election of a leader.
@@ -273,6 +276,7 @@ impl From<v1::PartitionDescription> for PartitionDescription {
             in_sync_replicas: partition.in_sync_broker_ids,
             start: Offset(partition.log_start_offset),
             end: Offset(partition.high_watermark),
+            end_of_records: Offset(partition.end_of_records.unwrap_or(partition.high_watermark)),
             log_bytes: partition.log_bytes,
             leader_epoch: partition.leader_epoch,
             error: partition.error.map(Into::into),

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_client::election::Election;
 use highwater_client::{FencedMember, Finding, MemberDescription, TopicPartition};
 
+use crate::count::Held;
+
 /// A replica, as its broker sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ReplicaHealth {
@@ -78,6 +80,9 @@ pub(crate) struct PartitionFacts {
     pub(crate) min_in_sync: usize,
     pub(crate) start: u64,
     pub(crate) end: u64,
+    /// The offsets before `end` that lie behind the last committed record.
+    pub(crate) trailing_gap: u64,
+    pub(crate) clean_offset: u64,
     /// The newest timestamp of its records, in milliseconds since the Unix epoch.
     pub(crate) newest_ms: Option<i64>,
     /// What is wrong with the broker that leads it.
@@ -92,6 +97,16 @@ pub(crate) struct PartitionFacts {
     pub(crate) open_transaction: Option<highwater_client::TransactionDescription>,
     /// Of a compacted topic: the leader's dirty bytes, and what its cleaner says.
     pub(crate) compaction: Option<(u64, String)>,
+}
+
+impl PartitionFacts {
+    pub(crate) fn held(&self) -> Held {
+        Held {
+            start: self.start,
+            end: self.end - self.trailing_gap,
+            clean_offset: self.clean_offset,
+        }
+    }
 }
 
 /// A committed offset.

@@ -181,6 +181,8 @@ impl Brokers {
             min_in_sync: 1,
             start: newest.start.0,
             end: newest.end.0,
+            trailing_gap: newest.end.0.saturating_sub(newest.end_of_records.0),
+            clean_offset: newest.compaction().map_or(0, |it| it.clean_offset.0),
             newest_ms: newest
                 .replica
                 .as_ref()
@@ -330,7 +332,7 @@ impl GroupFacts {
             let facts = partitions.find(|facts| place.is(&facts.topic, facts.partition))?;
             let leads = |replica: &ReplicaFacts| replica.health == ReplicaHealth::Leads;
             let is_readable = facts.replicas.iter().any(leads);
-            (is_readable && committed.offset < facts.end).then_some((place, committed))
+            (is_readable && committed.offset < facts.held().end).then_some((place, committed))
         });
         let asked = lagging.map(|(place, committed)| async move {
             let offset = Offset(committed.offset);

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use highwater_client::{FencedMember, MemberDescription, MemberState, TopicPartition, lag};
+use highwater_client::{FencedMember, MemberDescription, MemberState, TopicPartition};
 
 use crate::age::{since, span, span_of};
 use crate::cause::{Cause, Verdict};
+use crate::count::Held;
 use crate::facts::{CommittedFacts, GroupFacts, PartitionFacts};
 use crate::{classic, partition};
 
@@ -357,8 +358,8 @@ impl<'a> Case<'a> {
     }
 
     fn explain_uncommitted(&self, owner: &MemberDescription, of_partition: Verdict) -> Verdict {
-        let (start, end) = (self.partition.start, self.partition.end);
-        if start == end {
+        let start = self.partition.start;
+        if self.partition.held().lag(None) == 0 {
             return self.explain_end(owner, of_partition);
         }
         let why = format!(
@@ -366,7 +367,7 @@ impl<'a> Case<'a> {
              the partition has {} records from offset {start}; if this persists, the program does \
              not receive or does not commit",
             name(owner),
-            end - start,
+            self.unread(None),
         );
         Verdict::new(Cause::NeverCommitted, why)
     }
@@ -404,7 +405,7 @@ impl<'a> Case<'a> {
         of_partition: Verdict,
     ) -> Verdict {
         let now_ms = self.group.now_ms;
-        if committed.offset == self.partition.end {
+        if self.partition.held().lag(Some(committed.offset)) == 0 {
             return self.explain_end(owner, of_partition);
         }
         let committed_ago = since(committed.at_ms, now_ms);
@@ -441,19 +442,24 @@ impl<'a> Case<'a> {
         Verdict::new(Cause::CaughtUp, read)
     }
 
+    fn unread(&self, committed: Option<u64>) -> String {
+        let held = self.partition.held();
+        Held::accuracy(Some(held), committed).show(held.lag(committed))
+    }
+
     /// How much there is to read.
     fn lag_text(&self) -> String {
         let (start, end) = (self.partition.start, self.partition.end);
         let Some(committed) = self.committed else {
             return format!(
                 "nothing is committed, and the partition has {} records",
-                lag::records(None, start..end)
+                self.unread(None)
             );
         };
         if committed.offset > end {
             return format!("it committed {}, beyond the end at {end}", committed.offset);
         }
-        let left = match lag::records(Some(committed.offset), start..end) {
+        let left = match self.partition.held().lag(Some(committed.offset)) {
             0 => "nothing is left to read".to_owned(),
             lag => {
                 let age = committed.next_record_ms.map_or(String::new(), |then_ms| {
@@ -465,6 +471,7 @@ impl<'a> Case<'a> {
                 } else {
                     ("records", "are")
                 };
+                let lag = self.unread(Some(committed.offset));
                 format!("{lag} {records} {verb} left to read{age}")
             }
         };

@@ -8,6 +8,7 @@
 
 mod cause;
 mod classic;
+mod count;
 mod explain;
 mod facts;
 mod gather;
@@ -19,6 +20,7 @@ mod transaction;
 pub mod view;
 
 pub use cause::Progress;
+pub use count::Accuracy;
 pub use explain::explain_group;
 pub use gather::{Brokers, now_ms};
 use highwater_client::age;

@@ -186,6 +186,7 @@ fn partition_description(partition: PartitionDescription) -> v1::PartitionDescri
         in_sync_broker_ids: broker_ids(&partition.in_sync),
         log_start_offset: partition.log_start.0,
         high_watermark: partition.high_watermark.0,
+        end_of_records: partition.end_of_records.map(u64::from),
         log_bytes: partition.log_bytes,
         error: partition.error.map(Into::into),
         replica: partition.replica.map(replica_description),

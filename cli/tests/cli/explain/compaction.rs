@@ -62,4 +62,15 @@ async fn a_cleaned_partition_is_shown_as_up_to_date() {
     let section = "PARTITION CLEAN BELOW DIRTY STATE DETAIL \
                    0 3 0 B CLEAN compaction is up to date";
     assert!(words.contains(section), "{text}");
+    assert!(words.contains("RECORDS at most 3"), "{text}");
+
+    let address = stage.address();
+    run(
+        &address,
+        &["group", "seek", "g", "--to", "start", "--topics", "t"],
+    )
+    .await;
+    let group = run(&address, &["group", "describe", "g"]).await;
+    assert_eq!(group[0]["lag"], 3);
+    assert_eq!(group[0]["lag_accuracy"], "at_most");
 }

@@ -70,3 +70,33 @@ async fn an_open_transaction_is_named_and_can_be_aborted() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_abort_at_the_end_is_no_lag() {
+    let stage = Stage::with_topic(1, &["read"]).await;
+    let address = stage.address();
+    run(
+        &address,
+        &["group", "seek", "g", "--to", "end", "--topics", "t"],
+    )
+    .await;
+    let producer = stage.client.producer().transactional("teller");
+    let producer = producer.await.unwrap();
+    let transaction = producer.transaction().await.unwrap();
+    let sending = transaction.send(Record::to("t").value("aborted"));
+    sending.await.unwrap().await.unwrap();
+    let group = async || run(&address, &["group", "describe", "g"]).await[0].clone();
+    assert_eq!(group().await["lag"], 1);
+
+    transaction.abort().await.unwrap();
+    let admin = stage.client.admin();
+    let is_marked = async || admin.high_watermark("t", 0).await.unwrap().0 == 3;
+    highwater_kit::until("the abort is in the log", is_marked).await;
+    let group = group().await;
+    assert_eq!(
+        (&group["lag"], &group["partitions"][0]["end"]),
+        (&json!(0), &json!(3))
+    );
+    let top = run(&address, &["top", "--once", "--interval", "100ms"]).await;
+    assert_eq!(top["groups"][0]["lag"], 0);
+}

@@ -164,18 +164,11 @@ fn measure_lag(
     if (!leads && !partition.is_sole_replica) || partition.shared.is_short() {
         return None;
     }
-    let (shared, log) = (&partition.shared, &partition.log);
+    let log = &partition.log;
     let start = log.start();
     let from = Offset(question.offset).max(start);
-    let mut upto = shared.high_watermark();
-    // Offsets after the last record do not count as lag.
-    if shared.last_stable_offset() == upto
-        && log.may_end_in_gap(upto)
-        && let Ok(end) = log.readable_end(true, MAX_DECOMPRESSED_BYTES)
-    {
-        upto = end.max(from).min(upto);
-    }
-    let found = log.record_time(from..upto, MAX_DECOMPRESSED_BYTES);
+    let upto = log.end_of_lag(MAX_DECOMPRESSED_BYTES);
+    let found = log.record_time(from..upto.max(from), MAX_DECOMPRESSED_BYTES);
     let next_timestamp_ms = match found {
         Ok(found) => found.map(|(_, timestamp_ms)| timestamp_ms),
         Err(error) => {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_client::lag;
+use crate::count::Held;
 
 /// The cluster at one moment. All lists are by name or id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub(super) struct Partition {
 /// What the leader of a partition says of its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Log {
-    pub(super) start: u64,
+    pub(super) held: Held,
     pub(super) high_watermark: u64,
     pub(super) bytes: u64,
     /// None unless it is compacted.
@@ -63,16 +63,15 @@ pub(super) struct Group {
 }
 
 impl Sample {
-    /// The lag in a partition of a group with this commit, if it is known.
-    pub(super) fn lag(&self, topic: &str, partition: u32, committed: Option<u64>) -> Option<u64> {
+    /// `None` if the partition is not known, or its leader did not answer.
+    pub(super) fn held(&self, topic: &str, partition: u32) -> Option<Held> {
         let at = |topics: &[Topic]| {
             topics
                 .binary_search_by(|known| known.name.as_str().cmp(topic))
                 .ok()
         };
         let topic = &self.topics[at(&self.topics)?];
-        let log = topic.partition(partition)?.log?;
-        Some(lag::records(committed, log.start..log.high_watermark))
+        Some(topic.partition(partition)?.log?.held)
     }
 }
 

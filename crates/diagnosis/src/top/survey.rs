@@ -11,6 +11,7 @@ use highwater_client::{
 use tokio::time::timeout;
 
 use super::sample::{Broker, Group, Log, Partition, Sample, Topic};
+use crate::count::Held;
 use crate::view::group::state_name;
 
 /// Topics and groups that are asked for at a time.
@@ -131,14 +132,14 @@ impl From<TopicPlacement> for Topic {
 
 impl From<PartitionDescription> for Partition {
     fn from(partition: PartitionDescription) -> Self {
-        let is_told = partition.leader.is_some() && partition.error.is_none();
+        let held = Held::of(&partition);
         let dirty_bytes = partition.compaction().map(|status| status.dirty_bytes);
         Self {
             number: partition.partition,
             leader: partition.leader,
             replicas: partition.replicas,
-            log: is_told.then_some(Log {
-                start: partition.start.0,
+            log: held.map(|held| Log {
+                held,
                 high_watermark: partition.end.0,
                 bytes: partition.log_bytes,
                 dirty_bytes,

@@ -11,6 +11,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::sample::{Group, Partition, Sample, Topic};
+use crate::count::{Accuracy, Held};
 
 /// The cluster, as JSON. All lists are by name or id.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -42,6 +43,8 @@ pub struct TopicView {
     pub bytes_per_second: u64,
     /// Records that its partitions hold together.
     pub records: u64,
+    #[serde(skip_serializing_if = "Accuracy::is_exact")]
+    pub records_accuracy: Accuracy,
     /// Bytes that are not compacted yet; only for a compacted topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dirty_bytes: Option<u64>,
@@ -55,6 +58,8 @@ pub struct GroupView {
     pub members: u32,
     /// Records that are there and unread; null if unknown for every partition.
     pub lag: Option<u64>,
+    #[serde(skip_serializing_if = "Accuracy::is_exact")]
+    pub lag_accuracy: Accuracy,
     pub records_per_second: u64,
 }
 
@@ -100,7 +105,7 @@ fn topics(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<TopicView> 
         let (mut records, mut bytes, mut held) = (0, 0, 0);
         for partition in &topic.partitions {
             let Some(log) = partition.log else { continue };
-            held += log.high_watermark.saturating_sub(log.start);
+            held += log.high_watermark.saturating_sub(log.held.start);
             let was = match earlier {
                 None => Some((0, 0)),
                 Some(topic) => topic.partition(partition.number).and_then(position),
@@ -111,6 +116,7 @@ fn topics(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<TopicView> 
             }
         }
         let leaderless = topic.partitions.iter().filter(|each| each.leader.is_none());
+        let accuracy = |each: &Partition| Held::accuracy(each.log.map(|log| log.held), None);
         TopicView {
             topic: topic.name.clone(),
             partitions: topic.partitions.len() as u64,
@@ -118,6 +124,7 @@ fn topics(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<TopicView> 
             records_per_second: per_second(records, elapsed),
             bytes_per_second: per_second(bytes, elapsed),
             records: held,
+            records_accuracy: Accuracy::of_sum(topic.partitions.iter().map(accuracy)),
             dirty_bytes: topic
                 .partitions
                 .iter()
@@ -146,7 +153,9 @@ fn groups(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<GroupView> 
             .iter()
             .filter(|at| !group.committed.contains_key(at));
         let places = group.committed.keys().chain(uncommitted);
-        let lags = places.filter_map(|at| after.lag(&at.0, at.1, group.committed.get(at).copied()));
+        let places = places.map(|at| (after.held(&at.0, at.1), group.committed.get(at).copied()));
+        let accuracies = places.clone().map(|(held, at)| Held::accuracy(held, at));
+        let lags = places.filter_map(|(held, committed)| Some(held?.lag(committed)));
         let (lag, mut records) = (lags.reduce(u64::saturating_add), 0);
         for (place, &committed) in &group.committed {
             if let Some(was) = earlier.and_then(|group| group.committed.get(place)) {
@@ -158,6 +167,7 @@ fn groups(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<GroupView> 
             state: group.state,
             members: group.members,
             lag,
+            lag_accuracy: Accuracy::of_sum(accuracies),
             records_per_second: per_second(records, elapsed),
         }
     };
@@ -188,7 +198,11 @@ mod tests {
             replicas: vec![1, 2],
             log: leader.map(|_| Log {
                 dirty_bytes: None,
-                start,
+                held: Held {
+                    start,
+                    end,
+                    clean_offset: 0,
+                },
                 high_watermark: end,
                 bytes,
             }),
@@ -256,6 +270,7 @@ mod tests {
             records_per_second: 6,
             bytes_per_second: 300,
             records: 26,
+            records_accuracy: Accuracy::Exact,
         };
         assert_eq!(seen, [expected]);
     }
@@ -265,6 +280,7 @@ mod tests {
         let known = |leader| vec![topic("t", 1, vec![partition(0, leader, 0, 10, 9)])];
         let lost = topics(known(Some(1)), known(None));
         assert_eq!((lost[0].leaderless, lost[0].records_per_second), (1, 0));
+        assert_eq!(lost[0].records_accuracy, Accuracy::AtLeast);
         let back = topics(known(None), known(Some(1)));
         assert_eq!((back[0].records_per_second, back[0].records), (0, 10));
     }

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::join_all;
 use highwater_client::{
     Admin, Error, GroupCommits, GroupDescription, GroupState, GroupSummary, Isolation,
-    MemberDescription, MemberState, Offset, StartOffset, lag,
+    MemberDescription, MemberState, Offset, TopicPartition, lag,
 };
 use serde::Serialize;
 
 use crate::age::since;
+use crate::count::{Accuracy, Held};
 use crate::now_ms;
 
 /// Longer than an election. The client would wait a whole request timeout for a missing leader.
@@ -40,6 +41,8 @@ pub struct Group {
     pub coordinator: u32,
     /// Records that are there and unread, of the partitions whose end is known.
     pub lag: u64,
+    #[serde(skip_serializing_if = "Accuracy::is_exact")]
+    pub lag_accuracy: Accuracy,
     /// The longest that a record waits in any partition.
     pub lag_seconds: Option<f64>,
     pub topics: Vec<Topic>,
@@ -63,6 +66,8 @@ pub struct Member {
 pub struct Topic {
     pub topic: String,
     pub lag: u64,
+    #[serde(skip_serializing_if = "Accuracy::is_exact")]
+    pub lag_accuracy: Accuracy,
     pub lag_seconds: Option<f64>,
 }
 
@@ -74,6 +79,8 @@ pub struct Partition {
     pub committed: Option<u64>,
     pub end: Option<u64>,
     pub lag: Option<u64>,
+    #[serde(skip_serializing_if = "Accuracy::is_exact")]
+    pub lag_accuracy: Accuracy,
     /// The age of the oldest uncommitted record; 0 if there is none.
     pub lag_seconds: Option<f64>,
     pub member: Option<String>,
@@ -108,6 +115,7 @@ impl Group {
             assignor: group.assignor,
             coordinator: group.coordinator,
             lag,
+            lag_accuracy: accuracy(&partitions),
             lag_seconds,
             topics: topics(&partitions),
             members: group.members.into_iter().map(Member::from).collect(),
@@ -157,56 +165,46 @@ async fn partitions(
             members.insert(place, &member.id);
         }
     }
-    // Records behind an open transaction are lag too.
-    let admin = &admin.isolation(Isolation::Uncommitted);
     let mut places: BTreeSet<_> = commits.offsets.keys().collect();
     places.extend(members.keys());
-    let mut described = Vec::new();
-    for place in places {
-        let committed = commits.offsets.get(place).map(|commit| commit.offset.0);
-        let member = members.get(place).map(|id| (*id).clone());
-        described.push(measure(
-            admin,
-            Partition {
-                topic: place.topic.to_string(),
-                partition: place.partition,
-                committed,
-                end: None,
-                lag: None,
-                lag_seconds: None,
-                member,
-            },
-        ));
-    }
-    join_all(described).await
-}
-
-/// Adds what the partition's leader says.
-async fn measure(admin: &Admin, mut at: Partition) -> Partition {
-    let asking = futures::future::join(
-        admin.find_offset(&at.topic, at.partition, StartOffset::Earliest),
-        admin.find_offset(&at.topic, at.partition, StartOffset::Latest),
-    );
-    let Ok((start, end)) = tokio::time::timeout(LEADER_PATIENCE, asking).await else {
-        return at;
+    let names = BTreeSet::from_iter(places.iter().map(|place| &*place.topic));
+    let describe = async |name| {
+        let asking = tokio::time::timeout(LEADER_PATIENCE, admin.topic(name));
+        Some((name, asking.await.ok()?.ok()?.partitions))
     };
-    at.end = end.ok().map(|found| found.offset.0);
-    let start = start.ok().map(|found| found.offset.0);
-    if let (Some(start), Some(end)) = (start.or(at.committed), at.end) {
-        let unread = lag::unread(at.committed, start..end);
-        at.lag = Some(unread.end - unread.start);
-        at.lag_seconds = match unread.is_empty() {
-            true => Some(0.0),
-            false => waiting(admin, &at.topic, at.partition, unread.start).await,
+    let topics = join_all(names.into_iter().map(describe)).await;
+    let topics = BTreeMap::from_iter(topics.into_iter().flatten());
+    let measure = async |place: &TopicPartition| {
+        let committed = commits.offsets.get(place).map(|commit| commit.offset.0);
+        let described = topics.get(&*place.topic);
+        let described = described.and_then(|all| all.get(place.partition as usize));
+        let held = described.and_then(Held::of);
+        let lag_seconds = match held.map(|held| lag::unread(committed, held.start..held.end)) {
+            None => None,
+            Some(unread) if unread.is_empty() => Some(0.0),
+            Some(unread) => waiting(admin, &place.topic, place.partition, unread.start).await,
         };
-    }
-    at
+        Partition {
+            topic: place.topic.to_string(),
+            partition: place.partition,
+            committed,
+            end: held.and(described).map(|described| described.end.0),
+            lag: held.map(|held| held.lag(committed)),
+            lag_accuracy: Held::accuracy(held, committed),
+            lag_seconds,
+            member: members.get(place).map(|id| (*id).clone()),
+        }
+    };
+    join_all(places.into_iter().map(measure)).await
 }
 
 /// How old the first record at or after an offset is, in seconds. `None` if it has no timestamp or
 /// the lookup fails.
 async fn waiting(admin: &Admin, topic: &str, partition: u32, offset: u64) -> Option<f64> {
-    let found = admin.record_at(topic, partition, Offset(offset)).await;
+    // Records behind an open transaction are lag too.
+    let admin = admin.isolation(Isolation::Uncommitted);
+    let asking = admin.record_at(topic, partition, Offset(offset));
+    let found = tokio::time::timeout(LEADER_PATIENCE, asking).await.ok()?;
     let then_ms = found.ok().flatten()?.timestamp_ms?;
     Some(seconds(since(then_ms, now_ms())))
 }
@@ -234,6 +232,10 @@ fn together<'a>(partitions: impl IntoIterator<Item = &'a Partition>) -> (u64, Op
     partitions.into_iter().fold((0, None), add)
 }
 
+fn accuracy(partitions: &[Partition]) -> Accuracy {
+    Accuracy::of_sum(partitions.iter().map(|partition| partition.lag_accuracy))
+}
+
 /// Partitions by topic; they come sorted.
 fn topics(partitions: &[Partition]) -> Vec<Topic> {
     let of_topics = partitions.chunk_by(|a, b| a.topic == b.topic);
@@ -243,6 +245,7 @@ fn topics(partitions: &[Partition]) -> Vec<Topic> {
         Topic {
             topic,
             lag,
+            lag_accuracy: accuracy(of_topic),
             lag_seconds,
         }
     });

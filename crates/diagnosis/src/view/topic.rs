@@ -3,6 +3,8 @@
 use highwater_client::{OngoingMove, PartitionDescription, TopicDescription};
 use serde::Serialize;
 
+use crate::count::{Accuracy, Held};
+
 /// A topic.
 #[derive(Debug, Serialize)]
 pub struct Topic {
@@ -10,6 +12,8 @@ pub struct Topic {
     pub topic_id: String,
     pub replicas: u32,
     pub records: u64,
+    #[serde(skip_serializing_if = "Accuracy::is_exact")]
+    pub records_accuracy: Accuracy,
     pub configs: Vec<Config>,
     pub partitions: Vec<Partition>,
     /// Changes of replicas that are under way.
@@ -66,6 +70,8 @@ pub struct Moving {
 impl From<TopicDescription> for Topic {
     fn from(topic: TopicDescription) -> Self {
         let records = topic.records();
+        let held = topic.partitions.iter().map(Held::of);
+        let records_accuracy = Accuracy::of_sum(held.map(|held| Held::accuracy(held, None)));
         let configs = topic
             .configs
             .into_iter()
@@ -85,6 +91,7 @@ impl From<TopicDescription> for Topic {
             topic_id: topic.id.to_string(),
             replicas: topic.replication_factor,
             records,
+            records_accuracy,
             configs: configs.collect(),
             partitions: topic.partitions.into_iter().map(Partition::from).collect(),
             moves: Vec::new(),

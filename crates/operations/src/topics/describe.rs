@@ -48,6 +48,8 @@ pub struct PartitionDescription {
     pub in_sync: Vec<BrokerId>,
     pub log_start: Offset,
     pub high_watermark: Offset,
+    /// Where the committed records end, if that is before the high watermark.
+    pub end_of_records: Option<Offset>,
     pub log_bytes: u64,
     /// Why the log that is here cannot be used, or its offsets are not those of the partition.
     pub error: Option<ApiError>,
@@ -170,7 +172,7 @@ impl Topics {
         let topic = Arc::clone(topic.ok_or_else(|| unknown_topic(name))?);
         self.open_sole_replicas(&topic).await;
         let limits = self.partitions.hosted.producer_budget().limits();
-        let partitions = with_sources(&self.partitions, |sources| {
+        let mut partitions: Vec<_> = with_sources(&self.partitions, |sources| {
             let partitions = topic.numbered();
             partitions
                 .map(|(index, partition)| {
@@ -186,6 +188,7 @@ impl Topics {
                 })
                 .collect()
         });
+        self.find_ends_of_records(&topic, &mut partitions).await;
         Ok(TopicDescription {
             configs: match caller.can(Permission::DescribeConfigs, Resource::Topic(name)) {
                 true => config_keys::describe(&topic.overrides),
@@ -194,6 +197,22 @@ impl Topics {
             topic,
             partitions,
         })
+    }
+
+    async fn find_ends_of_records(&self, topic: &Topic, partitions: &mut [PartitionDescription]) {
+        let hosted = self.partitions.hosted.load();
+        let most = self.config.fetch.max_decompressed_bytes as usize;
+        let me = Some(self.partitions.me());
+        for partition in partitions.iter_mut().filter(|it| it.leader == me) {
+            let here = hosted.replica(topic.id, partition.index);
+            let Some(log) = here.map(|here| Arc::clone(&here.log)) else {
+                continue;
+            };
+            if log.may_end_in_gap(partition.high_watermark) {
+                let end = tokio::task::spawn_blocking(move || log.end_of_lag(most)).await;
+                partition.end_of_records = end.ok().filter(|end| *end < partition.high_watermark);
+            }
+        }
     }
 
     /// A sole replica that nobody has used since a crash shows its last records only once it leads.
@@ -246,6 +265,7 @@ fn describe(
         in_sync,
         log_start: offset(|here| here.log.start()),
         high_watermark: offset(|here| here.shared.high_watermark()),
+        end_of_records: None,
         log_bytes: here.map_or(0, |here| here.log.size().bytes),
         error: (has_failed.then(quarantined)).or_else(|| leader.is_none().then(leaderless)),
         replica: None,

@@ -46,6 +46,17 @@ impl PartitionLog {
         })
     }
 
+    /// The offset up to which a group has something to read: the high watermark, without the
+    /// offsets after the last committed record. An open transaction counts. Blocks.
+    pub fn end_of_lag(&self, max_decompressed_bytes: usize) -> Offset {
+        let end = self.shared.high_watermark();
+        if self.shared.last_stable_offset() != end || !self.may_end_in_gap(end) {
+            return end;
+        }
+        let readable = self.readable_end(true, max_decompressed_bytes);
+        readable.map_or(end, |readable| readable.min(end))
+    }
+
     /// The offset after the last record, or after the last committed one; the log start if there
     /// is none. Blocks.
     ///

@@ -59,14 +59,6 @@ fn text_of(group: &Group) -> String {
         "" => "-",
         name => name,
     };
-    let lag = match group
-        .partitions
-        .iter()
-        .all(|partition| partition.lag.is_some())
-    {
-        true => group.lag.to_string(),
-        false => format!("at least {}", group.lag),
-    };
     let mut summary = Summary::default();
     summary
         .line("GROUP", &group.group)
@@ -75,7 +67,7 @@ fn text_of(group: &Group) -> String {
         .line("ASSIGNOR", assignor)
         .line("COORDINATOR", group.coordinator)
         .line("MEMBERS", group.members.len())
-        .line("LAG", lag)
+        .line("LAG", group.lag_accuracy.show(group.lag))
         .line("LAG TIME", age(group.lag_seconds));
     if let Some(protocol_type) = &group.classic_protocol_type {
         summary.line("PROTOCOL", format!("classic ({protocol_type})"));
@@ -122,7 +114,8 @@ fn members_table(group: &Group) -> Table {
 fn topics_table(group: &Group) -> Table {
     let mut table = Table::new(["TOPIC", "LAG", "LAG TIME"]);
     for topic in &group.topics {
-        table.row([&topic.topic, &topic.lag, &age(topic.lag_seconds)]);
+        let lag = topic.lag_accuracy.show(topic.lag);
+        table.row([&topic.topic, &lag, &age(topic.lag_seconds)]);
     }
     table
 }
@@ -144,7 +137,7 @@ fn partitions_table(group: &Group) -> Table {
             &partition.partition,
             &number(partition.committed),
             &number(partition.end),
-            &number(partition.lag),
+            &(partition.lag).map_or("-".to_owned(), |lag| partition.lag_accuracy.show(lag)),
             &age(partition.lag_seconds),
             &partition.member.as_deref().unwrap_or("-"),
         ]);

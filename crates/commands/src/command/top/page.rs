@@ -1,8 +1,8 @@
 //! Renders a view as lines of text that fit the screen.
 
 use std::cmp::Reverse;
-use std::fmt::Display;
 
+use highwater_diagnosis::Accuracy;
 use highwater_diagnosis::top::View;
 use highwater_terminal::{Table, human_bytes};
 
@@ -48,6 +48,7 @@ fn summary(view: &View) -> String {
         .sum();
     let bytes: u64 = view.topics.iter().map(|topic| topic.bytes_per_second).sum();
     let lag: u64 = view.groups.iter().filter_map(|group| group.lag).sum();
+    let lag = Accuracy::of_sum(view.groups.iter().map(|group| group.lag_accuracy)).show(lag);
     format!(
         "{up} of {} brokers up, {partitions} partitions, {leaderless} without a leader, {records} \
          records/s, {}/s, lag {lag}",
@@ -88,7 +89,7 @@ fn topics(view: &View, rows: usize) -> Table {
             &topic.leaderless,
             &topic.records_per_second,
             &human_bytes(topic.bytes_per_second),
-            &topic.records,
+            &topic.records_accuracy.show(topic.records),
             &topic.dirty_bytes.map(human_bytes).unwrap_or_default(),
         ]);
     }
@@ -100,15 +101,12 @@ fn groups(view: &View, rows: usize) -> Table {
     let mut groups: Vec<_> = view.groups.iter().collect();
     groups.sort_by_key(|group| Reverse(group.lag));
     for group in groups.into_iter().take(rows) {
-        let lag: &dyn Display = match &group.lag {
-            Some(lag) => lag,
-            None => &"-",
-        };
+        let lag = group.lag.map(|lag| group.lag_accuracy.show(lag));
         table.row([
             &group.group,
             &group.state,
             &group.members,
-            lag,
+            &lag.as_deref().unwrap_or("-"),
             &group.records_per_second,
         ]);
     }
@@ -151,6 +149,7 @@ mod tests {
             records_per_second,
             bytes_per_second: records_per_second * 100,
             records: 1_000,
+            records_accuracy: Accuracy::Exact,
             dirty_bytes: None,
         };
         let broker = |broker, alive| BrokerView {
@@ -159,11 +158,12 @@ mod tests {
             leaders: 3,
             replicas: 6,
         };
-        let group = |name: &str, lag| GroupView {
+        let group = |name: &str, lag: Option<u64>| GroupView {
             group: name.into(),
             state: "stable",
             members: 2,
             lag,
+            lag_accuracy: lag.map_or(Accuracy::AtLeast, |_| Accuracy::Exact),
             records_per_second: 40,
         };
         View {
@@ -181,7 +181,7 @@ mod tests {
     #[test]
     fn what_needs_a_look_comes_first() {
         let expected = "\
-1 of 2 brokers up, 6 partitions, 1 without a leader, 50 records/s, 4.88 KiB/s, lag 7
+1 of 2 brokers up, 6 partitions, 1 without a leader, 50 records/s, 4.88 KiB/s, lag at least 7
 
 BROKER  STATE  LEADERS  REPLICAS
 2       down   3        6

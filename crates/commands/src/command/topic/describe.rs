@@ -66,17 +66,13 @@ fn text(described: &[Topic]) -> String {
 }
 
 fn text_of(topic: &Topic) -> String {
-    let records = match topic.partitions.iter().any(|one| one.error.is_some()) {
-        true => format!("{} or more: see PROBLEM", topic.records),
-        false => topic.records.to_string(),
-    };
     let mut summary = Summary::default();
     summary
         .line("TOPIC", &topic.topic)
         .line("ID", &topic.topic_id)
         .line("PARTITIONS", topic.partitions.len())
         .line("REPLICAS", topic.replicas)
-        .line("RECORDS", records)
+        .line("RECORDS", topic.records_accuracy.show(topic.records))
         .line(
             "SIZE",
             human_bytes(topic.partitions.iter().map(|each| each.log_bytes).sum()),
@@ -122,6 +118,9 @@ fn partitions_table(topic: &Topic) -> Table {
         "PROBLEM",
     ]);
     for partition in &topic.partitions {
+        // Without a leader, a broker that has no replica tells offsets of 0.
+        let is_known = partition.error.is_none() || partition.high_watermark > 0;
+        let known = |text: String| if is_known { text } else { "-".to_owned() };
         table.row([
             &partition.partition,
             &partition
@@ -130,9 +129,9 @@ fn partitions_table(topic: &Topic) -> Table {
             &partition.leader_epoch,
             &joined(&partition.replicas),
             &joined(&partition.in_sync),
-            &partition.log_start_offset,
-            &partition.high_watermark,
-            &human_bytes(partition.log_bytes),
+            &known(partition.log_start_offset.to_string()),
+            &known(partition.high_watermark.to_string()),
+            &known(human_bytes(partition.log_bytes)),
             &partition.error.as_deref().unwrap_or_default(),
         ]);
     }
