@@ -7,6 +7,7 @@ use super::setting::settings;
 
 /// The default of Kafka's `socket.request.max.bytes`, which clients rely on.
 const KAFKA_REQUEST_BYTES: u32 = 100 << 20;
+const DEFAULT_PRODUCE_BYTES: u32 = (16 << 20) + (64 << 10);
 
 settings! {
     /// Limits that all requests share.
@@ -18,8 +19,9 @@ settings! {
         /// numbers, so a larger one is a mistake.
         pub max_control_bytes: u32 = 4 << 20, in 1024..=1 << 30;
         /// Largest gRPC produce message: the largest batch plus room for the rest of the message.
-        /// No batch may exceed it, whatever the `max.message.bytes` of its topic.
-        pub max_produce_bytes: u32 = (16 << 20) + (64 << 10), in 1024..=1 << 30;
+        /// Below its default it also limits the batches of Kafka's clients, whatever the
+        /// `max.message.bytes` of their topic.
+        pub max_produce_bytes: u32 = DEFAULT_PRODUCE_BYTES, in 1024..=1 << 30;
         /// Messages and strings inside one message. Each takes up to some hundred bytes when
         /// decoded, but may take only two when sent, so the size alone does not bound the memory.
         pub max_elements: u32 = 200_000, in 16..=1 << 24;
@@ -43,6 +45,14 @@ impl RequestsConfig {
     pub fn max_kafka_produce_bytes(&self) -> u32 {
         let affordable = u32::try_from(self.memory_bytes / 2).unwrap_or(u32::MAX);
         (affordable.min(KAFKA_REQUEST_BYTES)).max(self.max_produce_bytes)
+    }
+
+    /// The largest batch of any protocol and topic.
+    pub fn max_batch_bytes(&self) -> u32 {
+        match self.max_produce_bytes {
+            ..DEFAULT_PRODUCE_BYTES => self.max_produce_bytes,
+            _ => self.max_kafka_produce_bytes(),
+        }
     }
 
     pub(super) fn check(&self, check: &mut Check) {

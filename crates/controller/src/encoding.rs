@@ -4,13 +4,11 @@
 mod policy;
 mod removal;
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{BrokerId, TopicId};
-use highwater_topic::config_keys::{self, Overrides};
+use highwater_topic::config_keys::Overrides;
 use uuid::Uuid;
 
 use super::image::{Broker, FOUNDING_REPLICA, Listener, Start, Topic};
@@ -90,7 +88,7 @@ pub(super) fn decode_topic(topic: wire::Topic) -> Result<Topic, String> {
         name: topic.name,
         replication_factor: topic.replication_factor,
         partitions: topic.partitions.into_iter().map(decode_partition).collect(),
-        config: Arc::new(config_keys::resolve(&overrides)),
+        config: Topic::config_of(&overrides, topic.replication_factor),
         overrides,
     })
 }

@@ -11,10 +11,10 @@
 use std::fmt;
 
 pub use highwater_proto::FIRST_FEATURE_LEVEL;
-use highwater_topic::config_keys::{OWNER, Overrides, suits_first_feature_level};
+use highwater_topic::config_keys::{OWNER, Overrides, resolve, suits_first_feature_level};
 
 /// The highest level that this program understands.
-pub const LATEST_FEATURE_LEVEL: u32 = 3;
+pub const LATEST_FEATURE_LEVEL: u32 = 4;
 
 /// Something that older brokers would misread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +32,10 @@ pub enum Feature {
     Streams,
     /// Users, access rules and quotas.
     Security,
+    /// Topics whose `min.insync.replicas` is above their replication factor.
+    ExcessInSync,
+    /// Groups with members of both the classic protocol and that of KIP-848.
+    MixedGroups,
 }
 
 impl Feature {
@@ -45,12 +49,21 @@ impl Feature {
         (name.starts_with("__") || !suits_first_feature_level(configs)).then_some(Self::KafkaTopics)
     }
 
+    /// The feature that a topic with so many replicas needs to set these configs, if any. Older
+    /// brokers would wait for more replicas than there are.
+    #[must_use]
+    pub fn needed_with_replicas(replication_factor: u32, configs: &Overrides) -> Option<Self> {
+        let wanted = resolve(configs).min_insync_replicas;
+        (wanted > replication_factor.max(1)).then_some(Self::ExcessInSync)
+    }
+
     /// The lowest level that has the feature.
     #[must_use]
     pub fn level(self) -> u32 {
         match self {
             Self::KafkaTopics | Self::KafkaGroups => 2,
             Self::Transactions | Self::Compaction | Self::Streams | Self::Security => 3,
+            Self::ExcessInSync | Self::MixedGroups => 4,
         }
     }
 }
@@ -64,6 +77,8 @@ impl fmt::Display for Feature {
             Self::Compaction => "compaction",
             Self::Streams => "a stream processing app",
             Self::Security => "a user, an access rule or a quota",
+            Self::ExcessInSync => "min.insync.replicas above the replication factor",
+            Self::MixedGroups => "a group with members of two protocols",
         })
     }
 }

@@ -108,7 +108,9 @@ impl Brokers {
                 Some((*broker, answer.partitions.get(number as usize)?))
             });
             let mut facts = self.partition(name, partition, &views.collect::<Vec<_>>(), said);
-            facts.min_in_sync = min_in_sync.unwrap_or(1);
+            facts.min_in_sync = min_in_sync
+                .unwrap_or(1)
+                .min(topic.replication_factor as usize);
             let place = TopicPartition {
                 topic: name.into(),
                 partition: number,

@@ -11,6 +11,9 @@ use highwater_operations::{
 use highwater_proto::{ApiError, BrokerId, TopicId, v1};
 use uuid::Uuid;
 
+/// What fits a produce message by default. Producers size their batches by a topic's limit.
+const LARGEST_CLIENT_BATCH_BYTES: u64 = 16 << 20;
+
 pub(super) fn topic_id(id: TopicId) -> Bytes {
     Bytes::copy_from_slice(id.as_bytes())
 }
@@ -95,6 +98,6 @@ fn topic_metadata(topic: TopicMetadata) -> v1::TopicMetadata {
         topic_id: topic_id(topic.id),
         partitions: (0..).zip(topic.partitions).map(partition).collect(),
         name: topic.name,
-        max_message_bytes: Some(topic.max_message_bytes),
+        max_message_bytes: Some(topic.max_message_bytes.min(LARGEST_CLIENT_BATCH_BYTES)),
     }
 }

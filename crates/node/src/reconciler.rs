@@ -367,7 +367,7 @@ impl Reconciler {
                         location.topic_id, location.partition, location.replica.0
                     ),
                     max_segment_bytes: config.segment_bytes,
-                    write_caching: config.write_caching,
+                    write_caching: config.caches_writes(),
                 },
                 members: Members::of_voters(founders.iter().copied()),
                 snapshot: Bytes::new(),
@@ -463,7 +463,7 @@ impl Reconciler {
             .perform(group, |answer| ShardOperation::SetLogConfig {
                 group,
                 max_segment_bytes: config.segment_bytes,
-                write_caching: config.write_caching,
+                write_caching: config.caches_writes(),
                 answer,
             })
             .await

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use highwater_config::{Config, ProduceConfig, RequestsConfig};
 use highwater_partition::FirstSequence;
-use highwater_proto::batch::{self, BatchHeader, Compression};
+use highwater_proto::batch::{self, BatchHeader, Compression, Compressor, Records};
 use highwater_proto::{ApiError, Reason};
+use highwater_topic::{MAX_BATCH_BYTES, Recompression};
 
 use super::transactions::Enlistment;
 
@@ -67,10 +68,27 @@ impl CheckedBatch {
         Ok(())
     }
 
+    /// Gives a readable batch the codec of its topic. Blocks.
+    pub(super) fn recompress(
+        &mut self,
+        wanted: Recompression,
+        max_decompressed_bytes: usize,
+    ) -> Result<(), batch::Error> {
+        let Some((codec, level)) = wanted.of(self.header.compression) else {
+            return Ok(());
+        };
+        let most = max_decompressed_bytes.max(self.batch.len());
+        let records = Records::open(self.batch.clone(), most).map_err(|bad| bad.source)?;
+        self.batch = records.recompress(&mut Compressor::with_level(codec, level))?;
+        self.header = BatchHeader::parse(&self.batch)?;
+        Ok(())
+    }
+
     /// Refuses a batch that was read if compression has let it hold more headers than a plain batch
     /// of its topic can. A header may take two bytes before compression, and a hundred in a reader.
     pub(super) fn check_headers(&self, max_message_bytes: u64) -> Result<(), batch::Error> {
-        let most = (max_message_bytes / batch::MIN_HEADER_BYTES).max(HEADERS_IN_ANY_BATCH);
+        let most = (max_message_bytes / batch::MIN_HEADER_BYTES)
+            .clamp(HEADERS_IN_ANY_BATCH, batch::MAX_HEADERS.into());
         match self.compressed_headers {
             found if found > most => Err(batch::Error::TooManyHeaders { found, most }),
             _ => Ok(()),
@@ -100,7 +118,7 @@ impl CheckedBatch {
 /// its partition.
 pub(crate) fn limits(requests: &RequestsConfig, produce: &ProduceConfig) -> batch::Limits {
     batch::Limits {
-        max_batch_bytes: requests.max_produce_bytes,
+        max_batch_bytes: requests.max_batch_bytes().min(MAX_BATCH_BYTES),
         max_batch_records: produce.max_batch_records,
         max_key_bytes: produce.max_key_bytes,
         // Only the size of the batch limits it, before and after decompression.

@@ -6,8 +6,9 @@
 //! same client to the same partition queue behind them to preserve order. Other traffic does not
 //! wait.
 //!
-//! The first batches of a transaction in a partition wait in the same way, until the transaction's
-//! coordinator has enlisted the partition.
+//! So do batches that their topic's `compression.type` gives another codec. The first batches of a
+//! transaction in a partition wait in the same way, until the transaction's coordinator has
+//! enlisted the partition.
 //!
 //! Screening 1 MB of JSON-like records takes about 0.5 to 1 ms of CPU with lz4, and 1.5 to 2 ms
 //! with zstd.
@@ -91,7 +92,7 @@ impl Screening {
     /// Hands a batch to its partition, after those that were sent to it before by the same `lanes`.
     /// It is refused if no consumer could read it.
     pub fn send(self: &Arc<Self>, lanes: &Lanes, mut sending: Sending) {
-        if sending.checked.is_readable
+        if sending.is_ready()
             && let Err(error) = sending.check_for_topic(self.max_decompressed_bytes)
         {
             return sending.reply.answer(Err(error));
@@ -100,7 +101,7 @@ impl Screening {
         let mut held = lanes.held();
         if let Some(waiting) = held.waiting.get_mut(&group) {
             waiting.push_back(sending);
-        } else if sending.checked.is_readable && !held.must_enlist(&sending) {
+        } else if sending.is_ready() && !held.must_enlist(&sending) {
             drop(held);
             self.deliver(lanes, sending);
         } else {
@@ -142,7 +143,7 @@ impl Screening {
                     .answer(Err(replica::Error::Enlistment(Box::new(error))));
                 continue;
             }
-            if sending.checked.is_readable {
+            if sending.is_ready() {
                 self.deliver(lanes, sending);
                 continue;
             }
@@ -152,6 +153,8 @@ impl Screening {
             let checking = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
                 let read = sending.checked.read(&limits, most);
+                let wanted = sending.topic.recompression;
+                let read = read.and_then(|()| sending.checked.recompress(wanted, most));
                 let read = read.map_err(replica::Error::Batch);
                 let checked = read.and_then(|()| sending.check_for_topic(most));
                 (sending, checked)
@@ -251,6 +254,12 @@ impl Held {
 }
 
 impl Sending {
+    /// Whether its records are known to be readable, and it has the codec of its topic.
+    fn is_ready(&self) -> bool {
+        let codec = self.checked.header.compression;
+        self.checked.is_readable && self.topic.recompression.of(codec).is_none()
+    }
+
     /// Checks the records against the configs of their topic, and finds the timestamp that the
     /// partition needs for its own check. The batch must be readable.
     fn check_for_topic(&mut self, max_decompressed_bytes: usize) -> Result<(), replica::Error> {

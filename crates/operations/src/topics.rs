@@ -93,7 +93,13 @@ impl Topics {
                 validate_only,
             })
         };
-        let needed = Feature::needed_by_topic(&topic.name, &topic.configs);
+        let mut needed = Feature::needed_by_topic(&topic.name, &topic.configs);
+        // Only the controller knows the default number of replicas.
+        if Feature::needed_with_replicas(1, &topic.configs).is_some() {
+            let replicas =
+                created_in(&self.change(create, needed, true).await?)?.replication_factor;
+            needed = Feature::needed_with_replicas(replicas, &topic.configs).or(needed);
+        }
         // Only a valid request counts, and only the controller knows its number of partitions.
         if !topic.validate_only && caller.has_quota(QuotaKind::Mutations) {
             let planned = created_in(&self.change(create, needed, true).await?)?;
@@ -144,7 +150,12 @@ impl Topics {
                 ..change.clone()
             })
         };
-        let needed = Feature::needed_by_topic(&change.name, &change.set);
+        let image = self.partitions.cluster.image();
+        let replicas = image
+            .topic_named(&change.name)
+            .map(|it| it.replication_factor);
+        let needed = replicas.and_then(|count| Feature::needed_with_replicas(count, &change.set));
+        let needed = needed.or(Feature::needed_by_topic(&change.name, &change.set));
         let audit = (!change.validate_only).then(|| {
             caller.change("topic_altered", |event| {
                 with_configs(

@@ -5,7 +5,15 @@
 
 use std::fmt;
 
+use highwater_proto::batch::Compression;
 pub use highwater_proto::batch::TimestampType;
+
+/// The largest batch that a topic takes. With its framing it stays within the 64 MiB that every
+/// version's consumers, followers and logs accept.
+pub const MAX_BATCH_BYTES: u32 = 63 << 20;
+
+/// Kafka's value for a limit that is never reached.
+const NEVER: u64 = i64::MAX.unsigned_abs();
 
 /// A topic's configuration, with defaults filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +33,8 @@ pub struct TopicConfig {
     pub segment_ms: u64,
     /// Largest batch, in bytes as sent.
     pub max_message_bytes: u64,
+    /// The codec in which batches are stored.
+    pub recompression: Recompression,
     /// The source of record timestamps.
     pub timestamp_type: TimestampType,
     /// How far in the past a producer may date a record, in milliseconds.
@@ -35,11 +45,20 @@ pub struct TopicConfig {
     pub min_insync_replicas: u32,
     /// Acknowledge when a majority holds the batch in memory, as Kafka does, instead of on disk.
     pub write_caching: bool,
+    /// The most records that may be in memory only.
+    pub flush_messages: u64,
+    /// The longest that a record may be in memory only, in milliseconds.
+    pub flush_ms: u64,
     /// The consumer group that alone may write to the topic.
     pub owner: Option<String>,
 }
 
 impl TopicConfig {
+    /// Whether batches are acknowledged from memory. Syncing them all keeps any bound on flushes.
+    pub fn caches_writes(&self) -> bool {
+        self.write_caching && self.flush_messages == NEVER && self.flush_ms == NEVER
+    }
+
     /// `retention_ms`, if the cleanup policy lets retention delete.
     pub fn age_limit_ms(&self) -> Option<u64> {
         self.retention_ms.filter(|_| self.cleanup.delete)
@@ -65,13 +84,47 @@ impl Default for TopicConfig {
             segment_ms: WEEK_MS,
             // 1 MiB and the frame of an old message format: Kafka's number.
             max_message_bytes: 1_048_588,
+            recompression: Recompression::default(),
             timestamp_type: TimestampType::CreateTime,
-            timestamp_before_max_ms: i64::MAX.unsigned_abs(),
+            timestamp_before_max_ms: NEVER,
             timestamp_after_max_ms: HOUR_MS,
             min_insync_replicas: 1,
             write_caching: false,
+            flush_messages: NEVER,
+            flush_ms: NEVER,
             owner: None,
         }
+    }
+}
+
+/// `compression.type` and the levels of its codecs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Recompression {
+    /// `None`: batches are kept as their producer compressed them.
+    pub codec: Option<Compression>,
+    /// From 1 to 9, or -1 for the default.
+    pub gzip_level: i32,
+    /// Up to 22.
+    pub zstd_level: i32,
+}
+
+impl Default for Recompression {
+    fn default() -> Self {
+        Self {
+            codec: None,
+            gzip_level: -1,
+            zstd_level: 3,
+        }
+    }
+}
+
+impl Recompression {
+    /// The codec and level that a batch with this codec must get, if any.
+    pub fn of(self, found: Compression) -> Option<(Compression, i32)> {
+        Some(match self.codec.filter(|codec| *codec != found)? {
+            Compression::Gzip => (Compression::Gzip, self.gzip_level),
+            codec => (codec, self.zstd_level),
+        })
     }
 }
 
@@ -125,7 +178,7 @@ impl Default for Compaction {
         Self {
             min_dirty_ratio: 0.5,
             min_lag_ms: 0,
-            max_lag_ms: i64::MAX.unsigned_abs(),
+            max_lag_ms: NEVER,
             delete_retention_ms: 24 * 60 * 60 * 1_000,
         }
     }

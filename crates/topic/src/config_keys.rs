@@ -306,7 +306,11 @@ mod tests {
                 ("max.compaction.lag.ms", "3"),
                 ("delete.retention.ms", "4"),
                 ("cleanup.policy", "delete"),
-                ("compression.type", "producer"),
+                ("compression.type", "zstd"),
+                ("compression.gzip.level", "9"),
+                ("compression.zstd.level", "-5"),
+                ("flush.messages", "10"),
+                ("flush.ms", "11"),
             ]
             .map(|(name, value)| (name.to_owned(), value.to_owned())),
         );
@@ -328,8 +332,16 @@ mod tests {
             timestamp_after_max_ms: 8,
             min_insync_replicas: 2,
             write_caching: true,
+            recompression: crate::Recompression {
+                codec: Some(highwater_proto::batch::Compression::Zstd),
+                gzip_level: 9,
+                zstd_level: -5,
+            },
+            flush_messages: 10,
+            flush_ms: 11,
             owner: None,
         };
+        assert!(!expected.caches_writes());
         assert_eq!(parse(&overrides), Ok(expected));
         assert_eq!(
             parse(&one("retention.ms", "-1")).unwrap().retention_ms,

@@ -5,4 +5,6 @@
 mod config;
 pub mod config_keys;
 
-pub use config::{CleanupPolicy, Compaction, TimestampType, TopicConfig};
+pub use config::{
+    CleanupPolicy, Compaction, MAX_BATCH_BYTES, Recompression, TimestampType, TopicConfig,
+};

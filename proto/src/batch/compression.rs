@@ -104,6 +104,7 @@ const ZSTD_MAX_WINDOW_LOG: u32 = 27;
 /// them: about a MiB for zstd. One serves any number of [`BatchBuilder`](super::BatchBuilder)s.
 pub struct Compressor {
     codec: Compression,
+    level: Option<i32>,
     snappy: Option<Box<snap::raw::Encoder>>,
     zstd: zstd::Encoder,
     block: Vec<u8>,
@@ -121,9 +122,19 @@ impl Compressor {
     pub fn new(codec: Compression) -> Self {
         Self {
             codec,
+            level: None,
             snappy: None,
             zstd: zstd::Encoder::default(),
             block: Vec::new(),
+        }
+    }
+
+    /// As [`Compressor::new`], with a level for gzip, or for zstd with the feature `libzstd`.
+    #[must_use]
+    pub fn with_level(codec: Compression, level: i32) -> Self {
+        Self {
+            level: Some(level),
+            ..Self::new(codec)
         }
     }
 
@@ -138,7 +149,10 @@ impl Compressor {
         match self.codec {
             Compression::None => out.extend_from_slice(records),
             Compression::Gzip => {
-                let level = flate2::Compression::default();
+                let level = self
+                    .level
+                    .and_then(|level| u32::try_from(level.min(9)).ok());
+                let level = level.map(flate2::Compression::new).unwrap_or_default();
                 let mut encoder = flate2::write::GzEncoder::new(out.writer(), level);
                 encoder.write_all(records)?;
                 encoder.finish()?;
@@ -153,7 +167,7 @@ impl Compressor {
                 encoder.write_all(records)?;
                 encoder.finish().map_err(io::Error::other)?;
             }
-            Compression::Zstd => self.zstd.compress(records, out)?,
+            Compression::Zstd => self.zstd.compress(records, self.level, out)?,
         }
         Ok(())
     }

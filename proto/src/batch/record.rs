@@ -25,8 +25,8 @@ use super::varint;
 pub const MIN_RECORD_BYTES: usize = 7;
 /// The fewest bytes a header takes: the lengths of its key and its value.
 pub const MIN_HEADER_BYTES: u64 = 2;
-/// The most headers that a broker takes in one batch: as many as fit into 16 MiB, the largest
-/// `max.message.bytes`.
+/// The most headers that a broker takes in one record, or in one compressed batch: as many as fit
+/// into 16 MiB.
 pub const MAX_HEADERS: u32 = 1 << 23;
 
 /// A header of a record.

@@ -89,6 +89,18 @@ impl Records {
         })
     }
 
+    /// The same batch in the codec of `compressor`.
+    ///
+    /// # Errors
+    /// [`Error::Compress`].
+    pub fn recompress(&self, compressor: &mut Compressor) -> Result<Bytes, Error> {
+        let header = BatchHeader {
+            compression: compressor.codec(),
+            ..*self.header()
+        };
+        assemble(header, &self.body, compressor)
+    }
+
     /// The records from `from` on, with each run of adjacent offsets as a batch of its own and
     /// without a producer. Stops after the run with which they reach `max_bytes`.
     ///

@@ -14,10 +14,15 @@ pub(super) struct Encoder {
 }
 
 impl Encoder {
-    pub(super) fn compress(&mut self, records: &[u8], out: &mut BytesMut) -> io::Result<()> {
+    pub(super) fn compress(
+        &mut self,
+        records: &[u8],
+        level: Option<i32>,
+        out: &mut BytesMut,
+    ) -> io::Result<()> {
         let context = match &mut self.context {
             Some(context) => context,
-            none => none.insert(zstd::bulk::Compressor::new(LEVEL)?),
+            none => none.insert(zstd::bulk::Compressor::new(level.unwrap_or(LEVEL))?),
         };
         self.frame
             .resize(zstd::zstd_safe::compress_bound(records.len()), 0);

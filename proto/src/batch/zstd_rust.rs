@@ -15,7 +15,12 @@ pub(super) struct Encoder {
 }
 
 impl Encoder {
-    pub(super) fn compress(&mut self, records: &[u8], out: &mut BytesMut) -> io::Result<()> {
+    pub(super) fn compress(
+        &mut self,
+        records: &[u8],
+        _level: Option<i32>,
+        out: &mut BytesMut,
+    ) -> io::Result<()> {
         self.frame.clear();
         ruzstd::encoding::compress(records, &mut self.frame, CompressionLevel::Fastest);
         out.extend_from_slice(&self.frame);
@@ -84,8 +89,12 @@ mod tests {
     fn the_c_library_reads_what_it_writes() {
         let (mut encoder, mut frames) = (Encoder::default(), BytesMut::new());
         let text = "a record ".repeat(100);
-        encoder.compress(text.as_bytes(), &mut frames).unwrap();
-        encoder.compress(text.as_bytes(), &mut frames).unwrap();
+        encoder
+            .compress(text.as_bytes(), None, &mut frames)
+            .unwrap();
+        encoder
+            .compress(text.as_bytes(), None, &mut frames)
+            .unwrap();
         assert!(frames.len() < text.len());
         assert_eq!(
             zstd::decode_all(&frames[..]).unwrap(),

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use highwater_proto::{BrokerId, ProducerId, TopicId};
 use highwater_storage::RaftIndex;
-use highwater_topic::config_keys;
 use uuid::Uuid;
 
 use super::{Broker, ClusterImage, DeletedTopic, FOUNDING_REPLICA, Topic, no_topic};
@@ -40,7 +39,7 @@ impl ClusterImage {
             } => {
                 self.change_topic(*topic_id, |topic| {
                     topic.overrides.clone_from(overrides);
-                    topic.config = Arc::new(config_keys::resolve(overrides));
+                    topic.config = Topic::config_of(overrides, topic.replication_factor);
                 })?;
             }
             Event::PartitionsAdded {
@@ -117,7 +116,10 @@ impl ClusterImage {
     }
 
     fn set_replication_factor(&mut self, id: TopicId, factor: u32) -> Result<(), String> {
-        self.change_topic(id, |topic| topic.replication_factor = factor)?;
+        self.change_topic(id, |topic| {
+            topic.replication_factor = factor;
+            topic.config = Topic::config_of(&topic.overrides, factor);
+        })?;
         self.settle_recoveries(id)
     }
 

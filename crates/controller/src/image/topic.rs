@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use highwater_proto::{BrokerId, PartitionIndex, TopicId};
 use highwater_topic::TopicConfig;
-use highwater_topic::config_keys::Overrides;
+use highwater_topic::config_keys::{self, Overrides};
 
 use crate::partition::Partition;
 
@@ -27,6 +27,14 @@ pub struct Topic {
 }
 
 impl Topic {
+    /// The configuration in force. As in Kafka, `min.insync.replicas` counts only up to the number
+    /// of replicas.
+    pub(crate) fn config_of(overrides: &Overrides, replication_factor: u32) -> Arc<TopicConfig> {
+        let mut config = config_keys::resolve(overrides);
+        config.min_insync_replicas = config.min_insync_replicas.min(replication_factor.max(1));
+        Arc::new(config)
+    }
+
     /// The partition of this number.
     pub fn partition(&self, index: PartitionIndex) -> Option<&Partition> {
         self.partitions.get(usize::try_from(index.0).ok()?)

@@ -514,7 +514,9 @@ fn bad_topics_are_refused() {
     ));
     assert!(matches!(
         refusal(with(&[("min.insync.replicas", "2")])),
-        Error::MinInsyncReplicas { .. }
+        Error::FeatureNotEnabled {
+            feature: crate::Feature::ExcessInSync
+        }
     ));
     let command = CreateTopic {
         topic_id: TopicId(Uuid::nil()),
@@ -606,7 +608,12 @@ fn configs_are_set_and_unset() {
         Error::UnknownTopic { .. }
     ));
     let factor = alter("a", &[("min.insync.replicas", "2")], &[]);
-    assert!(matches!(refusal(factor), Error::MinInsyncReplicas { .. }));
+    assert!(matches!(
+        refusal(factor),
+        Error::FeatureNotEnabled {
+            feature: crate::Feature::ExcessInSync
+        }
+    ));
     let other = AlterTopic {
         topic_id: Some(topic_id(9)),
         ..alter("a", &[], &[])

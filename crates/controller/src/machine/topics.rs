@@ -8,8 +8,8 @@ use highwater_topic::config_keys;
 
 use super::assignment::assigned_partitions;
 use super::{
-    ControllerMachine, Decided, check_min_insync_replicas, check_replication_factor,
-    default_replication_factor, new_partitions, propose, staying,
+    ControllerMachine, Decided, check_replication_factor, default_replication_factor,
+    new_partitions, propose, staying,
 };
 use crate::command::{AddPartitions, AlterTopic, CreateTopic, DeleteTopic, Response};
 use crate::error::Error;
@@ -39,8 +39,6 @@ impl ControllerMachine {
         let assigned = assigned_partitions(view, count, replication_factor, &command.assignments)?;
         check_replication_factor(view, replication_factor)?;
         let overrides = config_keys::check(&command.configs)?;
-        let config = config_keys::resolve(&overrides);
-        check_min_insync_replicas(&config, replication_factor)?;
         let id = command.topic_id;
         if id.0.is_nil() || view.topic(id).is_some() || view.deleted_topic(id).is_some() {
             return Err(Error::TopicIdUsed { id });
@@ -54,14 +52,18 @@ impl ControllerMachine {
             return Ok(self.unchanged(response(None)));
         }
         self.check_feature(Feature::needed_by_topic(&command.name, &overrides))?;
+        self.check_feature(Feature::needed_with_replicas(
+            replication_factor,
+            &overrides,
+        ))?;
         let topic = Topic {
             id,
             name: command.name,
             replication_factor,
             partitions: assigned
                 .unwrap_or_else(|| new_partitions(view, count, replication_factor, &command.avoid)),
+            config: Topic::config_of(&overrides, replication_factor),
             overrides,
-            config: Arc::new(config),
         };
         Ok(propose(
             &[Event::TopicCreated(Arc::new(topic))],
@@ -81,12 +83,13 @@ impl ControllerMachine {
         }
         // Only what is new is checked: an override of another version must not stand in the way.
         let set = config_keys::check(&command.set)?;
-        check_min_insync_replicas(&config_keys::resolve(&set), topic.replication_factor)?;
+        let needed = Feature::needed_with_replicas(topic.replication_factor, &set);
         overrides.extend(set);
         if command.validate_only || overrides == topic.overrides {
             return Ok(self.unchanged(Response::Done));
         }
         self.check_feature(Feature::needed_by_topic(&topic.name, &overrides))?;
+        self.check_feature(needed)?;
         let altered = Event::TopicConfigsAltered {
             topic_id: topic.id,
             overrides,

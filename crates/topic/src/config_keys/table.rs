@@ -3,23 +3,20 @@
 
 use std::ops::RangeInclusive;
 
+use highwater_proto::batch::Compression;
+
 use super::value::{Kind, Value};
 use super::{Effect, Key};
-use crate::{CleanupPolicy, TimestampType};
+use crate::{CleanupPolicy, MAX_BATCH_BYTES, TimestampType};
 
 /// Segments are made of whole pages.
 const PAGE_BYTES: u64 = 4096;
-/// The largest batch that a topic takes.
-const MAX_BATCH_BYTES: u64 = 16 << 20;
 /// The values of `max.message.bytes` that brokers of feature level 1 know.
 pub(super) const FIRST_LEVEL_MESSAGE_BYTES: RangeInclusive<i64> = 128..=16 << 20;
-/// Kafka's default for a limit that is never reached: `i64::MAX`.
-const NEVER: &str = "9223372036854775807";
 
-const COMPRESSION: &str = "Stored only: batches are kept as their producer compressed them.";
 const ELECTION: &str = "Stored only: a leader always has every acknowledged record.";
 const FILES: &str = "Stored only: the broker manages segment files and indexes by itself.";
-const FLUSH: &str = "Stored only: acknowledged records are on disk, unless `write.caching` is set.";
+const FLUSH: &str = "If it is set, every batch is synced, also with `write.caching`.";
 const THROTTLE: &str = "Stored only: replication is not throttled by topic.";
 const TIERED: &str = "Stored only: there is no tiered storage, all records stay on the brokers.";
 
@@ -56,22 +53,37 @@ pub static KEYS: &[Key] = &[
             },
         },
     },
-    stored_only(
-        "compression.type",
-        Some("compression.type"),
-        Kind::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
-        "producer",
-        COMPRESSION,
-    ),
+    Key {
+        name: "compression.type",
+        broker_name: Some("compression.type"),
+        documentation: "The codec in which batches are stored. With `producer` they are kept as \
+                        they were sent.",
+        kind: Kind::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
+        effect: Effect::Honoured {
+            get: |config| match config.recompression.codec {
+                None => Value::text("producer"),
+                Some(Compression::None) => Value::text("uncompressed"),
+                Some(codec) => Value::text(codec.name()),
+            },
+            set: |config, value| {
+                config.recompression.codec = match value.has("uncompressed") {
+                    true => Some(Compression::None),
+                    false => value.to_string().parse().ok(),
+                };
+            },
+        },
+    },
     Key {
         name: "max.message.bytes",
         broker_name: Some("message.max.bytes"),
-        documentation: "Largest batch in bytes, as sent (after compression). A value above 16 \
-                        MiB acts as 16 MiB.",
+        documentation: "Largest batch in bytes, as sent (after compression). No batch may have \
+                        more than 63 MiB, or over gRPC than `requests.max_produce_bytes`.",
         kind: Kind::Int(0, i32::MAX),
         effect: Effect::Honoured {
             get: |config| Value::of(config.max_message_bytes),
-            set: |config, value| config.max_message_bytes = value.natural().min(MAX_BATCH_BYTES),
+            set: |config, value| {
+                config.max_message_bytes = value.natural().min(MAX_BATCH_BYTES.into())
+            },
         },
     },
     Key {
@@ -117,7 +129,7 @@ pub static KEYS: &[Key] = &[
         name: "min.insync.replicas",
         broker_name: Some("min.insync.replicas"),
         documentation: "Replicas that must be able to take part in a write. A majority is always \
-                        needed.",
+                        needed, and never more than the replication factor.",
         kind: Kind::Int(1, i32::MAX),
         effect: Effect::Honoured {
             get: |config| Value::of(u64::from(config.min_insync_replicas)),
@@ -231,29 +243,35 @@ pub(super) static COMPACTION: &[Key] = &[
     },
 ];
 
-/// The configs that exist only so that programs written for Kafka can set them, by name.
+/// The configs that descriptions list only if they are set, by name.
 pub(super) static KAFKA_ONLY: &[Key] = &[
-    stored_only(
-        "compression.gzip.level",
-        Some("compression.gzip.level"),
-        Kind::GzipLevel,
-        "-1",
-        COMPRESSION,
-    ),
+    Key {
+        name: "compression.gzip.level",
+        broker_name: Some("compression.gzip.level"),
+        documentation: "The level at which the broker compresses for `compression.type=gzip`.",
+        kind: Kind::GzipLevel,
+        effect: Effect::Honoured {
+            get: |config| Value::Text(config.recompression.gzip_level.to_string()),
+            set: |config, value| config.recompression.gzip_level = value.level(),
+        },
+    },
     stored_only(
         "compression.lz4.level",
         Some("compression.lz4.level"),
         Kind::Int(1, 17),
         "9",
-        COMPRESSION,
+        "Stored only: the broker's LZ4 has one level.",
     ),
-    stored_only(
-        "compression.zstd.level",
-        Some("compression.zstd.level"),
-        Kind::Int(-131_072, 22),
-        "3",
-        COMPRESSION,
-    ),
+    Key {
+        name: "compression.zstd.level",
+        broker_name: Some("compression.zstd.level"),
+        documentation: "The level at which the broker compresses for `compression.type=zstd`.",
+        kind: Kind::Int(-131_072, 22),
+        effect: Effect::Honoured {
+            get: |config| Value::Text(config.recompression.zstd_level.to_string()),
+            set: |config, value| config.recompression.zstd_level = value.level(),
+        },
+    },
     stored_only(
         "file.delete.delay.ms",
         Some("log.segment.delete.delay.ms"),
@@ -261,20 +279,26 @@ pub(super) static KAFKA_ONLY: &[Key] = &[
         "60000",
         FILES,
     ),
-    stored_only(
-        "flush.messages",
-        Some("log.flush.interval.messages"),
-        Kind::Long(1),
-        NEVER,
-        FLUSH,
-    ),
-    stored_only(
-        "flush.ms",
-        Some("log.flush.interval.ms"),
-        Kind::Long(0),
-        NEVER,
-        FLUSH,
-    ),
+    Key {
+        name: "flush.messages",
+        broker_name: Some("log.flush.interval.messages"),
+        documentation: FLUSH,
+        kind: Kind::Long(1),
+        effect: Effect::Honoured {
+            get: |config| Value::of(config.flush_messages),
+            set: |config, value| config.flush_messages = value.natural(),
+        },
+    },
+    Key {
+        name: "flush.ms",
+        broker_name: Some("log.flush.interval.ms"),
+        documentation: FLUSH,
+        kind: Kind::Long(0),
+        effect: Effect::Honoured {
+            get: |config| Value::of(config.flush_ms),
+            set: |config, value| config.flush_ms = value.natural(),
+        },
+    },
     stored_only(
         "follower.replication.throttled.replicas",
         None,

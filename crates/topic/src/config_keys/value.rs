@@ -156,6 +156,10 @@ impl Value {
         matches!(self, Self::Text(text) if list_items(text).any(|item| item == word))
     }
 
+    pub(super) fn level(&self) -> i32 {
+        self.to_string().parse().unwrap_or_default()
+    }
+
     pub(super) fn ratio(&self) -> f64 {
         self.to_string()
             .parse()
