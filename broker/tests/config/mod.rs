@@ -125,7 +125,7 @@ fn values_in_force_are_printed_with_their_sources_and_can_be_fed_back() {
     assert_eq!(
         entry("fetch.max_partitions").to_string(),
         concat!(
-            r#"{"key":"fetch.max_partitions","value":7,"default":10000,"source":"file","#,
+            r#"{"key":"fetch.max_partitions","value":7,"default":100000,"source":"file","#,
             r#""place":"broker.toml:2"}"#
         )
     );

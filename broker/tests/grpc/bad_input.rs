@@ -457,7 +457,7 @@ async fn produce_refuses_requests_that_make_no_sense() {
         ..Default::default()
     };
     let transactional = v1::InitProducerIdRequest {
-        transactional_id: "x".repeat(2_000),
+        transactional_id: "x".repeat(32_768),
         ..Default::default()
     };
     let no_records = Payload::Records(v1::Records::default());

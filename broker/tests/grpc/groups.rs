@@ -408,7 +408,7 @@ fn bad_heartbeats() -> Vec<(&'static str, Reason, v1::HeartbeatRequest)> {
         (
             "a long group",
             InvalidGroupId,
-            with(&|all| all.group_id = "g".repeat(250)),
+            with(&|all| all.group_id = "g".repeat(4_097)),
         ),
         (
             "no member",
@@ -487,7 +487,7 @@ fn bad_heartbeats() -> Vec<(&'static str, Reason, v1::HeartbeatRequest)> {
         (
             "a long expression",
             InvalidRequest,
-            regex(&"a".repeat(1_025)),
+            regex(&"a".repeat(32_768)),
         ),
         (
             "an unknown assignor",

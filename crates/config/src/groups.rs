@@ -17,7 +17,7 @@ settings! {
         /// Names in one subscription.
         pub max_topics: usize = 10_000, in 1..=1 << 20;
         /// Partitions in one request about offsets, and groups in one description.
-        pub max_items: usize = 10_000, in 1..=1 << 20;
+        pub max_items: usize = 100_000, in 1..=1 << 20;
         /// Bytes of the text kept beside a committed offset: it stays in memory with each.
         pub max_metadata_bytes: usize = 4_096, in 0..=1 << 20;
         /// Heartbeat interval that the coordinator gives to members; at most a third of their

@@ -164,7 +164,7 @@ settings! {
         /// needed. A Kafka fetch that has records of other partitions waits 200 ms.
         pub leader_wait_ms: u32 = 2_000;
         /// Partitions in one request or assignment. Each is looked up and waited for.
-        pub max_partitions: usize = 10_000, in 1..=1 << 20;
+        pub max_partitions: usize = 100_000, in 1..=1 << 20;
         /// Bytes that a batch may take when the broker decompresses it for a client that wants
         /// plain records.
         pub max_decompressed_bytes: u32 = 64 << 20;
@@ -233,7 +233,7 @@ settings! {
     /// Limits of offset queries.
     pub struct OffsetsConfig {
         /// Offset lookups in one request. Each lookup by time reads one batch.
-        pub max_items: usize = 10_000, in 1..=1 << 20;
+        pub max_items: usize = 100_000, in 1..=1 << 20;
     }
 }
 

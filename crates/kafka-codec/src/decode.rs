@@ -49,8 +49,6 @@ pub enum Problem {
     TooLong,
     /// Null where this version has no null.
     Null,
-    /// Text that is not UTF-8.
-    NotUtf8,
     /// A number of variable length that does not end within 32 bits.
     Varint,
     /// A tag that is not above the one before it.
@@ -102,7 +100,6 @@ impl fmt::Display for DecodeError {
             }
             Problem::TooLong => write!(f, "{field} is longer than allowed"),
             Problem::Null => write!(f, "{field} cannot be null in this version"),
-            Problem::NotUtf8 => write!(f, "{field} is not UTF-8"),
             Problem::Varint => write!(f, "{field}: a number has more than 32 bits"),
             Problem::TagOrder(tag) => write!(f, "{field}: tag {tag} is out of order"),
             Problem::UnknownErrorCode(code) => write!(f, "{field}: there is no error {code}"),
@@ -324,10 +321,12 @@ impl DecodeNullable for String {
         };
         i16::try_from(length).map_err(|_| Problem::TooLong)?;
         reader.charge(length)?;
-        match std::str::from_utf8(reader.take(length)?) {
-            Ok(text) => Ok(Some(text.to_owned())),
-            Err(_) => Err(Problem::NotUtf8.into()),
-        }
+        // As in Kafka, other bytes than UTF-8 become U+FFFD. That is longer, and the text must
+        // still fit a response.
+        let mut text = String::from_utf8_lossy(reader.take(length)?).into_owned();
+        text.truncate(text.floor_char_boundary(i16::MAX as usize));
+        reader.charge(text.capacity().saturating_sub(length))?;
+        Ok(Some(text))
     }
 }
 

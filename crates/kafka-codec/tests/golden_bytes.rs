@@ -309,8 +309,8 @@ fn malformed_fields_are_named() {
     };
     let null = problem(request(0, &[&[0xff, 0xff]]));
     assert_eq!(null, ("HeartbeatRequest.group_id", Problem::Null));
-    let latin = problem(request(0, &[&[0, 1, 0xe9]]));
-    assert_eq!(latin, ("HeartbeatRequest.group_id", Problem::NotUtf8));
+    let latin: HeartbeatRequest = request(0, &[&[0, 1, 0xe9], &[0; 6]]).unwrap();
+    assert_eq!(latin.group_id, "\u{fffd}");
     let cut = problem(request(0, &[&[0, 1], b"g", &[0, 0]]));
     assert_eq!(cut, ("HeartbeatRequest.generation_id", Problem::Ends));
     let endless = problem(request(4, &[&[0xff; 8]]));

@@ -5,7 +5,7 @@ use highwater_operations::Transactions;
 use highwater_proto::{ApiError, Reason};
 
 use super::call::Call;
-use super::ids;
+use super::{ids, members};
 
 const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;
@@ -43,7 +43,10 @@ async fn find_one(
     key: String,
 ) -> Coordinator {
     let found = match key_type {
-        GROUP_KEY => transactions.groups.coordinator(&call.caller, &key).await,
+        GROUP_KEY => {
+            let group = members::offsets_group(&key);
+            transactions.groups.coordinator(&call.caller, group).await
+        }
         TRANSACTION_KEY => transactions.coordinator(&call.caller, &key).await,
         _ => Err(ApiError::new(
             Reason::InvalidRequest,

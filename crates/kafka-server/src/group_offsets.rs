@@ -45,7 +45,8 @@ pub(super) async fn commit(
     }
     let count = changes.len();
     let identity = members::identity(&request.member_id, request.group_instance_id.as_deref());
-    let (group, generation) = (&request.group_id, request.generation_id_or_member_epoch);
+    let group = members::offsets_group(&request.group_id);
+    let generation = request.generation_id_or_member_epoch;
     let committing = groups.commit_unchecked(&call.caller, group, identity, generation, changes);
     let codes = match committing.await.map_err(|error| call.code(&error)) {
         Ok(results) => results.iter().map(|one| call.result_code(one)).collect(),
@@ -139,7 +140,7 @@ async fn fetch_group(
     // A consumer that assigns partitions itself may send a member id, but has no epoch.
     let member = asked.member_id.filter(|_| asked.member_epoch > 0);
     let asker = Asker {
-        group: &asked.group_id,
+        group: members::offsets_group(&asked.group_id),
         member: member.as_deref().unwrap_or_default(),
         epoch: asked.member_epoch.into(),
         bytes: 0,

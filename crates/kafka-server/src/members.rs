@@ -35,3 +35,9 @@ pub(super) fn rebalance_timeout_ms(groups: &Groups, asked: i32) -> Option<u32> {
     let asked = u32::try_from(asked).ok().filter(|asked| *asked > 0)?;
     Some(asked.min(groups.config().max_rebalance_timeout_ms))
 }
+
+/// The group that holds the offsets of a request. Old consumers commit with an empty id, which no
+/// other tool could name.
+pub(super) fn offsets_group(id: &str) -> &str {
+    if id.is_empty() { "__unnamed" } else { id }
+}

@@ -15,13 +15,14 @@ use highwater_proto::{ApiError, Reason, TopicIdPartition};
 use super::{Heartbeat, OffsetToCommit};
 use crate::limits::within;
 
-/// Maximum length of group, member and instance ids: Kafka's limit for topic names, which tools
-/// expect.
+/// Bytes of a group id. Each event of a rebalance repeats it, so it cannot have Kafka's 32,767.
+const MAX_GROUP_BYTES: usize = 4_096;
+/// Maximum length of member and instance ids: Kafka's limit for topic names, which tools expect.
 const MAX_NAME_BYTES: usize = 249;
 /// Bytes of the name of a client and of a rack, which are shown to people.
 const MAX_LABEL_BYTES: usize = 256;
-/// The maximum size of a regular expression in bytes. Handwritten ones are shorter.
-const MAX_REGEX_BYTES: usize = 1_024;
+/// Bytes of a regular expression: the longest text of Kafka's protocol.
+const MAX_REGEX_BYTES: usize = 32_767;
 /// Protocols of one classic member. Clients offer up to a handful, and votes compare all of them.
 const MAX_PROTOCOLS: usize = 32;
 /// The error metadata that names the regular expression as the cause.
@@ -37,12 +38,12 @@ pub(super) fn is_name(text: &str) -> bool {
 
 /// The id of a group.
 pub(super) fn group_id(text: &str) -> Result<Arc<str>, ApiError> {
-    if is_name(text) {
+    if (1..=MAX_GROUP_BYTES).contains(&text.len()) && !text.contains(char::is_control) {
         return Ok(text.into());
     }
     Err(ApiError::new(
         Reason::InvalidGroupId,
-        format!("a group id has 1 to {MAX_NAME_BYTES} bytes and no control characters"),
+        format!("a group id has 1 to {MAX_GROUP_BYTES} bytes and no control characters"),
     ))
 }
 

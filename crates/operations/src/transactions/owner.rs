@@ -9,8 +9,8 @@ use highwater_proto::{ApiError, Reason};
 use crate::batch_intake::CheckedBatch;
 use crate::groups;
 
-/// Bytes of a transactional id. Kafka Streams and Connect build theirs from several names.
-const MAX_ID_BYTES: usize = 1_024;
+/// Bytes of a transactional id: the longest text of Kafka's protocol.
+const MAX_ID_BYTES: usize = 32_767;
 
 /// The owner of a transaction, as a request names it.
 #[derive(Clone, Copy, Debug)]
@@ -52,12 +52,8 @@ impl OwnerName<'_> {
         permission: Permission,
     ) -> Result<Owner, ApiError> {
         match self {
-            Self::Id(id)
-                if id.is_empty() || id.len() > MAX_ID_BYTES || id.contains(char::is_control) =>
-            {
-                let message = format!(
-                    "a transactional id has 1 to {MAX_ID_BYTES} bytes and no control characters"
-                );
+            Self::Id(id) if id.is_empty() || id.len() > MAX_ID_BYTES => {
+                let message = format!("a transactional id has 1 to {MAX_ID_BYTES} bytes");
                 Err(ApiError::new(Reason::InvalidRequest, message))
             }
             Self::Id(id) => {
