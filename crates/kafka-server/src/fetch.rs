@@ -26,7 +26,8 @@ use super::gap::GapAnswer;
 use super::metadata::LeaderHints;
 use super::{ids, items};
 
-/// One response takes at most this part of the free memory: clients ask for 50 MiB by default.
+/// Responses leave this part of the memory to producers, and each takes at most this part of the
+/// rest: clients ask for 50 MiB by default. One batch is always served.
 const MEMORY_PART: u64 = 4;
 
 pub(super) async fn answer(
@@ -91,7 +92,8 @@ async fn poll(
     }
     let config = &reader.config.fetch;
     let at_most = |asked: i32, most: u32| u64::from(asked.max(0).unsigned_abs().min(most));
-    let affordable = reader.budget.free_bytes() / MEMORY_PART;
+    let kept = reader.budget.total_bytes() / MEMORY_PART;
+    let affordable = reader.budget.free_bytes().saturating_sub(kept) / MEMORY_PART;
     let max_bytes = at_most(request.max_bytes, config.max_bytes)
         .min(affordable)
         .max(1);

@@ -26,6 +26,7 @@ pub(super) async fn alter(
     call: &Call,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
+    let call = &call.within(request.timeout_ms);
     let allow_resize = request.allow_replication_factor_change;
     let wanted = request.topics.into_iter().flat_map(|topic| {
         items::partitions(topic.name, topic.partitions, |one| {
@@ -35,9 +36,8 @@ pub(super) async fn alter(
     let reassign = |(name, index): PartitionKey, replicas: Option<Vec<i32>>| async move {
         let target = replicas.as_deref().map(broker_ids).transpose()?;
         let partition = ids::partition(&name, index);
-        placement
-            .reassign(&call.caller, partition, target, allow_resize)
-            .await
+        let moving = placement.reassign(&call.caller, partition, target, allow_resize);
+        call.in_time(moving).await
     };
     let responses = items::by_topic(
         items::for_each(&placement.config, wanted, reassign).await,
@@ -133,6 +133,7 @@ pub(super) async fn elect_leaders(
     call: &Call,
     request: ElectLeadersRequest,
 ) -> ElectLeadersResponse {
+    let call = &call.within(request.timeout_ms);
     // A request for all partitions may have no items that could carry the refusal.
     if call.version > 0
         && let Err(error) = call.caller.may(Permission::Alter, Resource::Cluster)
@@ -150,7 +151,7 @@ pub(super) async fn elect_leaders(
     let wanted = topics
         .into_iter()
         .flat_map(|topic| items::partitions(topic.topic, topic.partitions, |index| (index, ())));
-    let elect = |key, ()| elect(placement, call, key, election_type);
+    let elect = |key, ()| call.in_time(elect(placement, call, key, election_type));
     let mut outcomes = items::for_each(&placement.config, wanted, elect).await;
     if is_for_all {
         outcomes.retain(|(_, outcome)| !matches!(outcome, Ok(ErrorCode::ElectionNotNeeded)));

@@ -1,9 +1,8 @@
 //! CreateTopics, CreatePartitions, DeleteTopics and DeleteRecords.
-//!
-//! The `timeout_ms` of these requests is ignored: a change is answered once it is durable.
 
 use std::collections::BTreeSet;
 
+use futures::FutureExt as _;
 use highwater_cluster::api_error::COLLIDING_TOPIC;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
@@ -35,11 +34,12 @@ pub(super) async fn create(
     call: &Call,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
+    let call = &call.within(request.timeout_ms);
     let wanted = request
         .topics
         .into_iter()
         .map(|topic| (topic.name.clone(), topic));
-    let create = |_, topic| create_one(topics, call, topic, request.validate_only);
+    let create = |_, topic| call.in_time(create_one(topics, call, topic, request.validate_only));
     let outcomes = items::for_each(&topics.config, wanted, create).await;
     let results = outcomes.into_iter().map(|(name, outcome)| {
         let (error_code, error_message) = items::status(call, &outcome);
@@ -157,6 +157,7 @@ pub(super) async fn add_partitions(
     call: &Call,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
+    let call = &call.within(request.timeout_ms);
     let wanted = request
         .topics
         .into_iter()
@@ -180,9 +181,8 @@ pub(super) async fn add_partitions(
             avoid: BTreeSet::new(),
             validate_only: request.validate_only,
         };
-        topics
-            .add_partitions(&call.caller, add, Ownership::Respect)
-            .await
+        let adding = topics.add_partitions(&call.caller, add, Ownership::Respect);
+        call.in_time(adding).await
     };
     let outcomes = items::for_each(&topics.config, wanted, add).await;
     let results = outcomes.into_iter().map(|(name, outcome)| {
@@ -204,7 +204,9 @@ pub(super) async fn delete(
     call: &Call,
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
-    topics.catch_up().await;
+    let call = &call.within(request.timeout_ms);
+    // After the deadline, each item reports it.
+    let _ = call.in_time(topics.catch_up().map(Ok)).await;
     let names = request
         .topic_names
         .into_iter()
@@ -225,13 +227,8 @@ pub(super) async fn delete(
             name: name.clone(),
             topic_id,
         };
-        Ok((
-            Some(name),
-            topics
-                .delete(&call.caller, topic, Ownership::Respect)
-                .await?
-                .0,
-        ))
+        let deleting = topics.delete(&call.caller, topic, Ownership::Respect);
+        Ok((Some(name), call.in_time(deleting).await?.0))
     };
     let outcomes = items::for_each(&topics.config, wanted, delete).await;
     let results = outcomes.into_iter().map(|(asked, outcome)| {
@@ -255,12 +252,13 @@ pub(super) async fn delete_records(
     call: &Call,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
+    let call = &call.within(request.timeout_ms);
     let wanted = request.topics.into_iter().flat_map(|topic| {
         items::partitions(topic.name, topic.partitions, |one| {
             (one.partition_index, one.offset)
         })
     });
-    let trim = |key, offset| trim(topics, call, key, offset);
+    let trim = |key, offset| call.in_time(trim(topics, call, key, offset));
     let topics = items::by_topic(
         items::for_each(&topics.config, wanted, trim).await,
         |partition_index, outcome| DeleteRecordsPartitionResult {

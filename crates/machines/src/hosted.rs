@@ -222,7 +222,15 @@ impl Hosted {
 
     /// Replaces the snapshot.
     pub fn store(&self, partitions: HostedPartitions) {
-        self.current.store(Arc::new(partitions));
+        let new = Arc::new(partitions);
+        let old = self.current.swap(Arc::clone(&new));
+        let deleted = old
+            .topics
+            .iter()
+            .filter(|(id, _)| !new.topics.contains_key(id));
+        for partition in deleted.flat_map(|(_, topic)| topic.partitions.values()) {
+            partition.shared.set_deleted();
+        }
         self.leaderships.changed();
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use highwater_machines::unknown_topic;
 use highwater_net::access::{Caller, QuotaKind};
 use highwater_net::budget::Charge;
 use highwater_proto::ApiError;
@@ -148,6 +149,10 @@ impl Reader {
             // Cached reads never wait, and thousands in a row would hold up the thread.
             tokio::task::coop::consume_budget().await;
             let reader = match reader {
+                Ok(reader) if reader.partition.shared.is_deleted() => {
+                    answer.fail(None, unknown_topic(reader.topic()));
+                    continue;
+                }
                 Ok(reader) => reader,
                 Err(error) => {
                     answer.fail(None, error.clone());

@@ -62,6 +62,8 @@ pub struct PartitionReader {
     pub(super) max_bytes: u64,
     /// Another broker whose replica is nearer to the client.
     nearer: Option<BrokerId>,
+    /// Whether it reads this follower because of the client's rack.
+    is_sent_here: bool,
     /// Whether a poll waits for records even if it has passed offsets without any.
     pub waits_in_gaps: bool,
 }
@@ -173,6 +175,7 @@ impl Reader {
             },
             max_bytes: u64::from(max_bytes),
             nearer: None,
+            is_sent_here: false,
             waits_in_gaps: false,
             isolation: from.isolation,
             filtered_by: from.filtered_by,
@@ -203,7 +206,9 @@ impl Reader {
             .find(is_near)
         {
             Some(near) if near == leader => {}
-            Some(near) if near == leaders.me => reader.place.allow_follower = true,
+            Some(near) if near == leaders.me => {
+                (reader.place.allow_follower, reader.is_sent_here) = (true, true);
+            }
             near => reader.nearer = near,
         }
     }
@@ -426,6 +431,11 @@ impl PartitionReader {
     pub fn give_up(&self, awaited: Awaited) -> ApiError {
         match awaited {
             Awaited::Leader => position::still_opening(),
+            // Only the leader knows whether the offset is out of range.
+            Awaited::Commit if self.is_sent_here => ApiError::new(
+                Reason::NotLeaderOrFollower,
+                "this follower does not have the offset: ask the leader",
+            ),
             Awaited::Commit => {
                 position::still_uncommitted(self.place.offset, &self.partition.shared)
             }

@@ -91,6 +91,7 @@ pub struct PartitionShared {
     remembered_producers: AtomicUsize,
     evicted_producers: AtomicUsize,
     is_short: AtomicBool,
+    is_deleted: AtomicBool,
     skipped: ArcSwapOption<Range<Offset>>,
     marks: ArcSwap<TimeMarks>,
     delete_horizon: ArcSwap<DeleteHorizon>,
@@ -118,6 +119,7 @@ impl PartitionShared {
             remembered_producers: AtomicUsize::new(0),
             evicted_producers: AtomicUsize::new(0),
             is_short: AtomicBool::new(false),
+            is_deleted: AtomicBool::new(false),
             skipped: ArcSwapOption::default(),
             marks: ArcSwap::default(),
             delete_horizon: ArcSwap::default(),
@@ -207,6 +209,17 @@ impl PartitionShared {
     /// may be lost.
     pub fn skipped(&self) -> Option<Range<Offset>> {
         self.skipped.load().as_deref().cloned()
+    }
+
+    /// Whether its topic was deleted.
+    pub fn is_deleted(&self) -> bool {
+        self.is_deleted.load(Ordering::SeqCst)
+    }
+
+    /// Notes that its topic was deleted, and tells its readers.
+    pub fn set_deleted(&self) {
+        self.is_deleted.store(true, Ordering::SeqCst);
+        self.watchers.wake();
     }
 
     pub(super) fn set_short(&self) {

@@ -43,6 +43,13 @@ impl Caller {
         }
     }
 
+    /// The same caller with another deadline.
+    #[must_use]
+    pub fn answered_by(self, deadline: Instant) -> Self {
+        let deadline = Some(deadline);
+        Self { deadline, ..self }
+    }
+
     /// The same caller on a connection that is listed.
     pub(crate) fn with_client(self, client: Option<Arc<Client>>) -> Self {
         Self { client, ..self }
