@@ -163,7 +163,7 @@ async fn a_small_request_cannot_multiply_its_work() {
     twice.topics.push(twice.topics[0].clone());
     let response = client.ask(12, twice).await;
     assert_eq!(
-        response.responses[1].partitions[0].error_code,
+        response.responses[0].partitions[1].error_code,
         ErrorCode::InvalidRequest
     );
 

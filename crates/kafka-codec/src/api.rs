@@ -88,7 +88,7 @@ macro_rules! apis {
 // librdkafka before 2.11 sends nothing compressed to a broker without Produce 0, and then uses the
 // highest version that both know. AddPartitionsToTxn 4 and later is for brokers only.
 apis! {
-    Produce = 0: 3..=13, 9, 0..=12;
+    Produce = 0: 3..=13, 9, 0..=13;
     Fetch = 1: 4..=18, 12, 4..=17;
     ListOffsets = 2: 1..=11, 6, 1..=10;
     Metadata = 3: 0..=13, 9;

@@ -88,7 +88,7 @@ pub(super) fn change<'a>(
     OffsetChange::Set(OffsetToCommit {
         partition,
         offset,
-        leader_epoch: ids::known_term(leader_epoch),
+        leader_epoch: u64::try_from(leader_epoch).ok(),
         metadata: metadata.unwrap_or_default(),
     })
 }
@@ -261,7 +261,7 @@ fn offset(partition_index: i32, committed: CommittedOffset) -> OffsetFetchRespon
     OffsetFetchResponsePartitions {
         partition_index,
         committed_offset: committed.offset.cast_signed(),
-        committed_leader_epoch: committed.leader_epoch.map_or(-1, ids::leader_epoch),
+        committed_leader_epoch: ids::committed_epoch(committed.leader_epoch),
         metadata: Some(committed.metadata),
         error_code: ErrorCode::None,
     }

@@ -54,6 +54,11 @@ pub(super) fn known_term(leader_epoch: i32) -> Option<u64> {
     u64::try_from(leader_epoch).ok().filter(|term| *term > 0)
 }
 
+/// The leader epoch of a committed offset, as its client sent it.
+pub(super) fn committed_epoch(epoch: Option<u64>) -> i32 {
+    epoch.and_then(|epoch| epoch.try_into().ok()).unwrap_or(-1)
+}
+
 /// An isolation level.
 pub(super) fn isolation(level: i8) -> Isolation {
     match level {

@@ -79,7 +79,9 @@ pub(super) async fn epoch_ends(
     let mut queries = Vec::new();
     for topic in &request.topics {
         for wanted in &topic.partitions {
-            let at = OffsetAt::EndOfEpoch(u64::try_from(wanted.leader_epoch).unwrap_or(u64::MAX));
+            // Kafka's first epoch is 0, and the first term is 1.
+            let epoch = u64::try_from(wanted.leader_epoch).unwrap_or(u64::MAX);
+            let at = OffsetAt::EndOfEpoch(epoch.max(1));
             let partition = ids::partition(&topic.topic, wanted.partition);
             queries.push((
                 partition,
@@ -148,17 +150,18 @@ async fn find_one(
     wait: &ElectionWait,
 ) -> ListOffsetsPartitionResponse {
     let (partition, known_epoch, at, isolation) = query;
-    match reader
-        .find_offset(
-            &call.caller,
-            partition,
-            ids::known_term(known_epoch),
-            at,
-            isolation,
-            wait,
-        )
-        .await
+    let (caller, known) = (&call.caller, ids::known_term(known_epoch));
+    let find = |at| reader.find_offset(caller, partition, known, at, isolation, wait);
+    let mut found = find(at).await;
+    // A client keeps the epoch with its position, to detect truncation (KIP-320).
+    if let Ok(found) = &mut found
+        && let Some(offset) = found.offset
+        && !matches!(at, OffsetAt::Latest | OffsetAt::EndOfEpoch(_))
     {
+        let of_record = find(OffsetAt::EpochOf(offset)).await;
+        found.leader_epoch = of_record.map_or(0, |record| record.leader_epoch);
+    }
+    match found {
         Ok(FoundOffset {
             offset: Some(offset),
             timestamp_ms,

@@ -44,7 +44,7 @@ pub(super) struct BatchKey {
 
 impl OpenBatches {
     pub(super) fn key(&self, stamp: ProducerStamp, to: PartitionName<'_>) -> BatchKey {
-        let pair = (stamp.id, stamp.epoch, to.topic, to.partition);
+        let pair = (stamp.id, stamp.epoch, to.topic, to.topic_id, to.partition);
         BatchKey {
             pair: self.0.hasher().hash_one(pair),
             sequence: stamp.sequence,

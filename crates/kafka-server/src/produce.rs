@@ -83,7 +83,10 @@ impl Pipeline {
         let mut sent = Vec::with_capacity(items);
         for topic in &mut body.topic_data {
             for data in &mut topic.partition_data {
-                let to = ids::partition(&topic.name, data.index);
+                let to = PartitionName {
+                    topic_id: ids::topic_id(topic.topic_id),
+                    ..ids::partition(&topic.name, data.index)
+                };
                 let batch = data.records.take().unwrap_or_default();
                 let send = |acks| self.send(&admission, to, batch, acks, &memory);
                 sent.push(acks(body.acks).and_then(send));

@@ -37,6 +37,8 @@ pub enum OffsetAt {
     MaxTimestamp,
     /// The one after the records of this leader epoch and all earlier ones.
     EndOfEpoch(u64),
+    /// This one, with the leader epoch in which the first record from there on was appended.
+    EpochOf(Offset),
 }
 
 /// An offset that was found.
@@ -73,7 +75,7 @@ impl Reader {
     ) -> Result<FoundOffset, ApiError> {
         let partition =
             named::partition(&self.partitions, caller, Permission::Describe, partition)?;
-        let leader_epoch = self.leader_epoch(&partition, known_epoch, wait).await?;
+        let mut leader_epoch = self.leader_epoch(&partition, known_epoch, wait).await?;
         let shared = &partition.shared;
         let end = isolation.end(Marks::of(&position::View::of(shared)));
         let timed = |(offset, timestamp_ms)| (offset < end).then_some((offset, Some(timestamp_ms)));
@@ -93,10 +95,19 @@ impl Reader {
                 let end = move |log: &PartitionLog, held| log.end_of_term(held, Term(epoch));
                 Some((self.search(&partition, end).await?, None))
             }
+            OffsetAt::EpochOf(offset) => {
+                let term = move |log: &PartitionLog, held| log.term_at(held, offset);
+                let term = self.search(&partition, term).await?;
+                leader_epoch = term.map_or(leader_epoch, |term| term.0);
+                Some((offset, None))
+            }
         };
         let is_stored = matches!(
             at,
-            OffsetAt::Earliest | OffsetAt::Timestamp(_) | OffsetAt::Record(_)
+            OffsetAt::Earliest
+                | OffsetAt::Timestamp(_)
+                | OffsetAt::Record(_)
+                | OffsetAt::EpochOf(_)
         );
         if !is_stored || found.is_none() {
             position::check_end_is_known(shared)?;

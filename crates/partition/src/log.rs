@@ -141,6 +141,21 @@ impl PartitionLog {
         Ok(low)
     }
 
+    /// The term in which an offset was written, if it is among those `held`. Blocks.
+    ///
+    /// # Errors
+    /// Those of [`read`](Self::read).
+    pub fn term_at(&self, held: Range<Offset>, offset: Offset) -> Result<Option<Term>, Error> {
+        if !held.contains(&offset) {
+            return Ok(None);
+        }
+        Ok(self
+            .read(offset, held.end, 1)?
+            .frames
+            .first()
+            .map(|frame| frame.term))
+    }
+
     /// Those of the offsets `held` that only the tier has.
     fn tiered(&self, held: &Range<Offset>) -> Range<Offset> {
         match self.tier {
