@@ -2401,6 +2401,13 @@ pub struct CoordinatedMember {
     /// Present if it lists stages for the assignor `task`.
     #[prost(message, optional, tag = "12")]
     pub tasks: ::core::option::Option<MemberTasks>,
+    /// The protocols that it offers, if it speaks the classic protocol. Needs feature level 4.
+    #[prost(string, repeated, tag = "14")]
+    pub classic_protocols: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Since when the group has had members, in milliseconds since the Unix epoch; 0: not known.
+    /// Older versions may drop it, which only delays the expiry of offsets.
+    #[prost(int64, tag = "15")]
+    pub active_since_ms: i64,
 }
 /// What the assignor `task` knows about a member.
 #[derive(Clone, PartialEq, ::prost::Message)]

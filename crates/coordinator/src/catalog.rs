@@ -27,6 +27,8 @@ pub struct Catalog {
     topics: BTreeMap<TopicId, CatalogTopic>,
     by_name: BTreeMap<String, TopicId>,
     owners: BTreeSet<String>,
+    /// Whether the feature level lets a group have members of two protocols.
+    pub(super) allows_mixing: bool,
 }
 
 impl Catalog {
@@ -42,6 +44,7 @@ impl Catalog {
             topics,
             by_name,
             owners: BTreeSet::new(),
+            allows_mixing: false,
         }
     }
 
@@ -49,6 +52,15 @@ impl Catalog {
     #[must_use]
     pub fn with_owners(self, owners: BTreeSet<String>) -> Self {
         Self { owners, ..self }
+    }
+
+    /// With whether a group may have members of two protocols.
+    #[must_use]
+    pub fn with_mixing(self, allows_mixing: bool) -> Self {
+        Self {
+            allows_mixing,
+            ..self
+        }
     }
 
     pub(super) fn is_owner(&self, group: &str) -> bool {

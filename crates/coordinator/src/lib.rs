@@ -34,6 +34,7 @@ mod group_update;
 mod heard;
 mod leader_notes;
 mod machine;
+mod mixed;
 mod offsets;
 mod published;
 mod replica;

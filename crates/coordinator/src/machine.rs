@@ -28,7 +28,7 @@ use super::snapshot::{self, BadSnapshot};
 use super::state::State;
 use super::transaction::table::Table;
 use super::transaction::{Owner, Transaction};
-use super::{commit, subscription, view, wire};
+use super::{commit, mixed, subscription, view, wire};
 
 /// Maximum groups changed by one entry during a scan of all groups, so that entries stay small
 /// enough to replicate fast.
@@ -304,6 +304,7 @@ impl CoordinatorMachine {
         }
         let mut update = GroupUpdate::new(&heartbeat.group, group);
         let response = heartbeat::decide(&mut update, &mut heartbeat, &self.limits, now.0)?;
+        mixed::conversion::to_classic(&mut update, now.0);
         let decision = self.propose(self.with_aborts(update.into_events(), now.0), response);
         let has_scope = heartbeat
             .subscription
@@ -387,6 +388,7 @@ impl CoordinatorMachine {
                         Rebalance::new(&mut update, now.0).expire(silent, rebalances.contains(&id));
                     }
                 }
+                mixed::conversion::to_classic(&mut update, now.0);
                 events.extend(update.into_events());
             }
         }

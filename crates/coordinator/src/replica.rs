@@ -20,6 +20,7 @@ use super::classic::{self, Action};
 use super::command::{Command, Expiry, Heartbeat, HeartbeatKind, KafkaCommit, Response};
 use super::error::Error;
 use super::event::{Change, Event};
+use super::group::Kind;
 use super::heard::{Heard, SoftUpdate};
 use super::leader_notes::LeaderNotes;
 use super::machine::{CoordinatorMachine, Limits};
@@ -200,15 +201,30 @@ impl CoordinatorReplica {
         Ok(decision)
     }
 
-    /// The renewal of a member's session, if it belongs to a classic group.
+    /// The renewal of a member's session, if it speaks the classic protocol.
     fn renewal_of(&self, group: &Arc<str>, member: &Arc<str>, at: Duration) -> Option<SoftUpdate> {
-        let classic = self.machine.classic_group(group)?;
-        Some(renewal(
-            group,
-            member,
-            at,
-            classic.session_timeout_ms(member)?,
-        ))
+        let record = match self.machine.kind(group)? {
+            Kind::Classic(classic) => {
+                return Some(renewal(
+                    group,
+                    member,
+                    at,
+                    classic.session_timeout_ms(member)?,
+                ));
+            }
+            Kind::Consumer(mixed) => mixed.record(member).filter(|it| it.member.is_classic())?,
+        };
+        let mut update = renewal(group, member, at, record.member.session_timeout_ms);
+        if let SoftUpdate::Heard { revoke_within, .. } = &mut update {
+            let timeout = Duration::from_millis(record.member.rebalance_timeout_ms.into());
+            *revoke_within = (!record.held.revoking.is_empty()).then_some(timeout);
+        }
+        Some(update)
+    }
+
+    /// Whether a member is one of a consumer group, as after the conversion of its classic group.
+    fn is_consumer(&self, group: &str, member: &str) -> bool {
+        matches!(self.machine.kind(group), Some(Kind::Consumer(it)) if it.record(member).is_some())
     }
 
     /// The timestamp for offset commits and member removals. With an untrusted clock it is never
@@ -366,6 +382,7 @@ impl Machine for CoordinatorReplica {
             let Event { group, change } = event;
             if let Change::Classic { change, .. } = &change
                 && let ClassicChange::Removed(member) = change
+                && !self.is_consumer(&group, member)
             {
                 self.sessions.forget(&group, member);
             }

@@ -124,6 +124,12 @@ fn of_member(member: &Member) -> usize {
         + readable
         + option(member.subscription.regex.as_deref())
         + assignor
+        + member
+            .classic_protocols
+            .iter()
+            .map(|name| text(name))
+            .sum::<usize>()
+        + NUMBER
         + member.topics.len() * TOPIC_ID
         + member
             .tasks

@@ -262,6 +262,8 @@ mod tests {
         let member: Arc<str> = "m".into();
         let said = Member {
             tasks: Tasks::default(),
+            classic_protocols: Vec::new(),
+            active_since_ms: None,
             id: Arc::clone(&member),
             instance: Some("i".into()),
             rack: Some("r".to_owned()),

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use crate::decode::{Decode, DecodeError, Reader};
+use crate::decode::{Decode, DecodeError, DecodeNullable, Reader};
 use crate::encode::{Encode, EncodeError, Writer};
 
 /// The protocol type of groups of consumers.
@@ -52,6 +52,37 @@ impl ConsumerProtocolSubscription {
     /// If that is malformed.
     pub fn decode_prefix(metadata: Bytes, budget: usize) -> Result<Self, DecodeError> {
         Self::decode(&mut Reader::new(metadata, 0, false, budget))
+    }
+}
+
+/// What follows the topics in a member's metadata.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SubscriptionRest {
+    /// What the member's assignor adds.
+    pub user_data: Bytes,
+    /// The partitions that it goes on reading during a rebalance; none before version 1.
+    pub owned_partitions: Vec<ConsumerProtocolTopicPartitions>,
+}
+
+impl ConsumerProtocolSubscription {
+    /// As [`decode_prefix`](Self::decode_prefix), with the fields that follow.
+    ///
+    /// # Errors
+    /// If one is malformed.
+    pub fn decode_with_rest(
+        metadata: Bytes,
+        budget: usize,
+    ) -> Result<(Self, SubscriptionRest), DecodeError> {
+        let reader = &mut Reader::new(metadata, 0, false, budget);
+        let prefix = Self::decode(reader)?;
+        let rest = SubscriptionRest {
+            user_data: Bytes::decode_nullable(reader)?.unwrap_or_default(),
+            owned_partitions: match prefix.version {
+                ..1 => Vec::new(),
+                _ => Vec::decode(reader)?,
+            },
+        };
+        Ok((prefix, rest))
     }
 }
 

@@ -24,7 +24,8 @@ use super::items;
 
 /// The first DescribeGroups that reports an unknown group as an error (KIP-1043).
 const REPORTS_UNKNOWN_GROUP: i16 = 6;
-/// The `member_type` of a KIP-848 member.
+/// The values of `member_type`.
+const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 /// The epoch of a static member that has left temporarily.
 const AWAY_EPOCH: i32 = -2;
@@ -194,7 +195,10 @@ fn as_consumers(groups: &Groups, group: GroupView) -> Result<DescribedConsumerGr
         subscribed_topic_regex: member.subscription.regex,
         assignment: assignment(groups, &member.assigned),
         target_assignment: assignment(groups, &member.target),
-        member_type: CONSUMER_MEMBER,
+        member_type: member
+            .classic
+            .as_ref()
+            .map_or(CONSUMER_MEMBER, |_| CLASSIC_MEMBER),
     };
     Ok(DescribedConsumerGroup {
         group_state: state_name(&group.kind, group.state).to_owned(),

@@ -21,13 +21,14 @@ use connections::MemberConnections;
 use highwater_cluster::api_error;
 use highwater_cluster::{Coordination, MemberOwners};
 use highwater_config::GroupsConfig;
+use highwater_controller::Feature;
 use highwater_coordinator::{
     self as coordinator, Command, CommittedOffset, Dialect, FetchOffsets, GroupSummary,
     HeartbeatKind, Subscription,
 };
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::{Change, audited};
-use highwater_proto::{ApiError, PartitionIndex, TopicId, TopicIdPartition};
+use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId, TopicIdPartition};
 pub(crate) use intake::member_id;
 pub use intake::{client_host, is_about_regex};
 pub use stable_offsets::Stability;
@@ -270,8 +271,29 @@ impl Groups {
     ) -> Result<coordinator::Response, ApiError> {
         heartbeat.catalog = self.coordination.catalog();
         heartbeat.at = self.coordination.now();
-        let command = Command::Heartbeat(Box::new(heartbeat));
-        self.coordinators.ask(place, command, bytes).await
+        self.ask_to_join(place, Command::Heartbeat(Box::new(heartbeat)), bytes)
+            .await
+    }
+
+    /// Asks the coordinator something that may be a join. The first member that joins those of
+    /// another protocol raises the feature level, and is told to try again.
+    async fn ask_to_join(
+        &self,
+        place: &LocalCoordinator,
+        command: Command,
+        bytes: usize,
+    ) -> Result<coordinator::Response, ApiError> {
+        let answer = self.coordinators.ask(place, command, bytes).await;
+        if let Err(error) = &answer
+            && error.metadata.contains_key(api_error::NEEDS_MIXING)
+        {
+            let raised = self.coordinators.controller.require(Feature::MixedGroups);
+            raised.await.map_err(|error| match error.is_retriable() {
+                true => not_available(&error.message),
+                false => ApiError::new(Reason::InconsistentGroupProtocol, error.message),
+            })?;
+        }
+        answer
     }
 
     /// Commits offsets. Returns one result per offset, in order.

@@ -66,7 +66,9 @@ fn catalog_of(image: &ClusterImage) -> Catalog {
     let owners = image
         .client_topics()
         .filter_map(|it| it.config.owner.clone());
-    Catalog::new(image.version(), image.client_topics().map(topic)).with_owners(owners.collect())
+    Catalog::new(image.version(), image.client_topics().map(topic))
+        .with_owners(owners.collect())
+        .with_mixing(image.has_feature(highwater_controller::Feature::MixedGroups))
 }
 
 /// Which of `count` coordinators owns the group. The result never changes, because `count` is

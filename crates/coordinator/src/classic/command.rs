@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::group::{Generation, Profile};
+use crate::catalog::Catalog;
 use crate::error::Error;
 
 /// A request about a classic group.
@@ -16,6 +17,8 @@ pub struct Request {
     pub group: Arc<str>,
     /// The operation.
     pub action: Action,
+    /// The topics, for a group that also has members of KIP-848.
+    pub catalog: Arc<Catalog>,
     /// Arrival time on the monotonic clock of the coordinator's Raft leader.
     pub at: Duration,
 }

@@ -5,15 +5,16 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use highwater_kafka::consumer_protocol::{
-    ConsumerProtocolAssignment, ConsumerProtocolSubscription, PROTOCOL_TYPE,
+    ConsumerProtocolAssignment, ConsumerProtocolSubscription, ConsumerProtocolTopicPartitions,
+    PROTOCOL_TYPE,
 };
 use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
 
 use super::group::{ClassicGroup, Member};
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, CatalogTopic};
 
 /// Memory for decoding one member's bytes.
-const DECODE_BYTES: usize = 8 << 20;
+pub(crate) const DECODE_BYTES: usize = 8 << 20;
 
 /// The topics that the members subscribe to, unless their metadata is opaque.
 pub(crate) fn subscribed(group: &ClassicGroup, catalog: &Catalog) -> Option<BTreeSet<TopicId>> {
@@ -43,17 +44,28 @@ pub(super) fn assignment(
 ) -> Option<Vec<TopicIdPartition>> {
     let bytes = readable(group, &member.assignment)?;
     let decoded = ConsumerProtocolAssignment::decode_prefix(bytes, DECODE_BYTES).ok()?;
+    let partitions = existing(decoded.assigned_partitions, catalog);
+    Some(partitions.into_iter().collect())
+}
+
+/// Those of the listed partitions that exist.
+pub(crate) fn existing(
+    listed: Vec<ConsumerProtocolTopicPartitions>,
+    catalog: &Catalog,
+) -> BTreeSet<TopicIdPartition> {
     let mut partitions = BTreeSet::new();
-    for assigned in decoded.assigned_partitions {
-        let Some(topic) = catalog.id_of(&assigned.topic) else {
+    for of_topic in listed {
+        let Some(topic) = catalog.id_of(&of_topic.topic) else {
             continue;
         };
-        let count = catalog.topic(topic)?.partition_count();
-        let indexes = assigned.partitions.into_iter().flat_map(u32::try_from);
+        let count = catalog
+            .topic(topic)
+            .map_or(0, CatalogTopic::partition_count);
+        let indexes = of_topic.partitions.into_iter().flat_map(u32::try_from);
         let indexes = indexes.filter(|index| *index < count).map(PartitionIndex);
         partitions.extend(indexes.map(|index| TopicIdPartition { topic, index }));
     }
-    Some(partitions.into_iter().collect())
+    partitions
 }
 
 fn readable(group: &ClassicGroup, bytes: &Bytes) -> Option<Bytes> {

@@ -230,7 +230,10 @@ impl ClassicGroup {
     pub(crate) fn member_in(&self, identity: &Identity, asked: i32) -> Result<&Member, Error> {
         let member = self.member(identity)?;
         let current = self.generation.id;
-        if asked != current {
+        // The members of a group that was mixed each have a generation of their own until they
+        // have joined again. Only then a group with members has no leader.
+        let was_mixed = self.generation.leader.is_empty();
+        if asked != current && !(was_mixed && asked < current) {
             return Err(Error::IllegalGeneration { asked, current });
         }
         Ok(member)

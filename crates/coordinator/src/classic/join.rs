@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::command::{Answer, Identity, Join, Joined, MemberId};
+use super::consumer_protocol::subscription;
 use super::group::{Change, ClassicGroup, Member, Phase, Profile};
 use super::rebalance::{Rebalance, vote};
 use crate::error::Error;
@@ -131,6 +132,7 @@ fn replace(
     profile: &Arc<Profile>,
 ) -> Option<Box<Joined>> {
     let old_id = Arc::clone(&old.profile.id);
+    let old_topics = subscription(rebalance.group(), &old);
     rebalance.record(Change::Removed(Arc::clone(&old_id)));
     rebalance.record(Change::MemberSet(Member {
         profile: Arc::clone(profile),
@@ -142,7 +144,10 @@ fn replace(
     }
     let group = rebalance.group();
     // While completing, the leader may be computing an assignment for the old id.
-    if group.phase() != Phase::Stable || vote(group) != Some(&group.generation.protocol) {
+    if group.phase() != Phase::Stable
+        || vote(group) != Some(&group.generation.protocol)
+        || subscription(group, &group.members[&profile.id]) != old_topics
+    {
         rebalance.prepare();
         return None;
     }

@@ -13,8 +13,8 @@
 //! when the group changes and several times per session. A parked member therefore stays alive as
 //! long as its connection does.
 //!
-//! Not supported: classic and KIP-848 members in one group. An empty group takes the protocol of
-//! the next member that joins, and keeps its offsets.
+//! An empty group takes the protocol of the next member that joins, and keeps its offsets. A group
+//! of consumers can also change its protocol one member at a time: see the module `mixed`.
 
 mod command;
 pub(crate) mod consumer_protocol;

@@ -6,22 +6,24 @@ use super::command::{Action, Answer, Assigned, Identity, SyncGroup};
 use super::group::{Change, Phase};
 use super::join;
 use super::rebalance::Rebalance;
-use crate::consumer::heartbeat;
+use crate::catalog::Catalog;
 use crate::error::Error;
 use crate::group::Kind;
 use crate::group_update::GroupUpdate;
 use crate::machine::Limits;
+use crate::mixed;
 
 /// Decides a request and adds the events to `update`, which must be discarded on error.
 pub(crate) fn decide(
     update: &mut GroupUpdate,
     action: Action,
+    catalog: &Catalog,
     limits: &Limits,
     now_ms: i64,
 ) -> Result<Answer, Error> {
     match &update.group().kind {
         Kind::Consumer(group) if !group.records.is_empty() => {
-            return decide_for_consumers(update, &action, now_ms);
+            return mixed::requests::decide(update, action, catalog, limits, now_ms);
         }
         Kind::Consumer(_) | Kind::Classic(_) => {}
     }
@@ -107,20 +109,4 @@ fn leave(rebalance: &mut Rebalance<'_>, identity: &Identity) -> Result<(), Error
     };
     rebalance.remove(&Arc::clone(id));
     Ok(())
-}
-
-/// A group with KIP-848 members serves only LeaveGroup, by which administrators remove members.
-fn decide_for_consumers(
-    update: &mut GroupUpdate,
-    action: &Action,
-    now_ms: i64,
-) -> Result<Answer, Error> {
-    match action {
-        Action::Leave(members) => Ok(Answer::Left(heartbeat::evict(update, members, now_ms))),
-        Action::Join(_) => {
-            let problem = "the members do not use the classic protocol";
-            Err(Error::InconsistentProtocol { problem })
-        }
-        _ => Err(Error::UnknownMember),
-    }
 }

@@ -9,6 +9,7 @@ use super::member::CurrentAssignment;
 use crate::command::{CommitItem, KafkaCommit};
 use crate::error::Error;
 use crate::group::Epoch;
+use crate::mixed::generation_of;
 
 /// For each item of a member's commit, why it is refused, if it is.
 ///
@@ -43,6 +44,11 @@ pub(crate) fn check_kafka_member(group: &ConsumerGroup, commit: &KafkaCommit) ->
         .all(|partition| held.since(*partition).is_some_and(|since| since <= asked));
     if asked == held.epoch || (asked < held.epoch && has_held_all) {
         return Ok(());
+    }
+    let record = group.record(&commit.identity.member);
+    if record.is_some_and(|record| record.member.is_classic()) {
+        let (asked, current) = (commit.generation, generation_of(held.epoch));
+        return Err(Error::IllegalGeneration { asked, current });
     }
     let since = held.epoch;
     Err(Error::StaleEpoch { asked, since })

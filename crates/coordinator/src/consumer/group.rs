@@ -55,12 +55,12 @@ impl Change {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ConsumerGroup {
     pub(crate) records: BTreeMap<Arc<str>, MemberRecord>,
-    pub(super) instances: BTreeMap<Arc<str>, Arc<str>>,
-    pub(super) owners: BTreeMap<TopicIdPartition, Arc<str>>,
+    pub(crate) instances: BTreeMap<Arc<str>, Arc<str>>,
+    pub(crate) owners: BTreeMap<TopicIdPartition, Arc<str>>,
 }
 
 /// The consumers of a group. A group of another kind has none.
-pub(super) fn consumers(group: &Group) -> &ConsumerGroup {
+pub(crate) fn consumers(group: &Group) -> &ConsumerGroup {
     static NONE: ConsumerGroup = ConsumerGroup {
         records: BTreeMap::new(),
         instances: BTreeMap::new(),
@@ -76,6 +76,12 @@ impl ConsumerGroup {
     /// The record of a member.
     pub(crate) fn record(&self, member: &str) -> Option<&MemberRecord> {
         self.records.get(member)
+    }
+
+    /// Since when it has had members without a break, as far as they know.
+    pub(crate) fn active_since_ms(&self) -> Option<i64> {
+        let records = self.records.values();
+        records.filter_map(|it| it.member.active_since_ms).min()
     }
 
     /// Whether every member has reached its target.

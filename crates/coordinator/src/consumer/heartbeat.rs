@@ -9,12 +9,14 @@ use super::dialect::{self, Dialect};
 use super::group::{Change, ConsumerGroup, consumers};
 use super::member::{CurrentAssignment, Member, MemberRecord};
 use super::target;
+use crate::catalog::Catalog;
 use crate::classic::Identity;
 use crate::command::{Expiry, Heartbeat, HeartbeatKind, Response};
 use crate::error::Error;
 use crate::group::{Epoch, Group, Kind};
 use crate::group_update::GroupUpdate;
 use crate::machine::Limits;
+use crate::mixed;
 use crate::subscription::Resolver;
 use crate::tasks::Tasks;
 
@@ -35,10 +37,7 @@ pub(crate) fn decide(
             return Err(Error::UnknownMember);
         }
         Kind::Classic(group) if group.members.is_empty() => {}
-        Kind::Classic(_) => {
-            let problem = "the members use Kafka's classic protocol";
-            return Err(Error::InconsistentProtocol { problem });
-        }
+        Kind::Classic(_) => mixed::conversion::to_consumers(update, heartbeat, now_ms)?,
     }
     dialect::complete(consumers(update.group()), heartbeat)?;
     restrict(consumers(update.group()), heartbeat);
@@ -61,7 +60,14 @@ pub(crate) fn decide(
         _ => Epoch(0),
     };
     let before = Arc::clone(&find(update.group(), heartbeat)?.held);
-    reconcile(update, heartbeat, known);
+    let is_native = heartbeat.dialect == Dialect::Native;
+    reconcile(
+        update,
+        &heartbeat.member,
+        &heartbeat.owned,
+        known,
+        is_native,
+    );
     Ok(answer(update.group(), heartbeat, known, &before))
 }
 
@@ -167,7 +173,7 @@ fn remove(update: &mut GroupUpdate, member: &Arc<str>, at_ms: i64) {
     });
 }
 
-fn set_held(update: &mut GroupUpdate, member: &Arc<str>, held: CurrentAssignment) {
+pub(crate) fn set_held(update: &mut GroupUpdate, member: &Arc<str>, held: CurrentAssignment) {
     if consumers(update.group())
         .record(member)
         .is_some_and(|record| *record.held != held)
@@ -197,21 +203,6 @@ fn join(
         let problem = "`owned` is not empty: a member that joins owns nothing";
         return Err(Error::Invalid { problem });
     }
-    if heartbeat.catalog.version() < update.group().catalog_version {
-        return Err(Error::MetadataBehind);
-    }
-    let group = consumers(update.group());
-    let known = group.record(&heartbeat.member);
-    if known.is_some_and(|known| known.member.instance != heartbeat.instance) {
-        return Err(Error::FencedInstance);
-    }
-    let is_known = known.is_some();
-    let replaced = replaced(group, heartbeat)?;
-    if !is_known && replaced.is_none() && group.records.len() >= limits.max_members {
-        return Err(Error::GroupFull {
-            limit: limits.max_members,
-        });
-    }
     let member = Member {
         id: Arc::clone(&heartbeat.member),
         instance: heartbeat.instance.clone(),
@@ -224,8 +215,39 @@ fn join(
         subscription: subscription.clone(),
         assignor: heartbeat.assignor,
         tasks: tasks_of(heartbeat),
+        classic_protocols: Vec::new(),
+        active_since_ms: None,
     };
-    let mut must_retarget = target::resolve_subscriptions(update, &heartbeat.catalog);
+    admit(update, member, &heartbeat.catalog, limits, now_ms)
+}
+
+/// Adds a member that joins, or updates it if it joins again.
+pub(crate) fn admit(
+    update: &mut GroupUpdate,
+    mut member: Member,
+    catalog: &Catalog,
+    limits: &Limits,
+    now_ms: i64,
+) -> Result<(), Error> {
+    if catalog.version() < update.group().catalog_version {
+        return Err(Error::MetadataBehind);
+    }
+    let group = consumers(update.group());
+    let known = group.record(&member.id);
+    if known.is_some_and(|known| known.member.instance != member.instance) {
+        return Err(Error::FencedInstance);
+    }
+    let is_known = known.is_some();
+    let replaced = replaced(group, &member)?;
+    if !is_known && replaced.is_none() && group.records.len() >= limits.max_members {
+        return Err(Error::GroupFull {
+            limit: limits.max_members,
+        });
+    }
+    member.active_since_ms = group
+        .active_since_ms()
+        .or(Some(now_ms).filter(|ms| *ms != 0));
+    let mut must_retarget = target::resolve_subscriptions(update, catalog);
     match (replaced, consumers(update.group()).record(&member.id)) {
         (Some(old), _) => {
             must_retarget |= needs_new_target(&old.member, &member);
@@ -237,7 +259,7 @@ fn join(
                 is_away: false,
                 ..known.held.as_ref().clone()
             };
-            set_held(update, &heartbeat.member, held);
+            set_held(update, &member.id, held);
             target::set_member(update, member);
         }
         (None, None) => {
@@ -246,25 +268,26 @@ fn join(
         }
     }
     if must_retarget {
-        target::retarget(update, Some(&heartbeat.catalog));
+        target::retarget(update, Some(catalog));
     }
     Ok(())
 }
 
 /// The member replaced by a joining member with the same instance id.
-fn replaced(group: &ConsumerGroup, heartbeat: &Heartbeat) -> Result<Option<MemberRecord>, Error> {
-    let Some(instance) = &heartbeat.instance else {
+fn replaced(group: &ConsumerGroup, member: &Member) -> Result<Option<MemberRecord>, Error> {
+    let Some(instance) = &member.instance else {
         return Ok(None);
     };
-    let Some(holder) = group
-        .instances
-        .get(instance)
-        .filter(|id| **id != heartbeat.member)
-    else {
+    let Some(holder) = group.instances.get(instance).filter(|id| **id != member.id) else {
         return Ok(None);
     };
     match group.record(holder) {
-        Some(record) if record.held.is_away => Ok(Some(record.clone())),
+        // The classic protocol has no way to leave for a while.
+        Some(record)
+            if record.held.is_away || record.member.is_classic() || member.is_classic() =>
+        {
+            Ok(Some(record.clone()))
+        }
         Some(_) => Err(Error::UnreleasedInstance),
         None => Ok(None),
     }
@@ -373,23 +396,23 @@ fn stay(update: &mut GroupUpdate, heartbeat: &Heartbeat, epoch: Epoch) -> Result
 ///
 /// Kafka's clients may commit any partition at their current epoch. So theirs also advances when
 /// they have given partitions up, which fences commits that were prepared before.
-fn reconcile(update: &mut GroupUpdate, heartbeat: &Heartbeat, known: Epoch) {
-    let (member, owned) = (&heartbeat.member, &heartbeat.owned);
+pub(crate) fn reconcile(
+    update: &mut GroupUpdate,
+    member: &Arc<str>,
+    owned: &BTreeSet<TopicIdPartition>,
+    known: Epoch,
+    is_native: bool,
+) {
     let group = update.group();
     let Some(record) = consumers(group).record(member) else {
         return;
     };
     let mut held = record.held.as_ref().clone();
     let has_let_go = |partition: &TopicIdPartition, since: &Epoch| {
-        !owned.contains(partition) && (known >= *since || heartbeat.dialect != Dialect::Native)
+        !owned.contains(partition) && (known >= *since || !is_native)
     };
-    if held.revoking.is_empty() {
-        let leaving = held
-            .assigned
-            .extract_if(.., |partition, _| !record.target.contains(partition));
-        held.revoking = leaving.collect();
-    }
-    let must_fence = !held.revoking.is_empty() && heartbeat.dialect != Dialect::Native;
+    held.begin_revoking(&record.target);
+    let must_fence = !held.revoking.is_empty() && !is_native;
     held.revoking
         .retain(|partition, since| !has_let_go(partition, since));
     held.known_epoch = held.known_epoch.max(known);

@@ -27,6 +27,16 @@ pub(crate) struct Member {
     /// The topics that the subscription matches at the group's catalog version.
     pub(crate) topics: BTreeSet<TopicId>,
     pub(crate) tasks: Tasks,
+    /// The protocols that it offers if it speaks the classic protocol; see [`crate::mixed`].
+    pub(crate) classic_protocols: Vec<String>,
+    /// Since when the group has had members, if it knew that when this one joined.
+    pub(crate) active_since_ms: Option<i64>,
+}
+
+impl Member {
+    pub(crate) fn is_classic(&self) -> bool {
+        !self.classic_protocols.is_empty()
+    }
 }
 
 /// A member's current assignment.
@@ -55,6 +65,14 @@ impl CurrentAssignment {
             .get(&partition)
             .or_else(|| self.revoking.get(&partition));
         since.copied()
+    }
+
+    /// Asks for the partitions that are not in `target`, unless others are being revoked.
+    pub(crate) fn begin_revoking(&mut self, target: &BTreeSet<TopicIdPartition>) {
+        if self.revoking.is_empty() {
+            let leaving = self.assigned.extract_if(.., |one, _| !target.contains(one));
+            self.revoking = leaving.collect();
+        }
     }
 
     /// The partitions that cannot be assigned to another member.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::member::MemberRecord;
-use crate::view::{MemberState, MemberView};
+use crate::view::{ClassicBytes, MemberState, MemberView};
 
 pub(crate) fn describe_member(record: &MemberRecord) -> MemberView {
     let (member, held) = (&record.member, &record.held);
@@ -35,6 +35,6 @@ pub(crate) fn describe_member(record: &MemberRecord) -> MemberView {
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         clock: None,
         paused: Vec::new(),
-        classic: None,
+        classic: member.is_classic().then(ClassicBytes::default),
     }
 }

@@ -94,6 +94,8 @@ fn encode_member(member: &Member) -> wire::CoordinatedMember {
             .unwrap_or_default(),
         // Older brokers refuse such a member, because they do not know its assignor.
         tasks: member.tasks.encode(),
+        classic_protocols: member.classic_protocols.clone(),
+        active_since_ms: member.active_since_ms.unwrap_or(0),
         topic_ids: member.topics.iter().map(|id| encode_topic(*id)).collect(),
     }
 }
@@ -120,6 +122,8 @@ fn decode_member(member: wire::CoordinatedMember) -> Result<Member, String> {
         },
         assignor: assignor.transpose()?,
         tasks: Tasks::decode(member.tasks.unwrap_or_default())?,
+        classic_protocols: member.classic_protocols,
+        active_since_ms: Some(member.active_since_ms).filter(|ms| *ms != 0),
         topics: member
             .topic_ids
             .iter()

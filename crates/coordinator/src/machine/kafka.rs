@@ -6,12 +6,12 @@ use highwater_consensus::machine::Timestamp;
 
 use super::{CoordinatorMachine, Decided};
 use crate::classic::group::ClassicGroup;
-use crate::classic::{Request, requests};
+use crate::classic::{Action, Request, requests};
 use crate::command::{KafkaCommit, Response};
 use crate::event::Event;
 use crate::group::{Group, Kind};
 use crate::group_update::GroupUpdate;
-use crate::{commit, size};
+use crate::{commit, mixed, size};
 
 impl CoordinatorMachine {
     /// A classic group, including pending proposals.
@@ -28,11 +28,20 @@ impl CoordinatorMachine {
     pub(super) fn classic_request(&self, request: Request, now: Timestamp) -> Decided {
         let before = self.shared(&request.group);
         let mut update = GroupUpdate::new(&request.group, before);
-        let answer = requests::decide(&mut update, request.action, &self.limits, now.0)?;
+        let Request {
+            action, catalog, ..
+        } = request;
+        let is_join = matches!(action, Action::Join(_));
+        let answer = requests::decide(&mut update, action, &catalog, &self.limits, now.0)?;
+        mixed::conversion::to_classic(&mut update, now.0);
         let bytes = |group: Option<&ClassicGroup>| group.map_or(0, size::of_classic_members);
         let grows = update.has_events()
-            && bytes(classic(update.group())) > bytes(self.classic_group(&request.group));
-        let decision = self.propose(update.into_events(), Response::Classic(answer));
+            && match (classic(update.group()), before.map(|group| &group.kind)) {
+                (_, Some(Kind::Consumer(_))) => is_join,
+                (after, _) => bytes(after) > bytes(self.classic_group(&request.group)),
+            };
+        let events = self.with_aborts(update.into_events(), now.0);
+        let decision = self.propose(events, Response::Classic(answer));
         if grows {
             self.check_growth(&request.group, &decision)?;
         }

@@ -10,6 +10,7 @@ use super::{CoordinatorMachine, GROUPS_PER_ENTRY};
 use crate::catalog::Catalog;
 use crate::classic::{Phase, consumer_protocol};
 use crate::command::Response;
+use crate::consumer;
 use crate::event::{Change, Event};
 use crate::group::Kind;
 use crate::offsets::Offsets;
@@ -63,7 +64,7 @@ impl CoordinatorMachine {
         self.remove_other_topics(id, offsets, &kept)
     }
 
-    /// Expires the offsets of topics that a stable classic group neither subscribes to nor has
+    /// Expires the offsets of topics that a group with members neither subscribes to nor has
     /// committed since `until_ms`.
     fn expire_unread_topics(
         &self,
@@ -72,14 +73,23 @@ impl CoordinatorMachine {
         catalog: &Catalog,
         until_ms: i64,
     ) -> Option<Change> {
-        let group = self.classic_group(id)?;
-        let is_due = group.phase() == Phase::Stable
-            && group.generation.active_since_ms <= until_ms
-            && offsets.has_any_until(until_ms);
-        if !is_due {
+        if !offsets.has_any_until(until_ms) {
             return None;
         }
-        let mut kept: BTreeSet<_> = consumer_protocol::subscribed(group, catalog)?;
+        let mut kept: BTreeSet<_> = match &self.view(id)?.kind {
+            Kind::Classic(group)
+                if group.phase() == Phase::Stable
+                    && group.generation.active_since_ms <= until_ms =>
+            {
+                consumer_protocol::subscribed(group, catalog)?
+            }
+            Kind::Consumer(group) if group.active_since_ms()? <= until_ms => {
+                let partitions = offsets.iter().map(|(partition, _)| *partition);
+                let read = partitions.filter(consumer::commit::is_read_by(group));
+                read.map(|partition| partition.topic).collect()
+            }
+            Kind::Classic(_) | Kind::Consumer(_) => return None,
+        };
         kept.extend(offsets.topics_committed_after(until_ms));
         // The catalog may be behind, so a topic that it lacks may be subscribed to.
         let topics = offsets.iter().map(|(partition, _)| partition.topic);

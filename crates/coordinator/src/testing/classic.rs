@@ -169,7 +169,13 @@ impl ClassicStage {
 
     fn ask(&mut self, action: Action) -> Result<Answer, Error> {
         let (group, at) = ("g".into(), self.coordinator.clock());
-        let request = Box::new(Request { group, action, at });
+        let catalog = Arc::default();
+        let request = Box::new(Request {
+            group,
+            action,
+            catalog,
+            at,
+        });
         match self.coordinator.decide(Command::Classic(request))? {
             Response::Classic(answer) => Ok(answer),
             other => panic!("{other:?}"),

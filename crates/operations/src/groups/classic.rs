@@ -178,9 +178,10 @@ impl Groups {
         let command = Command::Classic(Box::new(Request {
             group: Arc::clone(group),
             action,
+            catalog: self.coordination.catalog(),
             at: self.coordination.now(),
         }));
-        match self.coordinators.ask(place, command, bytes).await? {
+        match self.ask_to_join(place, command, bytes).await? {
             coordinator::Response::Classic(Answer::Rebalancing) => {
                 Err(api_error::of_coordinator(&coordinator::Error::Rebalancing))
             }
