@@ -259,5 +259,5 @@ pub enum Response {
     /// All groups, by id.
     Groups(Vec<GroupSummary>),
     /// The committed offsets of all groups.
-    AllOffsets(Vec<(Arc<str>, TopicIdPartition, u64)>),
+    AllOffsets(Vec<(Arc<str>, TopicIdPartition, CommittedOffset)>),
 }

@@ -214,7 +214,7 @@ impl CoordinatorMachine {
                 let groups = self.applied.groups.iter();
                 let offsets = groups.flat_map(|(id, entry)| {
                     let offsets = entry.offsets.iter();
-                    offsets.map(|(partition, at)| (Arc::clone(id), *partition, at.offset))
+                    offsets.map(|(partition, at)| (Arc::clone(id), *partition, at.clone()))
                 });
                 Ok(answer_now(Response::AllOffsets(offsets.collect())))
             }

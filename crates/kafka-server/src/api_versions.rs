@@ -10,8 +10,13 @@ use super::dispatch::SERVED;
 
 /// The first version in which clients name their software.
 const NAMES_SOFTWARE: i16 = 3;
-/// The feature by which clients choose their transaction protocol (KIP-890).
-const TRANSACTION_VERSION: &str = "transaction.version";
+/// Kafka's features, each with its lowest level and the one in force. Clients choose their
+/// transaction protocol by the last (KIP-890). The others tell tools of KIP-848 and of Kafka 4.0.
+const FEATURES: [(&str, i16, i16); 3] = [
+    ("group.version", 1, 1),
+    ("metadata.version", 25, 25),
+    ("transaction.version", 1, 2),
+];
 
 pub(super) async fn list(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
     let software = [
@@ -32,17 +37,19 @@ pub(super) fn response(error_code: ErrorCode) -> ApiVersionsResponse {
         error_code,
         api_keys,
         // Clients that use version 3 fail on a minimum of 0.
-        supported_features: vec![SupportedFeatureKey {
-            name: TRANSACTION_VERSION.to_owned(),
-            min_version: 1,
-            max_version: 2,
-        }],
+        supported_features: Vec::from(FEATURES.map(|(name, min_version, max_version)| {
+            SupportedFeatureKey {
+                name: name.to_owned(),
+                min_version,
+                max_version,
+            }
+        })),
         finalized_features_epoch: 1,
-        finalized_features: vec![FinalizedFeatureKey {
-            name: TRANSACTION_VERSION.to_owned(),
-            min_version_level: 2,
-            max_version_level: 2,
-        }],
+        finalized_features: Vec::from(FEATURES.map(|(name, _, level)| FinalizedFeatureKey {
+            name: name.to_owned(),
+            min_version_level: level,
+            max_version_level: level,
+        })),
         ..Default::default()
     }
 }

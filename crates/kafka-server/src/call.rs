@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
 use super::codes;
+use super::port::Port;
 
 /// One request of a client.
 #[derive(Clone)]
@@ -25,6 +26,7 @@ pub(super) struct Call {
     pub(super) metrics: Arc<Metrics>,
     /// The API's number in the metrics.
     pub(super) method: usize,
+    pub(super) port: Arc<Port>,
 }
 
 impl Call {

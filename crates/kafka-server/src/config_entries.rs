@@ -2,10 +2,13 @@
 
 use highwater_config::Config;
 use highwater_kafka::messages::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
-use highwater_operations::default_replication_factor;
+use highwater_operations::{BrokerMetadata, default_replication_factor};
 use highwater_topic::config_keys::{self, Key, Overrides, ValueType};
 
 pub(super) type Entry = DescribeConfigsResourceResult;
+
+const BROKER_SETTING: &str =
+    "Follows from the broker's configuration, which `highwater-broker config show` prints.";
 
 /// Where a value comes from.
 #[derive(Clone, Copy)]
@@ -38,31 +41,58 @@ pub(super) fn of_topic(overrides: &Overrides) -> Vec<Entry> {
 }
 
 /// The defaults of topics, and the settings of this broker that Kafka has a name for, by name.
-pub(super) fn of_broker(config: &Config, broker_count: usize) -> Vec<Entry> {
+/// `own` has the address at which the caller reaches it.
+pub(super) fn of_broker(
+    config: &Config,
+    broker_count: usize,
+    own: Option<&BrokerMetadata>,
+) -> Vec<Entry> {
     let read_only = |name, value_type, value: String, default: String| {
         let own = (value != default).then(|| synonym(name, value, Source::BrokerSettings));
         let default = synonym(name, default, Source::Default);
         let in_force = own.clone().unwrap_or_else(|| default.clone());
         Entry {
             read_only: true,
+            documentation: Some(BROKER_SETTING.to_owned()),
             synonyms: own.into_iter().chain([default]).collect(),
             ..entry(in_force, value_type)
         }
     };
     let topic_defaults = config_keys::all().filter_map(|key| {
         let value = key.default_value();
-        Some(read_only(
-            key.broker_name?,
-            key.value_type(),
-            value.clone(),
-            value,
-        ))
+        Some(Entry {
+            documentation: Some(key.documentation.to_owned()),
+            ..read_only(key.broker_name?, key.value_type(), value.clone(), value)
+        })
     });
     let defaults = settings(&Config::default(), broker_count);
     let settings = settings(config, broker_count).into_iter().zip(defaults);
     let settings =
         settings.map(|((name, kind, value), (.., default))| read_only(name, kind, value, default));
-    sorted(topic_defaults.chain(settings))
+    let listeners = listeners(config, own).into_iter();
+    let listeners =
+        listeners.map(|(name, value)| read_only(name, ValueType::List, value, String::new()));
+    sorted(topic_defaults.chain(settings).chain(listeners))
+}
+
+fn listeners(config: &Config, own: Option<&BrokerMetadata>) -> [(&'static str, String); 2] {
+    let protocol = match (config.auth.methods.is_empty(), config.server.kafka.tls) {
+        (true, false) => "PLAINTEXT",
+        (true, true) => "SSL",
+        (false, false) => "SASL_PLAINTEXT",
+        (false, true) => "SASL_SSL",
+    };
+    let advertised = own.map(|own| match own.host.contains(':') {
+        true => format!("{protocol}://[{}]:{}", own.host, own.port),
+        false => format!("{protocol}://{}:{}", own.host, own.port),
+    });
+    [
+        ("advertised.listeners", advertised.unwrap_or_default()),
+        (
+            "listeners",
+            format!("{protocol}://{}", config.server.kafka.address),
+        ),
+    ]
 }
 
 fn settings(config: &Config, broker_count: usize) -> Vec<(&'static str, ValueType, String)> {
@@ -101,6 +131,7 @@ fn settings(config: &Config, broker_count: usize) -> Vec<(&'static str, ValueTyp
             ValueType::List,
             config.data_dir.display().to_string(),
         ),
+        int("log.retention.hours", 7 * 24),
         int("node.id", config.broker_id),
         int("num.partitions", topics.default_partitions),
         int(

@@ -11,7 +11,7 @@ use highwater_kafka::messages::{
     ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 use highwater_net::access::{Permission, Resource};
-use highwater_operations::{BrokerState, Cluster, ConfigEdit, ConfigEdits, Topics};
+use highwater_operations::{BrokerState, Cluster, ConfigEdit, ConfigEdits, OFFSETS_TOPIC, Topics};
 use highwater_proto::{ApiError, Reason};
 
 use super::call::Call;
@@ -83,6 +83,10 @@ fn entries_of(
         .may(Permission::DescribeConfigs, resource(*resource_type, name)?)?;
     let me = cluster.config.broker_id;
     match *resource_type {
+        TOPIC if name == OFFSETS_TOPIC && cluster.coordinators_id().is_some() => {
+            let compacted = [("cleanup.policy".to_owned(), "compact".to_owned())];
+            Ok(config_entries::of_topic(&compacted.into()))
+        }
         TOPIC => Ok(config_entries::of_topic(
             &topics
                 .find(&call.caller, Permission::DescribeConfigs, name)?
@@ -90,8 +94,13 @@ fn entries_of(
         )),
         BROKER if *name == me.to_string() => {
             let mut brokers = cluster.overview(&call.caller).brokers;
+            let own = brokers.iter().find(|broker| broker.id.0 == me).cloned();
             brokers.retain(|broker| broker.state == BrokerState::Active);
-            Ok(config_entries::of_broker(&cluster.config, brokers.len()))
+            Ok(config_entries::of_broker(
+                &cluster.config,
+                brokers.len(),
+                own.as_ref(),
+            ))
         }
         BROKER if !name.is_empty() => Err(invalid_request(format!(
             "this is broker {me}: ask each broker for its own configs"
@@ -179,10 +188,16 @@ async fn apply(
         {
             return Ok(());
         }
-        Err(invalid_request(
-            "only the configs of topics can be changed at run time: change the broker's \
-             configuration and restart it",
-        ))
+        Err(invalid_request(match resource_type {
+            CLIENT_METRICS => {
+                "Highwater does not collect client metrics (KIP-714), and has no setting for it: \
+                 see `highwater cluster clients`, or export them from the client"
+            }
+            _ => {
+                "only the configs of topics can be changed at run time: change the broker's \
+                 configuration and restart it"
+            }
+        }))
     };
     let outcomes = items::for_each(&topics.config, wanted, apply).await;
     let results = outcomes

@@ -17,7 +17,7 @@ use highwater_net::{self as net, ConnectionInfo, Listener};
 use highwater_operations::Operations;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, ReadHalf, WriteHalf};
 use tokio::sync::mpsc::error::TryRecvError;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Mutex, Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -27,9 +27,10 @@ use tracing::{debug, info};
 use super::call::Call;
 use super::dispatch::{self, Answering, Request, SERVED};
 use super::frames::{self, Disconnect, Head, unless_stalled};
+use super::port::Port;
 use super::produce::Pipeline;
 use super::sasl::{self, Sasl};
-use super::throttle;
+use super::{fetch, fetch_session, throttle};
 
 /// Bytes that are read ahead. Small, because each idle connection holds them.
 const BUFFER_BYTES: usize = 2048;
@@ -75,6 +76,7 @@ async fn accept(
     first_method: usize,
     stop: CancellationToken,
 ) {
+    let port = Arc::new(Port::new(&operations.config));
     let operations = Arc::new(operations);
     let mut incoming = futures::stream::select_all(listeners);
     let mut connections = JoinSet::new();
@@ -82,7 +84,7 @@ async fn accept(
         tokio::select! {
             Some(Ok(socket)) = incoming.next() => {
                 let origin = socket.connect_info();
-                let connection = Connection::new(&operations, origin, first_method, &stop);
+                let connection = Connection::new(&operations, &port, origin, first_method, &stop);
                 connections.spawn(connection.run(socket));
             }
             Some(_) = connections.join_next() => {}
@@ -95,17 +97,20 @@ async fn accept(
 
 struct Connection {
     operations: Arc<Operations>,
+    port: Arc<Port>,
     origin: ConnectionInfo,
     first_method: usize,
     stop: CancellationToken,
     window: Semaphore,
     window_bytes: u32,
     pipeline: Pipeline,
+    fetch_session: Mutex<Option<fetch_session::Session>>,
 }
 
 impl Connection {
     fn new(
         operations: &Arc<Operations>,
+        port: &Arc<Port>,
         origin: ConnectionInfo,
         first_method: usize,
         stop: &CancellationToken,
@@ -114,12 +119,14 @@ impl Connection {
         let window_bytes = u32::try_from(window_bytes).unwrap_or(u32::MAX);
         Self {
             operations: Arc::clone(operations),
+            port: Arc::clone(port),
             origin,
             first_method,
             stop: stop.child_token(),
             window: Semaphore::new(window_bytes as usize),
             window_bytes,
             pipeline: Pipeline::default(),
+            fetch_session: Mutex::default(),
         }
     }
 
@@ -225,7 +232,11 @@ impl Connection {
             (std::future::ready(Ok(response)).boxed(), None)
         } else {
             memory.merge(frames::charge(budget, limits, decoded_bytes).await?);
-            (dispatch::answer(operations, request), Some(memory))
+            let answering = match head.api {
+                ApiKey::Fetch => fetch::answer(operations, &self.fetch_session, request).boxed(),
+                _ => dispatch::answer(operations, request),
+            };
+            (answering, Some(memory))
         };
         let session = session.filter(|session| ends_with(session, head.api));
         Ok(Box::pin(async move {
@@ -283,6 +294,7 @@ impl Connection {
             client_id: client_id.unwrap_or_default().into(),
             metrics: Arc::clone(&self.operations.metrics),
             method,
+            port: Arc::clone(&self.port),
         }
     }
 

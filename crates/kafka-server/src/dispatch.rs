@@ -5,9 +5,9 @@ use futures::future::BoxFuture;
 use highwater_kafka::{ApiKey, ErrorCode, RequestHeader, Throttled as _};
 use highwater_operations::Operations;
 
+use super::api_versions;
 use super::call::Call;
 use super::frames::{Disconnect, Response};
-use super::{api_versions, fetch};
 
 /// A request that is not decoded yet.
 pub(super) struct Request {
@@ -62,7 +62,7 @@ macro_rules! handlers {
 handlers! {
     ApiVersions => api_versions::list();
     Metadata => metadata::describe(cluster, topics);
-    ListOffsets => list_offsets::list(reader);
+    ListOffsets => list_offsets::list(reader, groups);
     OffsetForLeaderEpoch => list_offsets::epoch_ends(reader);
 
     // Groups.
@@ -118,10 +118,9 @@ handlers! {
     AlterUserScramCredentials => scram_credentials::alter(access);
 }
 
-/// Answers any request but Produce, which its connection begins without waiting for earlier ones.
+/// Answers any request but Produce and Fetch, which need the state of their connection.
 pub(super) fn answer(operations: &Operations, request: Request) -> Answering<'_> {
     match request.header.api {
-        ApiKey::Fetch => Box::pin(fetch::answer(operations, request)),
         ApiKey::ApiVersions if !request.header.is_supported() => Box::pin(async move {
             let versions = api_versions::response(ErrorCode::UnsupportedVersion);
             Response::of(&request.header, &versions, &operations.budget)

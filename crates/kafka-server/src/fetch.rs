@@ -1,15 +1,14 @@
 //! Fetch. The batches of a response are slices of their segments.
-//!
-//! Fetch sessions (KIP-227) are declined with session id 0, so each request names its partitions.
 
 use std::collections::HashSet;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
+use highwater_kafka::RecordBatches;
 use highwater_kafka::messages::{
     AbortedTransaction, FetchPartition, FetchRequest, FetchResponse, FetchResponsePartition,
-    FetchTopic, FetchableTopicResponse,
+    FetchableTopicResponse,
 };
-use highwater_kafka::{ErrorCode, RecordBatches};
 use highwater_net::budget::Charge;
 use highwater_operations::Operations;
 use highwater_operations::{
@@ -17,21 +16,58 @@ use highwater_operations::{
     Polled, ReadFrom, Reader,
 };
 use highwater_proto::ApiError;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::call::Call;
 use super::dispatch::Request;
+use super::fetch_session::Session;
 use super::frames::{Disconnect, Response};
 use super::gap::GapAnswer;
 use super::metadata::LeaderHints;
-use super::{ids, items};
+use super::{ids, items, offsets_topic};
 
 /// Responses leave this part of the memory to producers, and each takes at most this part of the
 /// rest: clients ask for 50 MiB by default. One batch is always served.
 const MEMORY_PART: u64 = 4;
 
+/// A partition that a fetch asks for.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    pub(super) topic: &'a str,
+    pub(super) topic_id: Uuid,
+    pub(super) partition: &'a FetchPartition,
+}
+
+impl Wanted<'_> {
+    pub(super) fn all(request: &FetchRequest) -> impl Iterator<Item = Wanted<'_>> {
+        request.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|partition| Wanted {
+                topic: &topic.topic,
+                topic_id: topic.topic_id,
+                partition,
+            })
+        })
+    }
+}
+
+/// One request, and its response so far.
+struct Fetch<'a> {
+    operations: &'a Operations,
+    call: &'a Call,
+    request: &'a FetchRequest,
+    sends_files: bool,
+    deadline: Instant,
+    hints: LeaderHints<'a>,
+    topics: Vec<FetchableTopicResponse>,
+    memory: Option<Charge>,
+}
+
+/// `session` is that of the request's connection.
 pub(super) async fn answer(
     operations: &Operations,
+    session: &Mutex<Option<Session>>,
     request: Request,
 ) -> Result<Response, Disconnect> {
     let (call, body): (_, FetchRequest) = (&request.call, request.decode()?);
@@ -42,85 +78,184 @@ pub(super) async fn answer(
         };
         Response::of(&request.header, &response, &operations.budget)
     };
-    if body.session_id != 0 && body.session_epoch > 0 {
-        return refuse(ErrorCode::FetchSessionIdNotFound);
-    }
-    let count = body.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let is_offsets = offsets_topic::recognizer(&operations.cluster);
+    let reads_offsets = body
+        .topics
+        .iter()
+        .any(|it| is_offsets(&it.topic, it.topic_id));
+    let budget = (!reads_offsets).then_some(&call.port.sessions);
+    let mut kept = session.lock().await;
+    let session = match Session::follow(&mut kept, &body, call.version, budget) {
+        Ok(is_in_session) => kept.as_mut().filter(|_| is_in_session),
+        Err(code) => return refuse(code),
+    };
+    let count = session
+        .as_ref()
+        .map_or_else(|| Wanted::all(&body).count(), |it| it.len());
     if let Err(error) = operations.reader.check_count(count) {
+        *kept = None;
         return refuse(call.code(&error));
     }
-    let (polled, memory) = poll(&operations.reader, call, &body, request.sends_files).await;
-    let mut polled = polled.into_iter();
-    let isolation = ids::isolation(body.isolation_level);
-    let mut hints = LeaderHints::new(&operations.cluster, call);
-    let topics = body.topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().zip(&mut polled);
-        let partitions = partitions
-            .map(|(wanted, polled)| partition(call, &mut hints, isolation, wanted, polled));
-        FetchableTopicResponse {
-            partitions: partitions.collect(),
-            topic: topic.topic,
-            topic_id: topic.topic_id,
+    let wait_ms = at_most(body.max_wait_ms, operations.config.fetch.max_wait_ms);
+    let mut fetch = Fetch {
+        operations,
+        call,
+        request: &body,
+        sends_files: request.sends_files,
+        deadline: Instant::now() + Duration::from_millis(wait_ms),
+        hints: LeaderHints::new(&operations.cluster, call),
+        topics: Vec::new(),
+        memory: None,
+    };
+    let session_id = session.as_ref().map_or(0, |session| session.id);
+    match session {
+        Some(session) => fetch.in_session(session).await,
+        None => {
+            fetch
+                .in_full(|it| reads_offsets && is_offsets(it.topic, it.topic_id))
+                .await
         }
-    });
+    }
     let response = FetchResponse {
-        responses: topics.collect(),
-        node_endpoints: hints.endpoints,
+        session_id,
+        responses: fetch.topics,
+        node_endpoints: fetch.hints.endpoints,
         throttle_time_ms: call.throttle(),
         ..Default::default()
     };
-    Ok(Response::paid(request.header.response(&response)?, memory))
+    Ok(Response::paid(
+        request.header.response(&response)?,
+        fetch.memory,
+    ))
 }
 
-/// What each partition of the request has, in their order.
-async fn poll(
-    reader: &Reader,
-    call: &Call,
-    request: &FetchRequest,
-    sends_files: bool,
-) -> (Vec<Polled>, Option<Charge>) {
-    let mut readers = Vec::new();
-    let mut seen = HashSet::new();
-    let mut once = |opened: PartitionReader| {
-        seen.insert(opened.partition())
-            .then_some(opened)
-            .ok_or_else(items::repeated)
-    };
-    for topic in &request.topics {
-        let open = |wanted| open(reader, call, request, topic, wanted).and_then(&mut once);
-        readers.extend(topic.partitions.iter().map(open));
-    }
-    let config = &reader.config.fetch;
-    let at_most = |asked: i32, most: u32| u64::from(asked.max(0).unsigned_abs().min(most));
-    let kept = reader.budget.total_bytes() / MEMORY_PART;
-    let affordable = reader.budget.free_bytes().saturating_sub(kept) / MEMORY_PART;
-    let max_bytes = at_most(request.max_bytes, config.max_bytes)
-        .min(affordable)
-        .max(1);
-    let wait = Duration::from_millis(at_most(request.max_wait_ms, config.max_wait_ms));
-    let limits = PollLimits {
-        min_bytes: at_most(request.min_bytes, config.max_bytes).min(max_bytes),
-        max_bytes,
-        deadline: Instant::now() + wait,
-        leaderless: Leaderless::Fails,
-    };
-    match reader.poll(&readers, limits, Form::Batches).await {
-        Ok(answer) => {
-            if sends_files {
-                #[cfg(target_os = "linux")]
-                reader.prepare_sendfile(&readers, &answer.partitions).await;
+impl Fetch<'_> {
+    /// Answers each partition of the request, in their order.
+    async fn in_full(&mut self, is_offsets: impl Fn(Wanted<'_>) -> bool) {
+        let (operations, call, request) = (self.operations, self.call, self.request);
+        let (mut readers, mut of_offsets, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
+        let mut room = self.limits().max_bytes;
+        for wanted in Wanted::all(request) {
+            if is_offsets(wanted) {
+                let reading = offsets_topic::read(&operations.groups, call, wanted, &mut room);
+                let (response, wait) = Box::pin(reading).await;
+                self.deadline = self.deadline.min(Instant::now() + wait);
+                of_offsets.push(response);
+                continue;
             }
-            (answer.partitions, Some(answer.charge))
+            let opened = open(&operations.reader, call, request, wanted);
+            readers.push(
+                opened.and_then(|opened| match seen.insert(opened.partition()) {
+                    true => Ok(opened),
+                    false => Err(items::repeated()),
+                }),
+            );
         }
-        Err(error) => {
-            // Clients fetch again at once.
-            tokio::time::sleep(error.retry_after.unwrap_or_default()).await;
-            let failed = |_| Polled {
-                marks: None,
-                outcome: Err(error.clone()),
+        let polled = self.poll(&readers, pin!(std::future::pending())).await;
+        let (mut polled, mut of_offsets) = (polled.into_iter().flatten(), of_offsets.into_iter());
+        let isolation = ids::isolation(request.isolation_level);
+        for wanted in Wanted::all(request) {
+            let answer =
+                |polled| partition(call, &mut self.hints, isolation, wanted.partition, polled);
+            let response = match is_offsets(wanted) {
+                true => of_offsets.next(),
+                false => polled.next().map(answer),
             };
-            (readers.iter().map(failed).collect(), None)
+            push(
+                &mut self.topics,
+                wanted,
+                response.expect("each partition has an answer"),
+            );
         }
+    }
+
+    /// Answers the partitions of a session that have news.
+    async fn in_session(&mut self, session: &mut Session) {
+        let (reader, call, request) = (&self.operations.reader, self.call, self.request);
+        let polled = loop {
+            let readers = session.open_due(|wanted| open(reader, call, request, wanted));
+            if let Some(polled) = self.poll(&readers, pin!(session.another_changes())).await {
+                break polled;
+            }
+        };
+        let (mut polled, isolation) = (polled.into_iter(), ids::isolation(request.isolation_level));
+        let answer = |wanted: Wanted<'_>| {
+            let polled = polled.next().expect("each partition has an answer");
+            let is_pending = polled.outcome.as_ref().is_ok_and(|read| {
+                matches!(read.found, Found::Awaits(_))
+                    || read.next_offset < isolation.end(read.marks)
+            });
+            let response = partition(call, &mut self.hints, isolation, wanted.partition, polled);
+            (response, is_pending)
+        };
+        session.conclude(answer, |wanted, response| {
+            push(&mut self.topics, wanted, response)
+        });
+    }
+
+    fn limits(&self) -> PollLimits {
+        let Reader { config, budget, .. } = &*self.operations.reader;
+        let kept = budget.total_bytes() / MEMORY_PART;
+        let affordable = budget.free_bytes().saturating_sub(kept) / MEMORY_PART;
+        let max_bytes = at_most(self.request.max_bytes, config.fetch.max_bytes);
+        let max_bytes = max_bytes.min(affordable).max(1);
+        PollLimits {
+            min_bytes: at_most(self.request.min_bytes, config.fetch.max_bytes).min(max_bytes),
+            max_bytes,
+            deadline: self.deadline,
+            leaderless: Leaderless::Fails,
+        }
+    }
+
+    /// What each partition has, in their order. `None` if the wait was interrupted.
+    async fn poll(
+        &mut self,
+        readers: &[Result<PartitionReader, ApiError>],
+        interruption: Pin<&mut (dyn Future<Output = ()> + Send)>,
+    ) -> Option<Vec<Polled>> {
+        let reader = &self.operations.reader;
+        let polling = reader.poll_until(readers, self.limits(), Form::Batches, interruption);
+        Some(match polling.await? {
+            Ok(answer) => {
+                if self.sends_files {
+                    #[cfg(target_os = "linux")]
+                    reader.prepare_sendfile(readers, &answer.partitions).await;
+                }
+                self.memory = Some(answer.charge);
+                answer.partitions
+            }
+            Err(error) => {
+                // Clients fetch again at once.
+                tokio::time::sleep(error.retry_after.unwrap_or_default()).await;
+                let failed = |_| Polled {
+                    marks: None,
+                    outcome: Err(error.clone()),
+                };
+                readers.iter().map(failed).collect()
+            }
+        })
+    }
+}
+
+fn at_most(asked: i32, most: u32) -> u64 {
+    asked.max(0).unsigned_abs().min(most).into()
+}
+
+/// Adds a partition to the last topic, or to a new one if that is another.
+fn push(
+    topics: &mut Vec<FetchableTopicResponse>,
+    wanted: Wanted<'_>,
+    partition: FetchResponsePartition,
+) {
+    match topics.last_mut() {
+        Some(last) if last.topic == wanted.topic && last.topic_id == wanted.topic_id => {
+            last.partitions.push(partition);
+        }
+        _ => topics.push(FetchableTopicResponse {
+            topic: wanted.topic.to_owned(),
+            topic_id: wanted.topic_id,
+            partitions: vec![partition],
+        }),
     }
 }
 
@@ -128,13 +263,16 @@ fn open(
     reader: &Reader,
     call: &Call,
     request: &FetchRequest,
-    topic: &FetchTopic,
-    wanted: &FetchPartition,
+    Wanted {
+        topic,
+        topic_id,
+        partition: wanted,
+    }: Wanted<'_>,
 ) -> Result<PartitionReader, ApiError> {
     let from = ReadFrom {
         partition: PartitionName {
-            topic_id: ids::topic_id(topic.topic_id),
-            ..ids::partition(&topic.topic, wanted.partition)
+            topic_id: ids::topic_id(topic_id),
+            ..ids::partition(topic, wanted.partition)
         },
         // A negative offset becomes one that is out of range.
         offset: wanted.fetch_offset.cast_unsigned(),

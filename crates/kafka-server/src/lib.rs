@@ -3,7 +3,7 @@
 //! A handler translates its request, calls the [operations](highwater_operations) that gRPC calls,
 //! and translates the answer. `dispatch` lists the handlers, `codes` maps reasons to error codes.
 //!
-//! Left out: fetch sessions, share groups.
+//! Left out: share groups.
 
 mod acls;
 mod api_versions;
@@ -18,6 +18,7 @@ mod connection;
 mod consumer_groups;
 mod dispatch;
 mod fetch;
+mod fetch_session;
 mod find_coordinator;
 mod frames;
 mod gap;
@@ -29,8 +30,10 @@ mod list_offsets;
 mod log_dirs;
 mod members;
 mod metadata;
+mod offsets_topic;
 mod open_batches;
 mod partitions;
+mod port;
 mod produce;
 mod reassignments;
 mod sasl;

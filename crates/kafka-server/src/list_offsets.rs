@@ -10,11 +10,12 @@ use highwater_kafka::messages::{
     OffsetForLeaderTopicResult,
 };
 use highwater_operations::{
-    ElectionWait, FoundOffset, Isolation, OffsetAt, PartitionName, Reader, within,
+    ElectionWait, FoundOffset, Groups, Isolation, OFFSETS_TOPIC, OffsetAt, PartitionName, Reader,
+    within,
 };
 
 use super::call::Call;
-use super::{ids, items};
+use super::{ids, items, offsets_topic};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -28,6 +29,7 @@ type Query<'a> = (PartitionName<'a>, i32, OffsetAt, Isolation);
 
 pub(super) async fn list(
     reader: &Reader,
+    groups: &Groups,
     call: &Call,
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
@@ -51,7 +53,7 @@ pub(super) async fn list(
             ));
         }
     }
-    let mut found = find(reader, call, &queries).await.into_iter();
+    let mut found = find(reader, Some(groups), call, &queries).await.into_iter();
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(&mut found);
         let partitions = partitions.map(|(wanted, found)| ListOffsetsPartitionResponse {
@@ -91,7 +93,7 @@ pub(super) async fn epoch_ends(
             ));
         }
     }
-    let mut found = find(reader, call, &queries).await.into_iter();
+    let mut found = find(reader, None, call, &queries).await.into_iter();
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(&mut found);
         let partitions = partitions.map(|(wanted, found)| EpochEndOffset {
@@ -115,9 +117,11 @@ pub(super) async fn epoch_ends(
     }
 }
 
-/// The answers in the order of the queries, without the numbers of their partitions.
+/// The answers in the order of the queries, without the numbers of their partitions. With
+/// `groups`, they may be about the topic of commits.
 async fn find(
     reader: &Reader,
+    groups: Option<&Groups>,
     call: &Call,
     queries: &[Query<'_>],
 ) -> Vec<ListOffsetsPartitionResponse> {
@@ -132,9 +136,10 @@ async fn find(
         for &query in some {
             let is_new = seen.insert((query.0.topic, query.0.partition));
             round.push(async move {
-                match is_new {
-                    true => find_one(reader, call, query, wait).await,
-                    false => nothing(call.code(&items::repeated())),
+                match groups.filter(|_| query.0.topic == OFFSETS_TOPIC) {
+                    _ if !is_new => nothing(call.code(&items::repeated())),
+                    Some(groups) => Box::pin(find_commit(groups, call, query)).await,
+                    None => find_one(reader, call, query, wait).await,
                 }
             });
         }
@@ -173,6 +178,20 @@ async fn find_one(
             ..Default::default()
         },
         Ok(_) => nothing(ErrorCode::None),
+        Err(error) => nothing(call.code(&error)),
+    }
+}
+
+async fn find_commit(
+    groups: &Groups,
+    call: &Call,
+    (partition, _, at, _): Query<'_>,
+) -> ListOffsetsPartitionResponse {
+    match offsets_topic::find_offset(groups, call, partition.partition.cast_signed(), at).await {
+        Ok(offset) => ListOffsetsPartitionResponse {
+            offset,
+            ..Default::default()
+        },
         Err(error) => nothing(call.code(&error)),
     }
 }

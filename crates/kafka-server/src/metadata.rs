@@ -10,13 +10,13 @@ use highwater_kafka::messages::{
 };
 use highwater_net::access::{Permission, Resource};
 use highwater_operations::{
-    BrokerMetadata, Cluster, NewTopic, PartitionMetadata, TopicMetadata, Topics,
+    BrokerMetadata, Cluster, NewTopic, OFFSETS_TOPIC, PartitionMetadata, TopicMetadata, Topics,
 };
 use highwater_proto::{ApiError, BrokerId, Reason};
 use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
-use super::{ids, items};
+use super::{ids, items, offsets_topic};
 
 /// How long a request waits for the topics that it creates. The client asks again for the rest.
 const CREATION_WAIT: Duration = Duration::from_secs(3);
@@ -57,6 +57,7 @@ pub(super) async fn describe(
             request.include_topic_authorized_operations,
             Resource::Topic(&topic.name),
         ),
+        is_internal: topic.name == OFFSETS_TOPIC,
         name: Some(topic.name),
         ..Default::default()
     };
@@ -72,8 +73,7 @@ pub(super) async fn describe(
     MetadataResponse {
         topics: match named {
             Some(named) => named.into_iter().map(describe_named).collect(),
-            None => cluster
-                .all_topics(&call.caller)
+            None => offsets_topic::all_topics(cluster, call)
                 .into_iter()
                 .map(describe)
                 .collect(),
@@ -153,10 +153,8 @@ fn find(
     call: &Call,
     named: &MetadataRequestTopic,
 ) -> Result<TopicMetadata, ApiError> {
-    match ids::topic_id(named.topic_id) {
-        Some(id) => cluster.topic_with_id(&call.caller, id),
-        None => cluster.topic_named(&call.caller, named.name.as_deref().unwrap_or_default()),
-    }
+    let name = named.name.as_deref().unwrap_or_default();
+    offsets_topic::find(cluster, call, name, named.topic_id)
 }
 
 /// Returns the refusals of the topics that the caller may not create, by name. Any other topic that

@@ -11,11 +11,12 @@ use highwater_kafka::messages::{
     MetadataResponsePartition, ProducerState,
 };
 use highwater_net::access::Resource;
-use highwater_operations::{Cluster, Topics};
+use highwater_operations::{Cluster, OFFSETS_TOPIC, Topics};
+use uuid::Uuid;
 
 use super::call::Call;
 use super::items::{self, PartitionKey};
-use super::{ids, metadata};
+use super::{ids, metadata, offsets_topic};
 
 /// Partitions on one page at most, as in Kafka.
 const PAGE_PARTITIONS: i32 = 2_000;
@@ -31,8 +32,7 @@ pub(super) async fn describe(
     let mut names: BTreeSet<_> = request.topics.into_iter().map(|topic| topic.name).collect();
     if names.is_empty() {
         names.extend(
-            cluster
-                .all_topics(&call.caller)
+            offsets_topic::all_topics(cluster, call)
                 .into_iter()
                 .map(|topic| topic.name),
         );
@@ -47,7 +47,7 @@ pub(super) async fn describe(
             name: Some(name.clone()),
             ..Default::default()
         };
-        let topic = match cluster.topic_named(&call.caller, &name) {
+        let topic = match offsets_topic::find(cluster, call, &name, Uuid::nil()) {
             Ok(topic) => topic,
             Err(error) => {
                 described.error_code = call.code(&error);
@@ -56,6 +56,7 @@ pub(super) async fn describe(
             }
         };
         described.topic_id = topic.id.0;
+        described.is_internal = name == OFFSETS_TOPIC;
         described.topic_authorized_operations =
             call.authorized_operations(true, Resource::Topic(&name));
         for (index, partition) in (0..).zip(&topic.partitions) {

@@ -112,7 +112,6 @@ impl Charge {
     }
 
     /// Bytes held.
-    #[cfg(test)]
     pub fn bytes(&self) -> u64 {
         self.permit.num_permits() as u64
     }

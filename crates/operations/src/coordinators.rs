@@ -92,6 +92,12 @@ impl Coordinators {
         Ok(join_all(looked_for).await)
     }
 
+    /// The coordinator of this number, if it exists and is led here.
+    pub(crate) async fn place_numbered(&self, index: PartitionIndex) -> Option<LocalCoordinator> {
+        let topic = Arc::clone(self.partitions.cluster.image().coordinators()?);
+        self.place_at(&topic, index).await.ok()
+    }
+
     /// The topic whose partitions are the coordinators. The first request creates it.
     async fn coordinators(&self) -> Result<Arc<Topic>, ApiError> {
         if let Some(topic) = self.partitions.cluster.image().coordinators() {

@@ -5,6 +5,7 @@
 //! only after a majority has confirmed its leadership, so clients never see a stale offset.
 
 mod administration;
+mod all_commits;
 mod classic;
 mod connections;
 mod identity;
@@ -17,6 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use all_commits::OFFSETS_TOPIC;
 use connections::MemberConnections;
 use highwater_cluster::api_error;
 use highwater_cluster::{Coordination, MemberOwners};

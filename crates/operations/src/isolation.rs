@@ -25,7 +25,7 @@ pub enum FilteredBy {
 
 impl Isolation {
     /// The offset up to which a reader may read.
-    pub(super) fn end(self, marks: Marks) -> Offset {
+    pub fn end(self, marks: Marks) -> Offset {
         match self {
             Self::Committed => marks.last_stable_offset,
             Self::Uncommitted => marks.high_watermark,

@@ -47,8 +47,8 @@ pub use cluster::{Cluster, ClusterDescription, MetadataWatch};
 pub use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
 pub(crate) use findings::{disk_stalled, partition_findings};
 pub use groups::{
-    Asker, FetchedOffsets, Groups, Heartbeat, OffsetChange, OffsetToCommit, Stability, Stage,
-    TaskReport, client_host, is_about_regex,
+    Asker, FetchedOffsets, Groups, Heartbeat, OFFSETS_TOPIC, OffsetChange, OffsetToCommit,
+    Stability, Stage, TaskReport, client_host, is_about_regex,
 };
 pub use highwater_controller::{
     AddPartitions, AlterTopic, BrokerState, DeleteTopic, PartitionMove, PlannedMove,

@@ -1,5 +1,6 @@
 //! Long polling: waits until several partitions together have enough data for one response.
 
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,6 +71,20 @@ impl Reader {
         limits: PollLimits,
         form: Form,
     ) -> Result<Answer, ApiError> {
+        let polling = self
+            .poll_until(readers, limits, form, pin!(std::future::pending()))
+            .await;
+        polling.expect("nothing interrupts it")
+    }
+
+    /// As [`poll`](Self::poll). `None` if `interruption` ends while it sleeps.
+    pub async fn poll_until(
+        &self,
+        readers: &[Result<PartitionReader, ApiError>],
+        limits: PollLimits,
+        form: Form,
+        mut interruption: Pin<&mut (dyn Future<Output = ()> + Send)>,
+    ) -> Option<Result<Answer, ApiError>> {
         let changed = Arc::new(Notify::new());
         let opened = || readers.iter().filter_map(|reader| reader.as_ref().ok());
         let _watches: Vec<_> = opened()
@@ -85,18 +100,22 @@ impl Reader {
             let gives_up = |awaited| {
                 is_last || (awaited == Awaited::Leader && limits.leaderless == Leaderless::Fails)
             };
-            let answer = self.look(readers, max_bytes, gives_up, form).await?;
+            let answer = match self.look(readers, max_bytes, gives_up, form).await {
+                Ok(answer) => answer,
+                Err(error) => return Some(Err(error)),
+            };
             if is_last || answer.is_urgent || answer.available_bytes >= limits.min_bytes {
                 self.metrics.records.fetched(answer.offsets, answer.bytes);
                 if let Some(caller) = caller {
                     caller.charge(QuotaKind::Consume, answer.bytes);
                 }
-                return Ok(answer);
+                return Some(Ok(answer));
             }
             // Any change since the watches began has left a permit, so none is missed.
             drop(answer);
             tokio::select! {
                 () = changed.notified() => {}
+                () = &mut interruption => return None,
                 () = tokio::time::sleep_until(limits.deadline) => {}
                 () = self.stop.cancelled() => {}
             }

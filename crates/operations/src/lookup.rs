@@ -9,6 +9,7 @@ use highwater_proto::is_topic_name;
 use highwater_proto::{ApiError, BrokerId, Reason, TopicId};
 
 use super::cluster::Cluster;
+use super::groups::OFFSETS_TOPIC;
 use super::metadata::{ClusterMetadata, TopicMetadata, with_sources};
 
 impl Cluster {
@@ -33,6 +34,26 @@ impl Cluster {
         });
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         topics
+    }
+
+    /// The id of the topic whose partitions are the coordinators, once a group has needed it.
+    pub fn coordinators_id(&self) -> Option<TopicId> {
+        Some(self.partitions.cluster.image().coordinators()?.id)
+    }
+
+    /// That topic under Kafka's name for it, if the caller may see it. It has no leader epochs.
+    pub fn offsets_topic(&self, caller: &Caller) -> Option<TopicMetadata> {
+        let mut topic = with_sources(&self.partitions, |sources| {
+            Some(sources.topic_in_full(sources.image.coordinators()?))
+        })?;
+        OFFSETS_TOPIC.clone_into(&mut topic.name);
+        topic
+            .partitions
+            .iter_mut()
+            .for_each(|it| it.leader_epoch = 0);
+        caller
+            .can(Permission::Describe, Resource::Topic(OFFSETS_TOPIC))
+            .then_some(topic)
     }
 
     /// One topic.

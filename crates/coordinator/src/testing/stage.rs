@@ -598,8 +598,8 @@ impl Coordinator {
                 groups.iter().map(say).collect()
             }
             Response::AllOffsets(offsets) => {
-                let say = |(group, partition, offset): &(Arc<str>, TopicIdPartition, u64)| {
-                    format!("{group}: {} {offset}", self.name(&[*partition]))
+                let say = |(group, partition, at): &(Arc<str>, _, crate::CommittedOffset)| {
+                    format!("{group}: {} {}", self.name(&[*partition]), at.offset)
                 };
                 offsets.iter().map(say).collect()
             }

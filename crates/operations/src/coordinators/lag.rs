@@ -118,10 +118,10 @@ impl Coordinators {
             let answer = self.ask(&place, Command::ListOffsets, 0).await;
             if let Ok(coordinator::Response::AllOffsets(offsets)) = answer {
                 let offsets = offsets.into_iter();
-                all.extend(offsets.map(|(group, partition, offset)| Committed {
+                all.extend(offsets.map(|(group, partition, at)| Committed {
                     group,
                     partition,
-                    offset,
+                    offset: at.offset,
                 }));
             }
             let answer = self.ask(&place, Command::List, 0).await;

@@ -1,0 +1,68 @@
+//! The commits of all groups of one coordinator, for those who may read them as a topic.
+
+use std::sync::Arc;
+
+use highwater_coordinator::{Command, CommittedOffset, Response};
+use highwater_net::access::{Caller, Permission, Resource};
+use highwater_partition::PartitionRole;
+use highwater_proto::{ApiError, PartitionIndex, Reason, TopicIdPartition};
+
+use super::Groups;
+use crate::coordinators::{LocalCoordinator, unexpected};
+
+/// Kafka's name for the topic of commits. Its partitions are the coordinators.
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// A coordinator that is led here, and whose commits its caller may read.
+pub struct CommitSource<'a> {
+    groups: &'a Groups,
+    place: LocalCoordinator,
+    /// The term in which this broker leads it.
+    pub term: u64,
+}
+
+impl Groups {
+    /// A partition of [`OFFSETS_TOPIC`].
+    ///
+    /// # Errors
+    /// Missing permission on that topic; `NOT_LEADER_OR_FOLLOWER`.
+    pub async fn commit_source(
+        &self,
+        caller: &Caller,
+        permission: Permission,
+        index: PartitionIndex,
+    ) -> Result<CommitSource<'_>, ApiError> {
+        caller.may(permission, Resource::Topic(OFFSETS_TOPIC))?;
+        if let Some(place) = self.coordinators.place_numbered(index).await
+            && let PartitionRole::Serving { term } = place.coordinator.partition.shared.role()
+        {
+            let (groups, term) = (self, term.0);
+            return Ok(CommitSource {
+                groups,
+                place,
+                term,
+            });
+        }
+        let message = "this broker does not lead that coordinator: refresh the metadata";
+        Err(ApiError::new(Reason::NotLeaderOrFollower, message))
+    }
+}
+
+impl CommitSource<'_> {
+    /// The last commit of each group in each partition.
+    ///
+    /// # Errors
+    /// The coordinator has moved, or does not answer.
+    pub async fn commits(
+        &self,
+    ) -> Result<Vec<(Arc<str>, TopicIdPartition, CommittedOffset)>, ApiError> {
+        let coordinators = &self.groups.coordinators;
+        match coordinators
+            .ask(&self.place, Command::ListOffsets, 0)
+            .await?
+        {
+            Response::AllOffsets(offsets) => Ok(offsets),
+            _ => Err(unexpected()),
+        }
+    }
+}
