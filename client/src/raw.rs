@@ -42,6 +42,8 @@ impl RawClient {
     pub async fn produce(&self, to: &v1::TopicPartition, batch: Bytes) -> Result<Offset, Error> {
         let message = &v1::ProduceRequest {
             acks: v1::Acks::Quorum.into(),
+            allow_gaps: highwater_proto::batch::BatchHeader::parse(&batch)
+                .is_ok_and(|it| !it.is_dense()),
             items: vec![v1::ProduceItem {
                 partition: Some(to.clone()),
                 payload: Some(v1::produce_item::Payload::RecordBatch(batch)),

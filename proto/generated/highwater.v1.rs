@@ -7960,6 +7960,11 @@ pub struct ProduceRequest {
     /// Also write to topics with the config `owner`, which otherwise accept only the transactions of that group's members.
     #[prost(bool, tag = "5")]
     pub override_owner: bool,
+    /// Whether a `record_batch` may take offsets without records: before any of its records, or
+    /// instead of all. Each takes a sequence number. A copy of a log keeps its offsets that way.
+    /// Needs feature level 4.
+    #[prost(bool, tag = "6")]
+    pub allow_gaps: bool,
 }
 /// One outcome per item of the request, in its order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8019,6 +8024,11 @@ pub struct ProduceStreamRequest {
     /// As in ProduceRequest, for the batches of this message.
     #[prost(bool, tag = "5")]
     pub override_owner: bool,
+    /// Whether a `record_batch` may take offsets without records: before any of its records, or
+    /// instead of all. Each takes a sequence number. A copy of a log keeps its offsets that way.
+    /// Needs feature level 4.
+    #[prost(bool, tag = "6")]
+    pub allow_gaps: bool,
 }
 /// A batch with the client's number for it.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -124,6 +124,54 @@ impl Drop for Follower {
     }
 }
 
+#[test]
+fn an_import_can_keep_each_offset() {
+    let (source, target) = (DevBroker::ephemeral(), DevBroker::ephemeral());
+    run(&source, "topic create orders -p 2");
+    produce(&source, "-p 0", 0..20);
+    produce(&source, "-p 1", 0..10);
+    run(&source, "topic trim orders --before 10");
+    run(&source, "group seek billing --to 10 --topics orders");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let abort = || {
+        runtime.block_on(async {
+            let client = highwater_client::Client::connect(source.address())
+                .await
+                .unwrap();
+            let producer = client.producer().transactional("teller").await.unwrap();
+            let transaction = producer.transaction().await.unwrap();
+            let record = highwater_client::Record::to("orders")
+                .partition(0)
+                .value("aborted");
+            transaction.send(record).await.unwrap().await.unwrap();
+            transaction.abort().await.unwrap();
+            // This waits until the abort is in the partition.
+            client.producer().transactional("teller").await.unwrap();
+        });
+    };
+    abort();
+    produce(&source, "-p 0 --compression zstd", 20..25);
+    abort();
+    let bounds = |broker| {
+        let partitions = run(broker, "topic describe orders")[0][0]["partitions"].take();
+        let of = |it: &Value| [&it["log_start_offset"], &it["high_watermark"]].map(Value::as_u64);
+        Vec::from_iter(partitions.as_array().unwrap().iter().map(of))
+    };
+    // A later run keeps them without being told.
+    for (arguments, records) in [("orders --keep-offsets", 15), ("orders", 3)] {
+        let result = documents(import(&source, &target, arguments));
+        assert_eq!(result[0][0]["records"], records);
+        assert!(run(&target, "consume orders -e") == run(&source, "consume orders -e"));
+        assert_eq!(bounds(&target), bounds(&source));
+        assert_eq!(committed(&target), [10, 10]);
+        produce(&source, "-p 0", 25..28);
+    }
+
+    documents(import(&source, &target, "orders --prefix dense."));
+    let again = import(&source, &target, "orders --prefix dense. --keep-offsets");
+    assert_fails(again, 1, "the copy was begun without --keep-offsets");
+}
+
 fn copies_records_configs_and_groups(copy: Direction) {
     let (source, target) = (DevBroker::ephemeral(), DevBroker::ephemeral());
     run(

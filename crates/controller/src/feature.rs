@@ -36,6 +36,8 @@ pub enum Feature {
     ExcessInSync,
     /// Groups with members of both the classic protocol and that of KIP-848.
     MixedGroups,
+    /// Logs in which a producer has left offsets without records.
+    OffsetGaps,
 }
 
 impl Feature {
@@ -63,7 +65,7 @@ impl Feature {
         match self {
             Self::KafkaTopics | Self::KafkaGroups => 2,
             Self::Transactions | Self::Compaction | Self::Streams | Self::Security => 3,
-            Self::ExcessInSync | Self::MixedGroups => 4,
+            Self::ExcessInSync | Self::MixedGroups | Self::OffsetGaps => 4,
         }
     }
 }
@@ -79,6 +81,7 @@ impl fmt::Display for Feature {
             Self::Security => "a user, an access rule or a quota",
             Self::ExcessInSync => "min.insync.replicas above the replication factor",
             Self::MixedGroups => "a group with members of two protocols",
+            Self::OffsetGaps => "a copy that keeps its offsets",
         })
     }
 }

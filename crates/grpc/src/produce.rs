@@ -81,11 +81,16 @@ impl ProduceService for Produce {
             let admission = self
                 .appender
                 .admission(&caller, rules, payload_bytes(&item));
-            let sent = open(&self.appender, &caller, Some(&item)).and_then(|to| {
-                let batch = admission.admit(to, batch_of(item.payload, self.appender.now_ms())?)?;
-                Ok(self.appender.append(&lanes, batch, acks, charge.clone()))
-            });
-            waiting.push(sent);
+            let admitting = async {
+                let to = open(&self.appender, &caller, Some(&item))?;
+                let batch = batch_of(item.payload, self.appender.now_ms())?;
+                match request.allow_gaps {
+                    true => admission.admit_with_gaps(to, batch).await,
+                    false => admission.admit(to, batch),
+                }
+            };
+            let append = |batch| self.appender.append(&lanes, batch, acks, charge.clone());
+            waiting.push(admitting.await.map(append));
         }
         let mut outcomes = Vec::with_capacity(waiting.len());
         for sent in waiting {

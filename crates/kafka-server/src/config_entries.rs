@@ -8,7 +8,7 @@ use highwater_topic::config_keys::{self, Key, Overrides, ValueType};
 pub(super) type Entry = DescribeConfigsResourceResult;
 
 const BROKER_SETTING: &str =
-    "Follows from the broker's configuration, which `highwater-broker config show` prints.";
+    "Follows from the broker's configuration, which `highwater-broker config print` prints.";
 
 /// Where a value comes from.
 #[derive(Clone, Copy)]

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! bytes  field                 all integers are big-endian
-//!  1     version               1
+//!  1     version               1, or 2 if each record keeps its offset
 //!  8     offset                of this checkpoint in its own log
 //! 16     source topic id
 //! 16     target topic id
@@ -21,12 +21,15 @@ use crate::Producer;
 use crate::offset_map::{Anchor, OffsetMap};
 
 const VERSION: u8 = 1;
+/// Older programs must not continue such a copy: they would close its gaps.
+const KEEPS_OFFSETS: u8 = 2;
 /// Sequence numbers wrap around here.
 const SEQUENCES: u64 = 1 << 31;
 
 /// Describes the target's records from the first anchor on, until the next checkpoint takes over.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
+    pub(crate) keeps_offsets: bool,
     pub(crate) offset: u64,
     pub(crate) source_topic: TopicId,
     pub(crate) target_topic: TopicId,
@@ -47,7 +50,11 @@ impl Checkpoint {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION];
+        let mut out = vec![if self.keeps_offsets {
+            KEEPS_OFFSETS
+        } else {
+            VERSION
+        }];
         out.put_u64(self.offset);
         out.put_slice(self.source_topic.as_bytes());
         out.put_slice(self.target_topic.as_bytes());
@@ -62,9 +69,13 @@ impl Checkpoint {
     }
 
     /// `None` if the bytes are not a checkpoint of this version.
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut bytes = bytes.strip_prefix(&[VERSION])?;
+    pub(crate) fn decode(mut bytes: &[u8]) -> Option<Self> {
+        let version = bytes
+            .try_get_u8()
+            .ok()
+            .filter(|it| [VERSION, KEEPS_OFFSETS].contains(it))?;
         Some(Self {
+            keeps_offsets: version == KEEPS_OFFSETS,
             offset: bytes.try_get_u64().ok()?,
             source_topic: Uuid::from_u128(bytes.try_get_u128().ok()?).into(),
             target_topic: Uuid::from_u128(bytes.try_get_u128().ok()?).into(),
@@ -95,6 +106,7 @@ mod tests {
 
     fn checkpoint() -> Checkpoint {
         Checkpoint {
+            keeps_offsets: false,
             offset: 2,
             source_topic: Uuid::from_bytes([3; 16]).into(),
             target_topic: Uuid::from_bytes([4; 16]).into(),

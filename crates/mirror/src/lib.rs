@@ -17,7 +17,8 @@
 //!   its target offset. So the broker stores a batch at the intended offset or not at all, even if
 //!   it comes from a run that was killed, or from a second one.
 //!
-//! The same checkpoints translate the offsets of consumer groups.
+//! The same checkpoints translate the offsets of consumer groups. With [`Options::keep_offsets`]
+//! the batches have the gaps of the source, and a checkpoint maps each offset to itself.
 //!
 //! Left out: access rules, quotas, producer ids, and the boundaries of transactions.
 

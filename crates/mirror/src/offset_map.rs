@@ -7,6 +7,16 @@ pub(crate) struct Anchor {
     pub(crate) target: u64,
 }
 
+impl Anchor {
+    /// A record that has kept its offset.
+    pub(crate) fn same(offset: u64) -> Self {
+        Self {
+            source: offset,
+            target: offset,
+        }
+    }
+}
+
 /// Maps offsets from its first anchor on. After an anchor both offsets rise in step, until the next
 /// anchor skips a gap in the source. The last run has no end.
 ///

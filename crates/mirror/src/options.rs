@@ -10,6 +10,8 @@ pub struct Options {
     pub follow: bool,
     /// Checks and measures, and writes nothing.
     pub dry_run: bool,
+    /// Gives each record its offset in the source. The target must be Highwater.
+    pub keep_offsets: bool,
     /// Put before the name of each topic in the target.
     pub prefix: String,
     /// Replicas of the topics that are created; `None` for the target's default.
@@ -18,7 +20,7 @@ pub struct Options {
     pub configs: BTreeMap<String, String>,
     /// The groups whose offsets are copied.
     pub groups: Groups,
-    /// Time between two checks for new commits and new partitions.
+    /// Time between two checks for new commits, topics, partitions and configs.
     pub interval: Duration,
     /// How long an operation is retried; `None` for no limit.
     pub timeout: Option<Duration>,

@@ -46,6 +46,15 @@ struct Position {
     next_checkpoint_offset: u64,
     /// Whether a batch of an earlier attempt may still arrive at `next.target`.
     is_contested: bool,
+    /// The first run decides this for all later ones.
+    keeps_offsets: bool,
+}
+
+impl Position {
+    /// Whether the target has yet to take the offsets that the source has deleted.
+    fn must_skip(&self) -> bool {
+        self.keeps_offsets && self.next.target < self.next.source
+    }
 }
 
 /// An offset in the target that corresponds to one in the source.
@@ -90,7 +99,7 @@ impl<'a> PartitionCopy<'a> {
         };
         Ok(Some(Translation {
             target: target.min(next.target),
-            is_final: source <= next.source,
+            is_final: source <= next.source && !position.must_skip(),
         }))
     }
 
@@ -107,7 +116,9 @@ impl<'a> PartitionCopy<'a> {
         }
         let mut idle = Backoff::default();
         let mut trim_at = Instant::now();
-        while !options.dry_run && (options.follow || position.next.source < source.stable_end) {
+        while !options.dry_run
+            && (options.follow || position.next.source < source.stable_end || position.must_skip())
+        {
             if Instant::now() >= trim_at {
                 self.trim_checkpoints(&position).await;
                 trim_at = Instant::now() + TRIM_INTERVAL;
@@ -120,6 +131,10 @@ impl<'a> PartitionCopy<'a> {
                 None => self.copy_next(self.resume().await?.0).await,
             };
             position = retry.run(attempt).await?;
+            if position.keeps_offsets && before.target < source.start {
+                self.trim_target(source.start.min(position.next.target))
+                    .await;
+            }
             if position.next == before {
                 idle.pause().await;
             } else {
@@ -135,12 +150,20 @@ impl<'a> PartitionCopy<'a> {
         let source = self.context.source.bounds(&self.source).await?;
         self.source_end.set(source.stable_end);
         let (checkpoint, next_checkpoint_offset, target) = self.read_target().await?;
+        let is_asked = self.context.options.keep_offsets;
+        let keeps_offsets = checkpoint.as_ref().map_or(is_asked, |it| it.keeps_offsets);
         let next_source = match &checkpoint {
+            Some(_) if is_asked && !keeps_offsets => {
+                return Err(self.conflict("the copy was begun without --keep-offsets"));
+            }
             Some(checkpoint) => {
                 self.verify(checkpoint, target.end).await?;
                 checkpoint.map.to_source(target.end)
             }
             None if target.start < target.end => return Err(self.foreign_records()),
+            None if keeps_offsets && target.end > source.start => {
+                return Err(self.conflict("the target has used offsets that the records must keep"));
+            }
             None => source.start,
         };
         if next_source > source.end {
@@ -152,6 +175,7 @@ impl<'a> PartitionCopy<'a> {
                 target: target.end,
             },
             is_contested: checkpoint.is_some(),
+            keeps_offsets,
             checkpoint: checkpoint.map(Rc::new),
             next_checkpoint_offset,
         };
@@ -237,11 +261,17 @@ impl<'a> PartitionCopy<'a> {
             fetched => fetched?,
         };
         self.source_end.set(fetched.stable_end);
-        let repacked = tokio::task::spawn_blocking(move || repack(fetched, next, limit)).await;
+        let keeps = position.keeps_offsets;
+        let repacked =
+            tokio::task::spawn_blocking(move || repack(fetched, next, limit, keeps)).await;
         let (batches, next_source) =
             repacked.map_err(|error| Error::permanent(error.to_string()))??;
         for batch in batches {
             self.append(&mut position, &batch).await?;
+            if keeps {
+                self.copied_records
+                    .update(|copied| copied + u64::from(batch.records));
+            }
             self.publish(&position, asked_at);
         }
         position.next.source = next_source;
@@ -302,6 +332,7 @@ impl<'a> PartitionCopy<'a> {
             ),
         };
         let checkpoint = Rc::new(Checkpoint {
+            keeps_offsets: position.keeps_offsets,
             offset: position.next_checkpoint_offset,
             source_topic: self.source.topic_id,
             target_topic: self.target.topic_id,
@@ -336,12 +367,26 @@ impl<'a> PartitionCopy<'a> {
 
     /// Makes a position visible. `asked_at` is when the source's end was requested.
     fn publish(&self, position: &Position, asked_at: Instant) {
-        if let Some(before) = self.position.replace(Some(position.clone())) {
+        if let Some(before) = self.position.replace(Some(position.clone()))
+            && !position.keeps_offsets
+        {
             let added = position.next.target.saturating_sub(before.next.target);
             self.copied_records.update(|copied| copied + added);
         }
         if self.lag() == Some(0) {
             self.complete_at.set(Some(asked_at));
+        }
+    }
+
+    /// Lets the target begin where the source does, so that the offsets before are no lag.
+    async fn trim_target(&self, start: u64) {
+        let trim = async || self.context.target.trim(&self.target, start).await;
+        if let Err(error) = self.context.retry.run(trim).await {
+            let note = format!(
+                "{} counts the offsets before {start} as records: {error}",
+                self.target
+            );
+            self.context.note(note);
         }
     }
 

@@ -1,9 +1,10 @@
 //! Turns fetched batches into batches that a producer may send.
 //!
 //! Stored batches can be tiny, have gaps, and belong to transactions. Their records are encoded
-//! again into dense batches that are as large as the target allows.
+//! again into batches that are as large as the target allows, and dense unless offsets are kept.
 
 use bytes::Bytes;
+use highwater_proto::Offset;
 use highwater_proto::batch::{
     self, BadBatch, BatchBuilder, Compression, NewRecord, Record, Records,
 };
@@ -27,6 +28,7 @@ const FRAMING_BYTES: usize = 64;
 pub(crate) struct Batch {
     pub(crate) bytes: Bytes,
     pub(crate) map: OffsetMap,
+    pub(crate) records: u32,
     /// The offsets after its last record.
     pub(crate) end: Anchor,
 }
@@ -37,6 +39,7 @@ pub(crate) fn repack(
     fetched: Fetched,
     next: Anchor,
     max_message_bytes: usize,
+    keeps_offsets: bool,
 ) -> Result<(Vec<Batch>, u64)> {
     // Compression makes random bytes a little longer.
     let room = (max_message_bytes - max_message_bytes / 16).saturating_sub(FRAMING_BYTES);
@@ -45,6 +48,7 @@ pub(crate) fn repack(
         map: None,
         compression: Compression::None,
         batch_bytes: room.min(MAX_BATCH_BYTES),
+        keeps_offsets,
         next,
         output: Vec::new(),
         output_bytes: 0,
@@ -64,7 +68,12 @@ pub(crate) fn repack(
         }
     }
     packer.flush()?;
-    Ok((packer.output, fetched.next_offset.max(packer.next.source)))
+    let end = fetched.next_offset.max(packer.next.source);
+    // A reader may be at `end`, so the target's own records must not begin before it.
+    if keeps_offsets {
+        packer.skip_to(end);
+    }
+    Ok((packer.output, end))
 }
 
 /// The record at `offset`, if the batch holds it.
@@ -85,6 +94,7 @@ struct Packer {
     /// The codec of the first compressed record in `builder`.
     compression: Compression,
     batch_bytes: usize,
+    keeps_offsets: bool,
     next: Anchor,
     output: Vec<Batch>,
     output_bytes: usize,
@@ -104,6 +114,9 @@ impl Packer {
             value: record.value.as_deref(),
             headers: &headers,
         };
+        if self.keeps_offsets {
+            return self.push_at(record.offset.0, &copy, compression);
+        }
         // A record that is too large, or too distant in time, begins the next batch.
         let appended = self.builder.append_within(&copy, self.batch_bytes);
         if !matches!(appended, Ok(Some(_))) {
@@ -129,14 +142,67 @@ impl Packer {
         Ok(())
     }
 
+    /// Adds a record at the offset that it has in the source.
+    fn push_at(
+        &mut self,
+        offset: u64,
+        record: &NewRecord<'_>,
+        compression: Compression,
+    ) -> Result<()> {
+        let gap = |next: Anchor| u32::try_from(offset - next.target).unwrap_or(u32::MAX);
+        let appended = self
+            .builder
+            .append_after_gap(gap(self.next), record, self.batch_bytes);
+        if !matches!(appended, Ok(Some(_))) {
+            self.flush()?;
+            if !matches!(
+                self.builder
+                    .append_after_gap(gap(self.next), record, usize::MAX),
+                Ok(Some(_))
+            ) {
+                self.skip_to(offset);
+                self.builder.append(record)?;
+            }
+        }
+        if self.compression == Compression::None {
+            self.compression = compression;
+        }
+        self.map
+            .get_or_insert_with(|| OffsetMap::new(Anchor::same(self.next.target)));
+        self.next = Anchor::same(offset + 1);
+        Ok(())
+    }
+
+    /// Adds batches without records, which take the offsets before `end`. The builder is empty.
+    fn skip_to(&mut self, end: u64) {
+        while self.next.target < end {
+            let count = u32::try_from(end - self.next.target).unwrap_or(u32::MAX);
+            let count = count.min(batch::MAX_OFFSETS_WITH_GAPS);
+            let map = OffsetMap::new(Anchor::same(self.next.target));
+            self.next = Anchor::same(self.next.target + u64::from(count));
+            self.output.push(Batch {
+                bytes: batch::empty(Offset(0), count, batch::NO_LEADER_EPOCH),
+                map,
+                records: 0,
+                end: self.next,
+            });
+        }
+    }
+
     fn flush(&mut self) -> Result<()> {
         if let Some(map) = self.map.take() {
             let compression = std::mem::replace(&mut self.compression, Compression::None);
+            let records = self.builder.record_count();
             // The builder's buffer has spare capacity, which would add up over many batches.
             let bytes = Bytes::copy_from_slice(&self.builder.finish(compression, None)?);
             self.output_bytes += bytes.len() + size_of_val(map.anchors());
             let end = self.next;
-            self.output.push(Batch { bytes, map, end });
+            self.output.push(Batch {
+                bytes,
+                map,
+                records,
+                end,
+            });
         }
         Ok(())
     }
@@ -201,7 +267,7 @@ mod tests {
             ..Limits::default()
         };
         for codec in Compression::ALL {
-            let (batches, next) = repack(fetched(&records, codec), START, 1000).unwrap();
+            let (batches, next) = repack(fetched(&records, codec), START, 1000, false).unwrap();
             assert_eq!((batches.len(), batches[4].end.target, next), (5, 32, 64));
             for batch in batches {
                 assert_eq!(validate(&batch.bytes, &limits).unwrap().compression, codec);
@@ -212,7 +278,8 @@ mod tests {
     #[test]
     fn gaps_in_a_batch_are_bounded() {
         let records = vec![NewRecord::default(); MAX_ANCHORS + 1];
-        let (batches, _) = repack(fetched(&records, Compression::None), START, 1 << 20).unwrap();
+        let (batches, _) =
+            repack(fetched(&records, Compression::None), START, 1 << 20, false).unwrap();
         let anchors = batches.iter().map(|batch| batch.map.anchors().len());
         assert_eq!(Vec::from_iter(anchors), [MAX_ANCHORS, 1]);
     }
@@ -221,7 +288,8 @@ mod tests {
     fn records_beyond_the_output_limit_are_left_for_the_next_fetch() {
         let large = vec![0; MAX_OUTPUT_BYTES];
         let records = [of_value(&large), of_value(b"a"), of_value(b"b")];
-        let (batches, next) = repack(fetched(&records, Compression::None), START, 1000).unwrap();
+        let (batches, next) =
+            repack(fetched(&records, Compression::None), START, 1000, false).unwrap();
         assert_eq!((batches[1].end.target, next), (2, 3));
     }
 }

@@ -2,6 +2,7 @@
 //! makes one, and an admission begins by charging the caller's quota.
 
 use bytes::Bytes;
+use highwater_controller::Feature;
 use highwater_coordinator::transaction::{Owner, Protocol};
 use highwater_net::access::{Caller, QuotaKind};
 use highwater_partition::FirstSequence;
@@ -65,6 +66,28 @@ impl Admission<'_> {
     /// Why the batch is invalid, or the caller may not append it.
     pub fn admit(&self, to: Writable, batch: Bytes) -> Result<AdmittedBatch, ApiError> {
         self.admit_tracked(Ok(to), batch, |_, _| FirstSequence::Zero)
+    }
+
+    /// As [`admit`](Self::admit), for a batch that may have offsets without records. The first one
+    /// raises the feature level.
+    ///
+    /// # Errors
+    /// Also that a broker is too old for it.
+    pub async fn admit_with_gaps(
+        &self,
+        to: Writable,
+        batch: Bytes,
+    ) -> Result<AdmittedBatch, ApiError> {
+        let screening = &self.appender.screening;
+        let mut checked = screening.check_with_gaps(batch).await?;
+        checked.set_owner(self.caller, self.rules.owner, self.rules.protocol)?;
+        check_owner(&to, &checked, self.rules.ownership)?;
+        screening
+            .steps
+            .controller
+            .require(Feature::OffsetGaps)
+            .await?;
+        Ok(AdmittedBatch { to, checked })
     }
 
     /// As [`admit`](Self::admit), for a protocol that tracks the sequences of idempotent producers.

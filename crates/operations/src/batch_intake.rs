@@ -54,6 +54,9 @@ impl CheckedBatch {
         limits: &batch::Limits,
         max_decompressed_bytes: usize,
     ) -> Result<(), batch::Error> {
+        if self.is_readable {
+            return Ok(());
+        }
         let read = batch::check_readable(&self.batch, &self.header, limits, max_decompressed_bytes);
         if let Some(records) = read? {
             self.compressed_headers = records.header_count;
@@ -68,13 +71,20 @@ impl CheckedBatch {
         Ok(())
     }
 
+    /// The codec and level that its topic gives it, if that is not its own.
+    pub(super) fn new_codec(&self, wanted: Recompression) -> Option<(Compression, i32)> {
+        wanted
+            .of(self.header.compression)
+            .filter(|_| self.header.record_count > 0)
+    }
+
     /// Gives a readable batch the codec of its topic. Blocks.
     pub(super) fn recompress(
         &mut self,
         wanted: Recompression,
         max_decompressed_bytes: usize,
     ) -> Result<(), batch::Error> {
-        let Some((codec, level)) = wanted.of(self.header.compression) else {
+        let Some((codec, level)) = self.new_codec(wanted) else {
             return Ok(());
         };
         let most = max_decompressed_bytes.max(self.batch.len());
@@ -147,6 +157,21 @@ pub(crate) fn check(
 ) -> Result<CheckedBatch, ApiError> {
     let header = batch::validate(&batch, limits).map_err(|error| ApiError::from(&error))?;
     CheckedBatch::unread(batch, header).read_if_small(limits, max_decompressed_bytes)
+}
+
+/// Checks a batch that may have offsets without records. Blocks.
+pub(super) fn check_with_gaps(
+    batch: Bytes,
+    limits: &batch::Limits,
+    max_decompressed_bytes: usize,
+) -> Result<CheckedBatch, ApiError> {
+    let checked = batch::validate_with_gaps(&batch, limits, max_decompressed_bytes);
+    let (header, compressed_headers) = checked.map_err(|error| ApiError::from(&error))?;
+    Ok(CheckedBatch {
+        is_readable: true,
+        compressed_headers,
+        ..CheckedBatch::unread(batch, header)
+    })
 }
 
 /// Checks a batch as Kafka does, which [fills in](batch::normalize) some fields of the header.

@@ -37,7 +37,7 @@ pub struct Appender {
     /// Cancelled when the broker stops: streams end.
     pub stop: CancellationToken,
     pub(super) batch_limits: batch::Limits,
-    screening: Arc<Screening>,
+    pub(super) screening: Arc<Screening>,
     partitions: Partitions,
     peers: Peers,
     pub(super) producer_ids: ProducerIds,

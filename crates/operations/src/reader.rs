@@ -12,11 +12,11 @@ use highwater_machines::{HostedPartition, PartitionName};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::budget::Budget;
 use highwater_net::metrics::Metrics;
-use highwater_partition::{AbortedTransaction, PartitionRole, Watch, Watcher};
+use highwater_partition::{AbortedTransaction, PartitionRole, Watch, Watcher, has_records};
 use highwater_proto::{
     ApiError, BrokerId, PartitionIndex, Reason, TopicId, TopicIdPartition, batch,
 };
-use highwater_storage::{Batches, FrameKind, Offset};
+use highwater_storage::{Batches, Offset};
 use tokio_util::sync::CancellationToken;
 
 use super::isolation::{FilteredBy, Isolation};
@@ -477,7 +477,7 @@ pub(super) fn stored_header(batch: &[u8]) -> Option<batch::BatchHeader> {
 }
 
 impl StoredBatches {
-    /// Extracts the batches from the frames. Readers skip offsets that a repair marked as lost.
+    /// Extracts the batches from the frames. Readers skip offsets without records.
     fn of(found: Batches, offset: Offset) -> Self {
         let mut read = Self {
             next_offset: offset,
@@ -486,7 +486,7 @@ impl StoredBatches {
         for frame in found.frames {
             let next = Offset(frame.base_offset.0 + u64::from(frame.offset_count));
             read.next_offset = read.next_offset.max(next);
-            if frame.kind == FrameKind::Batch {
+            if has_records(&frame) {
                 read.bytes += frame.payload.len() as u64;
                 read.batches.push(frame.payload);
             }
@@ -497,7 +497,7 @@ impl StoredBatches {
 
 #[cfg(test)]
 mod tests {
-    use highwater_storage::{Frame, RaftIndex, Term};
+    use highwater_storage::{Frame, FrameKind, RaftIndex, Term};
 
     use super::*;
 

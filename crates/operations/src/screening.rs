@@ -54,7 +54,7 @@ pub struct Sending {
 
 /// Screens batches.
 pub struct Screening {
-    steps: TransactionSteps,
+    pub(super) steps: TransactionSteps,
     /// Permits for the threads that decompress.
     pub threads: Arc<Semaphore>,
     limits: batch::Limits,
@@ -112,6 +112,19 @@ impl Screening {
             self.lanes
                 .spawn(async move { screening.empty(&lanes, group).await });
         }
+    }
+
+    /// Checks a batch that may have gaps, with all its records.
+    pub(super) async fn check_with_gaps(&self, batch: Bytes) -> Result<CheckedBatch, ApiError> {
+        let permit = Arc::clone(&self.threads).acquire_owned().await;
+        let (limits, most) = (self.limits.clone(), self.max_decompressed_bytes);
+        let checking = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            batch_intake::check_with_gaps(batch, &limits, most)
+        });
+        checking
+            .await
+            .unwrap_or_else(|_| Err(highwater_cluster::unexpected()))
     }
 
     /// The records whose timestamps the topic refuses; none if they are too many to list.
@@ -256,8 +269,7 @@ impl Held {
 impl Sending {
     /// Whether its records are known to be readable, and it has the codec of its topic.
     fn is_ready(&self) -> bool {
-        let codec = self.checked.header.compression;
-        self.checked.is_readable && self.topic.recompression.of(codec).is_none()
+        self.checked.is_readable && self.checked.new_codec(self.topic.recompression).is_none()
     }
 
     /// Checks the records against the configs of their topic, and finds the timestamp that the

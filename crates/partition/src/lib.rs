@@ -38,7 +38,7 @@ pub use aborted::{AbortedIndex, AbortedTransaction, Overlapping};
 pub use error::Error;
 pub use evicted::EvictedProducers;
 pub use leaderships::Leaderships;
-pub use log::{LogSize, PartitionLog, RecordTime, SearchError, Tier};
+pub use log::{LogSize, PartitionLog, RecordTime, SearchError, Tier, has_records};
 pub use machine::{
     Command, FirstSequence, Limits, NO_TIMESTAMP, PartitionMachine, Response, TrimTo,
     check_timestamp,

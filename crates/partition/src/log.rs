@@ -8,7 +8,7 @@ mod time;
 use std::ops::Range;
 use std::sync::Arc;
 
-use highwater_storage::{Batches, Error, LogReader, Offset, Term};
+use highwater_storage::{Batches, Error, Frame, FrameKind, LogReader, Offset, Term};
 pub(crate) use readable_end::Searches;
 pub use time::{RecordTime, SearchError};
 
@@ -44,6 +44,12 @@ pub struct LogSize {
     pub bytes: u64,
     /// The number of its segments.
     pub segments: usize,
+}
+
+/// Whether a frame is a batch that is more than its header. Others only take offsets.
+#[inline]
+pub fn has_records(frame: &Frame) -> bool {
+    frame.kind == FrameKind::Batch && frame.payload.len() != highwater_proto::batch::HEADER_BYTES
 }
 
 impl PartitionLog {

@@ -156,7 +156,7 @@ impl PartitionMachine {
         now: Timestamp,
     ) -> Result<Decision<Response>, Error> {
         if let Some(stamp) = &header.producer
-            && let Some(answer) = self.place(stamp, header.record_count, first)?
+            && let Some(answer) = self.place(stamp, header.offset_count, first)?
         {
             return Ok(answer);
         }

@@ -12,6 +12,9 @@ use crate::Offset;
 
 /// The greatest batch the length field can describe.
 const MAX_BATCH_BYTES: usize = i32::MAX as usize;
+/// The most offsets that a producer's batch with gaps should take. Each takes a sequence number,
+/// and those of a late batch must not come round again soon: this is a prime, far below 2^31.
+pub const MAX_OFFSETS_WITH_GAPS: u32 = (1 << 26) - 5;
 
 /// Gathers records and makes batches of them, one after the other, reusing its buffers.
 ///
@@ -31,6 +34,7 @@ pub struct BatchBuilder {
     /// Room for the header, then the encoded records.
     plain: BytesMut,
     record_count: u32,
+    offset_count: u32,
     base_timestamp_ms: i64,
     max_timestamp_ms: i64,
 }
@@ -65,6 +69,7 @@ impl BatchBuilder {
         Self {
             plain,
             record_count: 0,
+            offset_count: 0,
             base_timestamp_ms: 0,
             max_timestamp_ms: 0,
         }
@@ -98,7 +103,7 @@ impl BatchBuilder {
     #[must_use]
     pub fn batch_bytes_with(&self, record: &NewRecord<'_>) -> usize {
         let timestamp_delta_ms = record.timestamp_ms.wrapping_sub(self.base_of(record));
-        let body = record::body_len(record, timestamp_delta_ms, self.record_count);
+        let body = record::body_len(record, timestamp_delta_ms, self.offset_count);
         self.plain.len().saturating_add(with_length(body))
     }
 
@@ -126,8 +131,27 @@ impl BatchBuilder {
         record: &NewRecord<'_>,
         most: usize,
     ) -> Result<Option<u32>, Error> {
+        self.append_after_gap(0, record, most)
+    }
+
+    /// As [`BatchBuilder::append_within`], with `gap` offsets before the record that hold none.
+    /// Also `None` if the batch cannot have so many. A broker takes such a batch only from a
+    /// request that allows gaps.
+    ///
+    /// # Errors
+    /// As [`BatchBuilder::append_within`].
+    #[inline]
+    pub fn append_after_gap(
+        &mut self,
+        gap: u32,
+        record: &NewRecord<'_>,
+        most: usize,
+    ) -> Result<Option<u32>, Error> {
         let base_timestamp_ms = self.base_of(record);
-        let offset_delta = self.record_count;
+        let offset_delta = self.offset_count.saturating_add(gap);
+        if gap > 0 && offset_delta >= MAX_OFFSETS_WITH_GAPS {
+            return Ok(None);
+        }
         let Some(timestamp_delta_ms) = record.timestamp_ms.checked_sub(base_timestamp_ms) else {
             return Err(Error::Record {
                 record: offset_delta,
@@ -152,6 +176,7 @@ impl BatchBuilder {
         };
         self.base_timestamp_ms = base_timestamp_ms;
         self.record_count += 1;
+        self.offset_count = offset_delta + 1;
         Ok(Some(offset_delta))
     }
 
@@ -203,6 +228,7 @@ impl BatchBuilder {
         transactional: bool,
     ) -> Result<Bytes, Error> {
         let record_count = std::mem::take(&mut self.record_count);
+        let offset_count = std::mem::take(&mut self.offset_count);
         if record_count == 0 {
             return Err(Error::Empty { found: 0 });
         }
@@ -230,7 +256,7 @@ impl BatchBuilder {
             base_timestamp_ms: self.base_timestamp_ms,
             max_timestamp_ms: self.max_timestamp_ms,
             producer,
-            offset_count: record_count,
+            offset_count,
             record_count,
         };
         batch[..HEADER_BYTES].copy_from_slice(&header.encode());

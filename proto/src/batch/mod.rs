@@ -11,7 +11,7 @@
 //!
 //! A log may hold fewer records than offsets: compaction takes records out and leaves the rest
 //! where it is, and the marker of a transaction takes an offset. [`BatchHeader`] and [`Records`]
-//! read such batches; [`validate()`] lets no client send one.
+//! read such batches; a client can send one only through [`validate_with_gaps`], to copy a log.
 //!
 //! Nothing here allocates by a number it has read: lengths and counts are compared with the bytes
 //! at hand first, and decompression stops at a limit of the caller.
@@ -39,7 +39,7 @@ mod zstd_rust;
 
 pub use compression::{Compression, Compressor, UnknownCompression};
 pub use control::abort_marker;
-pub use encode::BatchBuilder;
+pub use encode::{BatchBuilder, MAX_OFFSETS_WITH_GAPS};
 pub use error::Error;
 pub use header::{
     BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, NO_LEADER_EPOCH, ProducerStamp, TimestampType,
@@ -54,7 +54,7 @@ pub use record::{
     Header, MAX_HEADERS, MIN_HEADER_BYTES, MIN_RECORD_BYTES, NewRecord, Problem as RecordProblem,
 };
 pub use sparse::{KeyedRecord, Retained};
-pub use validate::{Limits, validate};
+pub use validate::{Limits, validate, validate_with_gaps};
 
 #[cfg(test)]
 mod interoperability;

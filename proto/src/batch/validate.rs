@@ -1,8 +1,13 @@
 //! What a broker checks, once, when a batch arrives from a client.
 
+use bytes::Bytes;
+
 use super::header::{self, TimestampType};
 use super::record::{self, Layout};
-use super::{BatchHeader, Compression, Error, HEADER_BYTES, MIN_RECORD_BYTES, NO_LEADER_EPOCH};
+use super::{
+    BatchHeader, Compression, Error, HEADER_BYTES, MAX_OFFSETS_WITH_GAPS, MIN_RECORD_BYTES,
+    NO_LEADER_EPOCH, Records,
+};
 
 /// How large a batch of a client and the parts of its records may be, compressed or not.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,12 +51,7 @@ impl Default for Limits {
 /// # Errors
 /// The first thing that is wrong; [`Error::reason`] says what to answer.
 pub fn validate(batch: &[u8], limits: &Limits) -> Result<BatchHeader, Error> {
-    if batch.len() as u64 > u64::from(limits.max_batch_bytes) {
-        return Err(Error::TooLarge {
-            found: batch.len() as u64,
-            most: u64::from(limits.max_batch_bytes),
-        });
-    }
+    check_size(batch, limits)?;
     let header = BatchHeader::parse(batch)?;
     check_density(&header)?;
     check_length(&header, batch)?;
@@ -62,6 +62,58 @@ pub fn validate(batch: &[u8], limits: &Limits) -> Result<BatchHeader, Error> {
         check_records(&header, batch, limits)?;
     }
     Ok(header)
+}
+
+/// As [`validate`] and [`check_readable`](super::check_readable) together, for a batch that may
+/// have offsets without records: before any of its records, or instead of all. Returns its header
+/// and the number of its records' headers. Holds all that is decompressed.
+///
+/// # Errors
+/// The first thing that is wrong.
+pub fn validate_with_gaps(
+    batch: &Bytes,
+    limits: &Limits,
+    max_decompressed_bytes: usize,
+) -> Result<(BatchHeader, u64), Error> {
+    check_size(batch, limits)?;
+    let mut records =
+        Records::open(batch.clone(), max_decompressed_bytes).map_err(|bad| bad.source)?;
+    let header = *records.header();
+    check_sender(&header)?;
+    check_record_count(&header, batch, limits)?;
+    let (mut end, mut greatest, mut headers) = (header.offset_count, None, 0);
+    let mut index = 0;
+    while let Some((layout, timestamp_ms)) = records.next_layout()? {
+        check_limits(index, &layout, limits)?;
+        (end, index) = (layout.offset_delta + 1, index + 1);
+        greatest = greatest.max(Some(timestamp_ms));
+        headers += u64::from(layout.header_count);
+    }
+    if header.transactional {
+        return Err(Error::Transactional);
+    }
+    if index == 0 && batch.len() > HEADER_BYTES {
+        return Err(Error::Empty { found: 0 });
+    }
+    if end != header.offset_count || !(1..=2 * MAX_OFFSETS_WITH_GAPS).contains(&end) {
+        return Err(Error::LastOffsetDelta {
+            found: header.offset_count.wrapping_sub(1).cast_signed(),
+            record_count: header.record_count.cast_signed(),
+        });
+    }
+    let (declared, greatest) = (header.max_timestamp_ms, greatest.unwrap_or(-1));
+    if declared != greatest {
+        return Err(Error::MaxTimestamp { declared, greatest });
+    }
+    Ok((header, headers))
+}
+
+fn check_size(batch: &[u8], limits: &Limits) -> Result<(), Error> {
+    let (found, most) = (batch.len() as u64, u64::from(limits.max_batch_bytes));
+    if found > most {
+        return Err(Error::TooLarge { found, most });
+    }
+    Ok(())
 }
 
 /// There is a record for each offset, and one at least: only what is stored may have fewer.

@@ -91,6 +91,7 @@ fn options() -> Options {
     Options {
         follow: false,
         dry_run: false,
+        keep_offsets: false,
         prefix: String::new(),
         replicas: None,
         configs: [].into(),

@@ -1,14 +1,14 @@
-//! Where the records of a partition end. Compaction, aborted transactions and power losses can
-//! leave offsets without records behind them, at which a reader that counts records would wait for
-//! ever.
+//! Where the records of a partition end. Compaction, aborted transactions, power losses and imports
+//! can leave offsets without records behind them, at which a reader that counts records would wait
+//! for ever.
 
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
 use highwater_proto::batch::{BatchHeader, Records};
-use highwater_storage::{Batches, Error, Frame, FrameKind, Offset};
+use highwater_storage::{Batches, Error, Frame, Offset};
 
-use super::{PartitionLog, SEARCH_BYTES};
+use super::{PartitionLog, SEARCH_BYTES, has_records};
 use crate::AbortedIndex;
 
 /// The last search of a partition, with and without aborted records. The next one reads only what
@@ -37,7 +37,7 @@ impl PartitionLog {
         end: Offset,
         read: impl FnOnce(Offset) -> Result<Option<Batches>, Error>,
     ) -> bool {
-        let is_skip = |found: Batches| found.frames.iter().any(|one| one.kind != FrameKind::Batch);
+        let is_skip = |found: Batches| found.frames.iter().any(|one| !has_records(one));
         let aborted = &self.shared.transactions().aborted;
         end.0.checked_sub(1).map(Offset).is_some_and(|last| {
             last < self.local.cleaned().clean_offset
@@ -124,7 +124,7 @@ fn last_batch(
     let aborted = aborted.overlapping(offsets.clone());
     let is_hidden = |header: BatchHeader| header.control || aborted.contains(&header);
     let is_read = |frame: &Frame| {
-        frame.kind == FrameKind::Batch && !BatchHeader::parse(&frame.payload).is_ok_and(is_hidden)
+        has_records(frame) && !BatchHeader::parse(&frame.payload).is_ok_and(is_hidden)
     };
     let mut last = None;
     while !offsets.is_empty() {

@@ -30,6 +30,11 @@ pub(crate) struct ImportOptions {
     #[arg(long, value_name = "kafka://HOST:PORT")]
     from: KafkaUrl,
 
+    /// Give each record the offset that it has in the source, so that offsets which programs store
+    /// elsewhere stay valid
+    #[arg(long)]
+    keep_offsets: bool,
+
     #[command(flatten)]
     copy: CopyOptions,
 }
@@ -108,10 +113,14 @@ pub(crate) async fn import(
     context: &CommandContext,
 ) -> Result<(), Failure> {
     const WHAT: &str = "cannot import";
-    let ImportOptions { from, copy } = options;
+    let ImportOptions {
+        from,
+        keep_offsets,
+        copy,
+    } = options;
     let kafka = copy.kafka.connect(from, WHAT, context).await?;
     let highwater = HighwaterCluster::new(&context.connect(WHAT).await?);
-    copy.run(&kafka, &highwater, context).await
+    copy.run(&kafka, &highwater, keep_offsets, context).await
 }
 
 /// Copies from Highwater to Kafka.
@@ -123,7 +132,7 @@ pub(crate) async fn export(
     let ExportOptions { to, copy } = options;
     let kafka = copy.kafka.connect(to, WHAT, context).await?;
     let highwater = HighwaterCluster::new(&context.connect(WHAT).await?);
-    copy.run(&highwater, &kafka, context).await
+    copy.run(&highwater, &kafka, false, context).await
 }
 
 impl CopyOptions {
@@ -131,13 +140,14 @@ impl CopyOptions {
         &self,
         source: &dyn Cluster,
         target: &dyn Cluster,
+        keep_offsets: bool,
         context: &CommandContext,
     ) -> Result<(), Failure> {
         let topics = self.select_topics(source, context).await?;
         let mut interrupts = Interrupts::listen()?;
         let report = Report::new(context, self.follow.then_some(self.interval.0));
         let on_event = |event: Event| report.event(event);
-        let mirror = Mirror::new(source, target, self.mirror_options(), &on_event);
+        let mirror = Mirror::new(source, target, self.mirror_options(keep_offsets), &on_event);
         tokio::select! {
             () = mirror.run(&topics) => {}
             failure = report.watch(&mirror) => return Err(failure),
@@ -183,11 +193,12 @@ impl CopyOptions {
         Ok(selected.into_iter().map(str::to_owned).collect())
     }
 
-    fn mirror_options(&self) -> highwater_mirror::Options {
+    fn mirror_options(&self, keep_offsets: bool) -> highwater_mirror::Options {
         let default_timeout = (!self.follow).then_some(DEFAULT_TIMEOUT);
         highwater_mirror::Options {
             follow: self.follow,
             dry_run: self.dry_run,
+            keep_offsets,
             prefix: self.prefix.clone().unwrap_or_default(),
             replicas: self.replicas,
             configs: self.configs.iter().cloned().collect(),
