@@ -172,6 +172,25 @@ fn an_import_can_keep_each_offset() {
     assert_fails(again, 1, "the copy was begun without --keep-offsets");
 }
 
+#[test]
+fn a_standby_gets_later_topics_and_changed_configs() {
+    for copy in [import, export] {
+        let (source, target) = (DevBroker::ephemeral(), DevBroker::ephemeral());
+        run(&source, "topic create other");
+        let mut follower = Follower::start(copy(&source, &target, "--regex o.*"));
+        follower.wait_until(|first| first["lag"] == 0);
+        run(&source, "topic create orders");
+        produce(&source, "", 0..5);
+        follower.wait_until(|first| first["topic"] == "orders" && first["records"] == 5);
+        run(&source, "topic alter orders -c retention.ms=2592000000");
+        follower.wait_until(|_| {
+            let described = run(&target, "topic describe orders");
+            let mut configs = described[0][0]["configs"].as_array().unwrap().iter();
+            configs.any(|it| it["name"] == "retention.ms" && it["value"] == "2592000000")
+        });
+    }
+}
+
 fn copies_records_configs_and_groups(copy: Direction) {
     let (source, target) = (DevBroker::ephemeral(), DevBroker::ephemeral());
     run(

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use highwater_client::{Admin, Client, RawClient, StartOffset};
+use highwater_client::{Admin, Client, ConfigChanges, RawClient, StartOffset};
 use highwater_proto::{Offset, ProducerEpoch, ProducerId, Reason, v1};
 
 use crate::{
@@ -66,6 +66,14 @@ impl Cluster for HighwaterCluster {
         }
         self.admin.create_topic(new).await?;
         Ok(())
+    }
+
+    async fn set_config(&self, topic: &str, name: &str, value: Option<&str>) -> Result<()> {
+        let change = match value {
+            Some(value) => ConfigChanges::new().set(name, value),
+            None => ConfigChanges::new().unset(name),
+        };
+        Ok(self.admin.alter_topic(topic, change).await?)
     }
 
     async fn add_partitions(&self, name: &str, total: u32) -> Result<()> {

@@ -1,12 +1,12 @@
 //! Runs the copies of topics, partitions and groups side by side.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Instant;
 
 use futures::StreamExt;
-use futures::future::{LocalBoxFuture, join_all};
+use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::time::sleep;
 
@@ -15,7 +15,7 @@ use crate::groups::{GroupCopies, Partitions};
 use crate::partition::PartitionCopy;
 use crate::retry::Retry;
 use crate::topic::{self, Route};
-use crate::{Cluster, Error, Event, Options, Result, Topic, TopicStatus};
+use crate::{Cluster, Error, ErrorKind, Event, Options, Result, Topic, TopicStatus};
 
 /// One run of a copy between two clusters. It runs on the caller's task; only the encoding of
 /// records goes to other threads.
@@ -55,23 +55,41 @@ impl<'a> Mirror<'a> {
     /// only when all topics have failed. The future can be dropped at any time: a later run
     /// continues the copy.
     pub fn run<'b>(&'b self, topics: &'b [String]) -> LocalBoxFuture<'b, ()> {
-        Box::pin(self.copy(topics))
+        Box::pin(self.copy(topics, None))
     }
 
-    async fn copy(&self, topics: &[String]) {
+    /// As [`run`](Self::run). When following, it also takes up each later topic that `is_wanted`,
+    /// and so does not return.
+    pub fn run_matching<'b>(
+        &'b self,
+        topics: &'b [String],
+        is_wanted: &'b dyn Fn(&str) -> bool,
+    ) -> LocalBoxFuture<'b, ()> {
+        Box::pin(self.copy(topics, self.context.options.follow.then_some(is_wanted)))
+    }
+
+    async fn copy(&self, topics: &[String], is_wanted: Option<&dyn Fn(&str) -> bool>) {
         let options = &self.context.options;
-        let copies = join_all(topics.iter().map(async |name| {
-            if let Err(error) = self.copy_topic(name).await {
-                if options.follow {
-                    self.keep_last_status(name);
-                }
-                // The name may belong to another topic now, whose offsets must not be translated.
-                let mut partitions = self.partitions.borrow_mut();
-                partitions.retain(|partition, _| *partition.topic != **name);
-                drop(partitions);
-                self.context.fail(format!("topic \"{name}\""), error);
+        let copies = async {
+            let mut known = BTreeSet::from_iter(topics.iter().cloned());
+            let copy = |name| self.copy_or_report(name);
+            let mut copies = FuturesUnordered::from_iter(topics.iter().cloned().map(copy));
+            let Some(is_wanted) = is_wanted else {
+                return copies.collect().await;
+            };
+            loop {
+                let copying = async {
+                    copies.by_ref().collect::<()>().await;
+                    std::future::pending().await
+                };
+                let new = tokio::select! {
+                    new = self.wait_for_new_topics(&known, is_wanted) => new,
+                    never = copying => never,
+                };
+                known.extend(new.iter().cloned());
+                copies.extend(new.into_iter().map(copy));
             }
-        }));
+        };
         let follow_groups = async {
             loop {
                 sleep(options.interval).await;
@@ -79,7 +97,7 @@ impl<'a> Mirror<'a> {
             }
         };
         tokio::select! {
-            _ = copies => {}
+            () = copies => {}
             () = follow_groups, if options.follow => {}
         }
         self.copy_groups().await;
@@ -125,6 +143,37 @@ impl<'a> Mirror<'a> {
         self.failed.borrow_mut().push((last, Instant::now()));
     }
 
+    async fn wait_for_new_topics(
+        &self,
+        known: &BTreeSet<String>,
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> Vec<String> {
+        let context = &*self.context;
+        loop {
+            sleep(context.options.interval).await;
+            // The copies of the other topics report a source that is away.
+            let mut names = context.source.topic_names().await.unwrap_or_default();
+            names.retain(|name| !known.contains(name) && is_wanted(name));
+            if !names.is_empty() {
+                context.note(format!("new in the source: {}", names.join(", ")));
+                return names;
+            }
+        }
+    }
+
+    async fn copy_or_report(&self, name: String) {
+        if let Err(error) = self.copy_topic(&name).await {
+            if self.context.options.follow {
+                self.keep_last_status(&name);
+            }
+            // The name may belong to another topic now, whose offsets must not be translated.
+            self.partitions
+                .borrow_mut()
+                .retain(|partition, _| *partition.topic != *name);
+            self.context.fail(format!("topic \"{name}\""), error);
+        }
+    }
+
     async fn copy_topic(&self, name: &str) -> Result<()> {
         let context = &*self.context;
         let prepare = async || match context.source.topic(name).await? {
@@ -132,6 +181,16 @@ impl<'a> Mirror<'a> {
             None => Err(Error::permanent("the source has no such topic")),
         };
         let mut route = context.retry.run(prepare).await?;
+        let mut configs = None;
+        if context.options.follow {
+            let look = async || {
+                let configs = topic::followed_configs(context, name).await?;
+                topic::note_differences(context, &route, &configs).await?;
+                Ok(configs)
+            };
+            // A user who may not read them can still continue a copy.
+            configs = context.retry.run(look).await.ok();
+        }
         let mut copies = FuturesUnordered::new();
         let mut started = 0;
         loop {
@@ -148,13 +207,17 @@ impl<'a> Mirror<'a> {
             started = route.source.partitions;
             route = tokio::select! {
                 () = copies.by_ref().collect() => return Ok(()),
-                extended = self.wait_for_new_partitions(&route) => extended?,
+                extended = self.wait_for_new_partitions(&route, &mut configs) => extended?,
             };
         }
     }
 
-    /// Fails if one of the route's topics is replaced in the meantime.
-    async fn wait_for_new_partitions(&self, route: &Route) -> Result<Route> {
+    /// Copies changes of the `configs` meanwhile. Fails if one of the route's topics is replaced.
+    async fn wait_for_new_partitions(
+        &self,
+        route: &Route,
+        configs: &mut Option<BTreeMap<String, String>>,
+    ) -> Result<Route> {
         let context = &*self.context;
         if context.options.dry_run {
             return std::future::pending().await;
@@ -171,6 +234,16 @@ impl<'a> Mirror<'a> {
             sleep(context.options.interval).await;
             if let Some(extended) = context.retry.run(&check).await? {
                 return Ok(extended);
+            }
+            if let Some(known) = configs
+                && let Err(error) = topic::copy_changes(context, route, known).await
+                && error.kind != ErrorKind::Transient
+            {
+                let topic = &route.source.name;
+                context.note(format!(
+                    "topic \"{topic}\": changes of configs are not copied: {error}"
+                ));
+                *configs = None;
             }
         }
     }

@@ -39,7 +39,7 @@ const CHECKPOINT_CONFIGS: [(&str, &str); 5] = [
     ("segment.bytes", "16777216"),
 ];
 
-/// The largest `max.message.bytes` that Highwater accepts.
+/// The largest batch that Highwater takes over gRPC by default.
 const LARGEST_MESSAGE_BYTES: usize = 16 << 20;
 const MAX_NAME_CHARS: usize = 249;
 
@@ -150,9 +150,6 @@ async fn target_configs(
 ) -> Result<BTreeMap<String, String>> {
     let originals = context.source.configs(&source.name).await?;
     let mut configs = BTreeMap::from([(TIMESTAMP_TYPE.to_owned(), CREATE_TIME.to_owned())]);
-    if max_message_bytes(&originals) > Some(LARGEST_MESSAGE_BYTES) {
-        configs.insert(MAX_MESSAGE_BYTES.into(), LARGEST_MESSAGE_BYTES.to_string());
-    }
     let mut left_out = Vec::new();
     for (name, Config { value, is_override }) in originals {
         let is_essential = ESSENTIAL_CONFIGS.contains(&name.as_str());
@@ -178,6 +175,75 @@ async fn target_configs(
     }
     configs.extend(context.options.configs.clone());
     Ok(configs)
+}
+
+/// The configs of a source topic that its copy follows, by name.
+pub(crate) async fn followed_configs(
+    context: &Context<'_>,
+    source: &str,
+) -> Result<BTreeMap<String, String>> {
+    let configs = context.source.configs(source).await?.into_iter();
+    let followed = configs.filter(|(name, config)| {
+        let is_optional = config.is_override && OPTIONAL_CONFIGS.contains(&name.as_str());
+        (is_optional || ESSENTIAL_CONFIGS.contains(&name.as_str()))
+            && !context.options.configs.contains_key(name)
+    });
+    Ok(followed
+        .map(|(name, config)| (name, config.value))
+        .collect())
+}
+
+/// Tells the user where an existing copy keeps less than its source. Someone may have set it so.
+pub(crate) async fn note_differences(
+    context: &Context<'_>,
+    route: &Route,
+    originals: &BTreeMap<String, String>,
+) -> Result<()> {
+    let copies = context.target.configs(&route.target.name).await?;
+    let essential = ESSENTIAL_CONFIGS
+        .iter()
+        .filter(|name| **name != MAX_MESSAGE_BYTES);
+    for name in essential {
+        if let Some((original, copy)) = originals.get(*name).zip(copies.get(*name))
+            && *original != copy.value
+        {
+            let (topic, copy) = (&route.source.name, &copy.value);
+            context.note(format!(
+                "topic \"{topic}\" has {name}={original}, and its copy keeps {copy}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Copies the configs that have changed in the source since they were `known`.
+pub(crate) async fn copy_changes(
+    context: &Context<'_>,
+    route: &Route,
+    known: &mut BTreeMap<String, String>,
+) -> Result<()> {
+    let topic = &route.source.name;
+    let now = followed_configs(context, topic).await?;
+    for name in ESSENTIAL_CONFIGS.iter().chain(OPTIONAL_CONFIGS) {
+        let value = now.get(*name);
+        if value == known.get(*name) {
+            continue;
+        }
+        let setting =
+            context
+                .target
+                .set_config(&route.target.name, name, value.map(String::as_str));
+        let shown = value.map_or("its default", String::as_str);
+        context.note(match setting.await {
+            Ok(()) => format!("topic \"{topic}\": {name} is {shown} in the copy too"),
+            Err(error) if error.kind == ErrorKind::Transient => return Err(error),
+            Err(error) => {
+                format!("topic \"{topic}\": {name} is {shown}, but not in the copy: {error}")
+            }
+        });
+    }
+    *known = now;
+    Ok(())
 }
 
 fn max_message_bytes(configs: &BTreeMap<String, Config>) -> Option<usize> {

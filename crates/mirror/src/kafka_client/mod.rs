@@ -76,6 +76,10 @@ impl Cluster for KafkaCluster {
         topics::create(&self.brokers, topic).await
     }
 
+    async fn set_config(&self, topic: &str, name: &str, value: Option<&str>) -> Result<()> {
+        topics::set_config(&self.brokers, topic, name, value).await
+    }
+
     async fn add_partitions(&self, name: &str, total: u32) -> Result<()> {
         topics::add_partitions(&self.brokers, name, total).await
     }

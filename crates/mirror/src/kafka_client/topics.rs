@@ -6,6 +6,7 @@ use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
     CreatableTopic, CreatableTopicConfig, CreatePartitionsRequest, CreatePartitionsTopic,
     CreateTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource, IncrementallyAlterableConfig,
 };
 
 use super::brokers::Brokers;
@@ -15,6 +16,8 @@ use crate::{Config, Error, NewTopic, Result, Topic};
 
 const TOPIC_RESOURCE: i8 = 2;
 const SET_ON_TOPIC: i8 = 1;
+const SET: i8 = 0;
+const UNSET: i8 = 1;
 const DEFAULT_REPLICAS: i16 = -1;
 
 pub(super) async fn names(brokers: &Brokers) -> Result<Vec<String>> {
@@ -51,6 +54,29 @@ pub(super) async fn configs(brokers: &Brokers, name: &str) -> Result<BTreeMap<St
         Some((config.name, Config { value, is_override }))
     });
     Ok(configs.collect())
+}
+
+pub(super) async fn set_config(
+    brokers: &Brokers,
+    topic: &str,
+    name: &str,
+    value: Option<&str>,
+) -> Result<()> {
+    let config = IncrementallyAlterableConfig {
+        name: name.into(),
+        config_operation: value.map_or(UNSET, |_| SET),
+        value: value.map(str::to_owned),
+    };
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![IncrementalAlterConfigsResource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: topic.into(),
+            configs: vec![config],
+        }],
+        validate_only: false,
+    };
+    let result = only(brokers.ask_any(0..=1, &request).await?.responses)?;
+    check(result.error_code, result.error_message.as_deref())
 }
 
 pub(super) async fn create(brokers: &Brokers, topic: &NewTopic) -> Result<()> {

@@ -149,6 +149,10 @@ impl Cluster for Memory {
         Ok(())
     }
 
+    async fn set_config(&self, _: &str, _: &str, _: Option<&str>) -> Result<()> {
+        unreachable!("no config changes")
+    }
+
     async fn add_partitions(&self, _: &str, _: u32) -> Result<()> {
         unreachable!("every topic has one partition")
     }

@@ -148,8 +148,24 @@ impl CopyOptions {
         let report = Report::new(context, self.follow.then_some(self.interval.0));
         let on_event = |event: Event| report.event(event);
         let mirror = Mirror::new(source, target, self.mirror_options(keep_offsets), &on_event);
+        let selection = self.selection();
+        // A copy within one cluster must not copy its own copies.
+        let is_copy = |name: &str| {
+            self.prefix
+                .as_ref()
+                .is_some_and(|it| !it.is_empty() && name.starts_with(it))
+        };
+        let is_wanted = |name: &str| {
+            !is_internal_topic(name)
+                && !is_copy(name)
+                && selection.select([name]).is_ok_and(|it| !it.is_empty())
+        };
+        let copying = match self.regex {
+            true => mirror.run_matching(&topics, &is_wanted),
+            false => mirror.run(&topics),
+        };
         tokio::select! {
-            () = mirror.run(&topics) => {}
+            () = copying => {}
             failure = report.watch(&mirror) => return Err(failure),
             status = interrupts.next() => {
                 context.end_with(status);
@@ -172,11 +188,7 @@ impl CopyOptions {
         let names = names.map_err(|error| failure("cannot list the source's topics", error))?;
         let mut known: Vec<_> = names.iter().map(String::as_str).collect();
         known.retain(|name| !(self.regex && is_internal_topic(name)));
-        let selection = Selection {
-            kind: Kind::Topic,
-            names: self.topics.clone(),
-            regex: self.regex,
-        };
+        let selection = self.selection();
         for name in selection.unknown(&known) {
             let why = "the source has no such topic, or hides it from this user";
             let failure = Failure::new(format!("cannot copy topic \"{name}\""), why);
@@ -191,6 +203,14 @@ impl CopyOptions {
             return Err(Failure::new(what, "no topic of the source matches"));
         }
         Ok(selected.into_iter().map(str::to_owned).collect())
+    }
+
+    fn selection(&self) -> Selection {
+        Selection {
+            kind: Kind::Topic,
+            names: self.topics.clone(),
+            regex: self.regex,
+        }
     }
 
     fn mirror_options(&self, keep_offsets: bool) -> highwater_mirror::Options {
