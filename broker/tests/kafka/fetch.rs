@@ -86,7 +86,7 @@ async fn a_partition_at_its_limit_gives_one_batch_at_least_and_is_not_waited_for
 }
 
 #[tokio::test]
-async fn topics_are_fetched_by_id_and_sessions_are_declined() {
+async fn topics_are_fetched_by_id() {
     let (_broker, mut client) = start(builder(), &[]).await;
     let id = client.all_metadata().await.topics[0].topic_id;
     for (id, offset, code) in [
@@ -101,10 +101,7 @@ async fn topics_are_fetched_by_id_and_sessions_are_declined() {
         };
         (request.topics[0].topic, request.topics[0].topic_id) = (String::new(), id);
         let response = client.ask(17, request).await;
-        assert_eq!(
-            (response.session_id, response.responses[0].topic_id),
-            (0, id)
-        );
+        assert_eq!(response.responses[0].topic_id, id);
         assert_eq!(fetched(response).error_code, code);
     }
     let in_session = FetchRequest {
@@ -217,4 +214,17 @@ async fn large_and_small_batches_from_files_arrive_unchanged() {
         received = received.split_off(sent.len());
     }
     assert!(received.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_poll_ends_when_its_topic_is_deleted() {
+    let (broker, mut client) = start(builder(), &[]).await;
+    let waiting = client.send(12, long_poll(0, 1)).await;
+    let delete = DeleteTopicsRequest {
+        topic_names: vec!["t".into()],
+        ..Default::default()
+    };
+    Connection::to(&broker).await.ask(5, delete).await;
+    let answer = fetched(client.receive(&waiting).await);
+    assert_eq!(answer.error_code, ErrorCode::UnknownTopicOrPartition);
 }

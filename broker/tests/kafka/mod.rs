@@ -12,4 +12,6 @@ mod produce;
 mod records;
 mod replicas;
 mod sasl;
+mod sessions;
+mod topic_configs;
 mod transactions;

@@ -332,3 +332,26 @@ async fn producers_get_ids_of_their_own_and_transactions_need_a_timeout() {
         ErrorCode::InvalidTransactionTimeout
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_that_names_an_id_learns_that_its_topic_was_made_again() {
+    let (broker, mut client) = start(builder(), &[]).await;
+    let all = MetadataRequest {
+        topics: None,
+        ..Default::default()
+    };
+    let mut request = produce(batch(&[1]));
+    request.topic_data[0].name.clear();
+    request.topic_data[0].topic_id = client.ask(12, all).await.topics[0].topic_id;
+    assert_eq!(produced(&client.ask(13, request.clone()).await), Ok(0));
+    let delete = DeleteTopicsRequest {
+        topic_names: vec!["t".into()],
+        ..Default::default()
+    };
+    client.ask(5, delete).await;
+    create(&broker, &[]).await;
+    assert_eq!(
+        produced(&client.ask(13, request).await),
+        Err(ErrorCode::UnknownTopicId)
+    );
+}

@@ -67,7 +67,7 @@ async fn each_partition_and_each_group_is_answered_on_its_own() {
         ]
     );
 
-    let groups = ["g", "", "unknown"].map(|id| OffsetFetchRequestGroup {
+    let groups = ["g", "\n", "unknown"].map(|id| OffsetFetchRequestGroup {
         group_id: id.into(),
         ..Default::default()
     });
@@ -96,13 +96,13 @@ async fn old_versions_get_errors_in_the_form_that_they_know() {
         let response = client.ask(version, commit("m", 1, 0)).await;
         assert_eq!(commit_codes(response), [code]);
     }
-    let old = client.ask(1, fetch("")).await;
+    let old = client.ask(1, fetch("\n")).await;
     assert_eq!(
         old.topics[0].partitions[0].error_code,
         ErrorCode::InvalidGroupId
     );
     assert_eq!(
-        client.ask(2, fetch("")).await.error_code,
+        client.ask(2, fetch("\n")).await.error_code,
         ErrorCode::InvalidGroupId
     );
 }
@@ -127,5 +127,44 @@ async fn offsets_and_groups_are_deleted_once() {
         assert_eq!(committed(&mut client, 7).await, -1);
         let deleted = client.ask(2, groups.clone()).await;
         assert_eq!(deleted.results[0].error_code, expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commits_with_any_id_can_be_read_as_a_topic() {
+    let (_broker, mut client) = start().await;
+    let long = "g".repeat(1_000);
+    for group_id in [String::new(), long.clone()] {
+        let request = OffsetCommitRequest {
+            group_id,
+            ..commit("", -1, 7)
+        };
+        assert_eq!(
+            commit_codes(client.ask(8, request).await),
+            [ErrorCode::None]
+        );
+    }
+    let all = MetadataRequest {
+        topics: None,
+        ..Default::default()
+    };
+    let listed = client.ask(12, all).await.topics.pop().unwrap();
+    assert_eq!(
+        (listed.name.as_deref(), listed.is_internal),
+        (Some("__consumer_offsets"), true)
+    );
+
+    let mut request = records::fetch(0);
+    (request.topics[0].topic, request.topics[0].topic_id) = (String::new(), listed.topic_id);
+    let bytes = records::fetched(client.ask(13, request).await)
+        .records
+        .0
+        .concat();
+    for group in ["__unnamed", &long] {
+        let key = [group.as_bytes(), b"\0\x01t\0\0\0\0"].concat();
+        assert!(
+            bytes.windows(key.len()).any(|found| found == key),
+            "{group}"
+        );
     }
 }
