@@ -645,7 +645,11 @@ mod tests {
         let broker = Broker::start().await;
         let nowhere = Cluster::new(vec!["127.0.0.1:1".to_owned()], Settings::default());
         let (start, topics) = (Instant::now(), ["a".to_owned()]);
-        assert!(nowhere.refresh_unless_since(&topics, start).await.is_err());
+        let error = nowhere
+            .refresh_unless_since(&topics, start)
+            .await
+            .unwrap_err();
+        assert!(error.to_string().contains("127.0.0.1:1"), "{error}");
         let found = Cluster {
             bootstrap: vec![broker.address.clone()],
             ..nowhere

@@ -433,7 +433,8 @@ mod tests {
         metadata.update(&[], successor);
         assert!(metadata.topic("a").is_some() && metadata.topic("b").is_none());
         // There is no way back.
-        assert!(metadata.check_cluster("one:1", &old).is_err());
+        let refusal = metadata.check_cluster("one:1", &old).unwrap_err();
+        assert_eq!(refusal.reason, Reason::InconsistentClusterId);
     }
 
     #[test]

@@ -429,7 +429,8 @@ mod tests {
         let refused = append(&mut accumulator, now, 300).unwrap_err();
         assert!(matches!(refused, Refused::Full { .. }));
         let batch = accumulator.take(now, LANE, Load::Low).unwrap();
-        assert!(append(&mut accumulator, now, 300).is_err());
+        let refused = append(&mut accumulator, now, 300).unwrap_err();
+        assert!(matches!(refused, Refused::Full { .. }));
         accumulator.release(batch.buffered_bytes);
         assert_eq!(accumulator.buffered_bytes(), 0);
         append(&mut accumulator, now, 300).unwrap();

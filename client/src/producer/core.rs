@@ -860,7 +860,7 @@ mod tests {
         let mut core = core(1);
         let outcome = append(&mut core, Instant::now(), b"x");
         core.close(Error::Closed).resolve();
-        assert!(outcome.done().await.is_err());
+        assert!(matches!(outcome.done().await, Err(Error::Closed)));
         let refused = core.append(Instant::now, "t", None, &NewRecord::default());
         let Err(NotAppended::Failed(error)) = refused else {
             panic!("{refused:?}");
@@ -886,7 +886,8 @@ mod tests {
         };
         refuse(&mut core, sent[0].0, Reason::InvalidRecord);
         refuse(&mut core, sent[1].0, Reason::OutOfOrderSequenceNumber);
-        assert!(outcomes[0].done().await.is_err());
+        let error = outcomes[0].done().await.unwrap_err();
+        assert_eq!(error.reason(), Reason::InvalidRecord);
         let later = now + Duration::from_secs(1);
         let plan = poll(&mut core, later);
         assert!(plan.wants_identity && plan.sends.is_empty());

@@ -35,8 +35,16 @@ mod tests {
 
     #[test]
     fn without_name_or_separator_it_is_refused() {
-        assert!(parse_config("retention.ms").is_err());
-        assert!(parse_config("=1").is_err());
-        assert!(parse_header("source=web").is_err());
+        assert!(
+            parse_config("retention.ms")
+                .unwrap_err()
+                .contains("NAME=VALUE")
+        );
+        assert!(parse_config("=1").unwrap_err().contains("NAME=VALUE"));
+        assert!(
+            parse_header("source=web")
+                .unwrap_err()
+                .contains("NAME:VALUE")
+        );
     }
 }

@@ -156,6 +156,10 @@ mod tests {
 
     #[test]
     fn what_is_no_expression_is_refused() {
-        assert!(selection(&["("], true).select(KNOWN).is_err());
+        let failure = selection(&["("], true)
+            .select(KNOWN)
+            .unwrap_err()
+            .to_string();
+        assert!(failure.contains("unclosed group"), "{failure}");
     }
 }

@@ -66,8 +66,9 @@ mod tests {
 
     #[test]
     fn empty_and_line_end_separators_are_refused() {
-        assert!("".parse::<Separator>().is_err());
-        assert!(r"\n".parse::<Separator>().is_err());
+        let problem = |text: &str| text.parse::<Separator>().err().unwrap();
+        assert!(problem("").contains("at least one byte"));
+        assert!(problem(r"\n").contains("cannot hold a line end"));
     }
 
     #[test]

@@ -123,7 +123,7 @@ mod tests {
             assert!(parse_count(text).is_err(), "{text}");
             assert!(parse_at_least_one(text).is_err(), "{text}");
         }
-        assert!(parse_at_least_one("0").is_err());
+        assert_eq!(parse_at_least_one("0"), Err("use a number, at least 1"));
     }
 
     #[test]

@@ -128,6 +128,7 @@ mod tests {
         std::fs::write(&path, "current: prod\n").unwrap();
         let failure = read_from(&path).unwrap_err().to_string();
         assert!(failure.contains("profiles.toml: line 1: "), "{failure}");
-        assert!(read_from(directory.path()).is_err());
+        let failure = read_from(directory.path()).unwrap_err().to_string();
+        assert!(failure.contains("directory"), "{failure}");
     }
 }

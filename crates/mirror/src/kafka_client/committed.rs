@@ -89,6 +89,7 @@ mod tests {
         let log = log("aa");
         let (batches, next) = committed_batches(log.slice(..log.len() - 1), vec![]).unwrap();
         assert_eq!((batches.len(), next), (1, Some(1)));
-        assert!(committed_batches(log.slice(..30), vec![]).is_err());
+        let error = committed_batches(log.slice(..30), vec![]).unwrap_err();
+        assert!(error.message.contains("batch"), "{error}");
     }
 }

@@ -54,6 +54,7 @@ mod tests {
             prune,
         };
         assert_eq!(sources(false).read("cannot").unwrap(), []);
-        assert!(sources(true).read("cannot").is_err());
+        let failure = sources(true).read("cannot").unwrap_err().to_string();
+        assert!(failure.contains("--prune"), "{failure}");
     }
 }
