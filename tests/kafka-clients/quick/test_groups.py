@@ -1,6 +1,6 @@
 """Consumer groups with confluent-kafka."""
 
-from contextlib import closing
+from contextlib import ExitStack, closing
 
 import pytest
 
@@ -31,6 +31,54 @@ def test_members_share_partitions_and_hand_them_over(
         wait_for("the commits", lambda: client.committed(group) == 200)
     assert sorted(values(first.records + second.records)) == texts
     assert first.errors + second.errors == []
+
+
+@pytest.mark.parametrize("classic", ["eager", "cooperative"])
+def test_a_group_changes_its_protocol_one_member_at_a_time(
+    client: Client, group: str, classic: str
+) -> None:
+    topic = client.create_topic(4)
+    members: list[Member] = []
+    texts: list[str] = []
+
+    def is_committed() -> bool:
+        return client.committed(group) == len(texts)
+
+    with ExitStack() as running:
+        stops: list[ExitStack] = []
+        for protocol in [classic, classic, "kip-848", "kip-848", classic, classic]:
+            stops.append(running.enter_context(ExitStack()))
+            member = Member(client, group, topic, GROUP_PROTOCOLS[protocol])
+            members.append(stops[-1].enter_context(member))
+            if len(members) > 2:
+                stops[-3].close()
+            for member in members[-2:]:
+                member.wait_for_partitions(4 // len(members[-2:]))
+            more = [f"{number:03}" for number in range(len(texts), len(texts) + 20)]
+            client.produce(topic, more)
+            texts += more
+            wait_for("the commits", is_committed)
+        assert client.describe_group(group).type.name == "CLASSIC"
+    assert sorted(text for member in members for text in values(member.records)) == texts
+    assert [error for member in members for error in member.errors] == []
+
+
+def test_a_static_member_that_returns_with_another_topic_gets_it(
+    client: Client, group: str
+) -> None:
+    old, new = client.create_topic(2), client.create_topic(3)
+
+    def start(instance: str, topic: str) -> Member:
+        settings = {**GROUP_PROTOCOLS["eager"], "group.instance.id": instance}
+        return Member(client, group, topic, settings)
+
+    with start("staying", old) as staying:
+        staying.wait_for_partitions(2)
+        with start("restarting", old) as before:
+            before.wait_for_partitions(1)
+        with start("restarting", new) as after:
+            after.wait_for_partitions(3)
+            staying.wait_for_partitions(2)
 
 
 @pytest.mark.parametrize("protocol", ["eager", "kip-848"])

@@ -34,7 +34,8 @@ def test_both_protocols_read_the_same(tmp_path: Path, name: str) -> None:
         client = Client(broker.bootstrap)
         topics = [topic["topic"] for topic in broker.cli_json("topic list")]
         assert topics
-        assert set(client.admin.list_topics(timeout=TIMEOUT_S).topics) == set(topics)
+        listed = set(client.admin.list_topics(timeout=TIMEOUT_S).topics)
+        assert listed - {"__consumer_offsets"} == set(topics)
         end_transactions(broker)
         for topic in topics:
             for isolation in ("committed", "uncommitted"):
