@@ -9,6 +9,7 @@ mod breaks;
 mod client;
 mod data;
 mod feature_level_2;
+mod feature_level_4;
 mod format_2;
 mod lists;
 mod passing_states;
