@@ -305,6 +305,22 @@ async fn a_window_or_join_gets_a_warning_and_keeps_its_result_in_a_compacted_out
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_record_goes_back_only_if_deduplicate_has_not_seen_it() {
+    let firsts = |read: Read<'_>| {
+        let firsts = read("in").deduplicate(Duration::from_hours(1));
+        let numbers = firsts.try_map(|text| text.parse::<u32>());
+        numbers.named("parse").to(&Topic::json("out"));
+    };
+    let stage = Stage::with(&["in", "out"]).await;
+    stage.send("in", &["a=!1", "b=two"]).await;
+    stage.run(true, firsts).await;
+    let note = "skipped 1 record (in/0@1): the step that failed is behind `deduplicate`";
+    stage.replay([1, 0, 1], &[note]).await;
+    stage.run(false, firsts).await;
+    assert_eq!(stage.output().await, "a=1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_record_that_fits_its_topic_only_compressed_goes_back_compressed() {
     let stage = Stage::with(&["in -c max.message.bytes=10000"]).await;
     let large = "x".repeat(100_000);

@@ -17,9 +17,10 @@ use serde::Serialize;
 use tokio::sync::OnceCell;
 
 use super::progress::Progress;
+use super::reach::is_deduplicated;
 use super::rereading::Rereading;
 use super::rows::{self, Row, Rows};
-use super::set_aside::Origin;
+use super::set_aside::{Origin, header};
 use super::skip::{Skip, Skipped};
 use super::stored::StoredApp;
 use super::target::{self, Kind, Target};
@@ -230,6 +231,10 @@ impl Replay<'_> {
         let identity = (origin.clone(), record.timestamp_ms);
         if self.seen.contains(&identity) {
             return Ok(Admission::Repeated);
+        }
+        let step = header(&record, headers::STEP).unwrap_or_default();
+        if is_deduplicated(&self.plan, topic, &step) {
+            return Ok(Admission::Skip(Skip::Duplicate));
         }
         if !self.targets.contains_key(topic) {
             let admin = self.client.admin();

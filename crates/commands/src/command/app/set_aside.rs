@@ -120,7 +120,7 @@ async fn read_last(
 }
 
 /// The last header of a name: the app's headers follow the record's own.
-fn header(record: &ConsumedRecord, name: &str) -> Option<String> {
+pub(super) fn header(record: &ConsumedRecord, name: &str) -> Option<String> {
     let named = record.headers.clone().filter(|header| header.key == name);
     named.last()?.value.as_deref().map(lossy)
 }

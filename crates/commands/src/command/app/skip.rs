@@ -24,6 +24,8 @@ pub(super) enum Skip {
     Gone,
     ComputedKey,
     TimedResult,
+    /// It has passed a `deduplicate` before it failed.
+    Duplicate,
     /// Its topic belongs to an app that would not understand it.
     Closed,
     /// Its topic does not take it. A later replay tries it again if it `is_kept`.
@@ -74,6 +76,10 @@ impl Skip {
             ),
             Self::TimedResult => format!(
                 "a partial result of a window, join or pattern could overwrite a complete one; \
+                 {reset}"
+            ),
+            Self::Duplicate => format!(
+                "the step that failed is behind `deduplicate`, which would drop the record now; \
                  {reset}"
             ),
             Self::Closed => format!(
