@@ -44,8 +44,9 @@ pub(super) async fn check(
             {
                 return Err(Error::Incompatible(format!(
                     "{topic} has unprocessed events, and this program no longer reads it or \
-                     expects another type. Convert them with `state_from`, or let the old program \
-                     process them while its input pauses"
+                     expects another type. Pause the input, and let the program that ran last \
+                     process them; or convert them with `state_from`; or go back to a savepoint \
+                     with `highwater app restore`"
                 )));
             }
         }
