@@ -167,6 +167,17 @@ fn an_import_can_keep_each_offset() {
         produce(&source, "-p 0", 25..28);
     }
 
+    // So does a topic that such a run begins.
+    run(&source, "topic create orders2");
+    let mut producer = command(&source, "produce orders2");
+    let mut producer = producer.stdin(Stdio::piped()).spawn().unwrap();
+    let lines = b"{\"value\": \"first\"}\n{\"value\": \"second\"}\n";
+    producer.stdin.take().unwrap().write_all(lines).unwrap();
+    assert!(producer.wait().unwrap().success());
+    run(&source, "topic trim orders2 --before 1");
+    documents(import(&source, &target, "--regex orders.*"));
+    assert!(run(&target, "consume orders2 -e") == run(&source, "consume orders2 -e"));
+
     documents(import(&source, &target, "orders --prefix dense."));
     let again = import(&source, &target, "orders --prefix dense. --keep-offsets");
     assert_fails(again, 1, "the copy was begun without --keep-offsets");

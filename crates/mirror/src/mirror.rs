@@ -17,6 +17,8 @@ use crate::retry::Retry;
 use crate::topic::{self, Route};
 use crate::{Cluster, Error, ErrorKind, Event, Options, Result, Topic, TopicStatus};
 
+const PARALLEL_LOOKS: usize = 16;
+
 /// One run of a copy between two clusters. It runs on the caller's task; only the encoding of
 /// records goes to other threads.
 pub struct Mirror<'a> {
@@ -40,6 +42,7 @@ impl<'a> Mirror<'a> {
             context: Rc::new(Context {
                 source,
                 target,
+                keeps_offsets: options.keep_offsets.into(),
                 retry: Retry::new(&options, report),
                 options,
                 report,
@@ -70,6 +73,7 @@ impl<'a> Mirror<'a> {
 
     async fn copy(&self, topics: &[String], is_wanted: Option<&dyn Fn(&str) -> bool>) {
         let options = &self.context.options;
+        self.follow_earlier_runs(topics).await;
         let copies = async {
             let mut known = BTreeSet::from_iter(topics.iter().cloned());
             let copy = |name| self.copy_or_report(name);
@@ -101,6 +105,21 @@ impl<'a> Mirror<'a> {
             () = follow_groups, if options.follow => {}
         }
         self.copy_groups().await;
+    }
+
+    /// If a topic has kept its offsets so far, so does what this run begins beside it.
+    async fn follow_earlier_runs(&self, topics: &[String]) {
+        let context = &*self.context;
+        if context.keeps_offsets.get() {
+            return;
+        }
+        // No retries: one topic must not hold up the others, and its copy reports what is wrong.
+        let looks = topics
+            .iter()
+            .map(|name| topic::keeps_offsets(context, name));
+        let kept = futures::stream::iter(looks).buffer_unordered(PARALLEL_LOOKS);
+        let is_kept = kept.any(async |kept| kept.unwrap_or(false)).await;
+        context.keeps_offsets.set(is_kept);
     }
 
     /// How far each topic is, by name. Topics that are still being prepared are not listed. One

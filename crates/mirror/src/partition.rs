@@ -151,7 +151,8 @@ impl<'a> PartitionCopy<'a> {
         self.source_end.set(source.stable_end);
         let (checkpoint, next_checkpoint_offset, target) = self.read_target().await?;
         let is_asked = self.context.options.keep_offsets;
-        let keeps_offsets = checkpoint.as_ref().map_or(is_asked, |it| it.keeps_offsets);
+        let if_new = self.context.keeps_offsets.get();
+        let keeps_offsets = checkpoint.as_ref().map_or(if_new, |it| it.keeps_offsets);
         let next_source = match &checkpoint {
             Some(_) if is_asked && !keeps_offsets => {
                 return Err(self.conflict("the copy was begun without --keep-offsets"));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::checkpoint_log::CheckpointLog;
 use crate::context::Context;
 use crate::{Cluster, Config, Error, ErrorKind, NewTopic, Result, Topic};
 
@@ -88,6 +89,23 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
         checkpoints: ensure(cluster, &companion).await?,
         max_message_bytes: limit.unwrap_or(LARGEST_MESSAGE_BYTES),
     })
+}
+
+/// Whether an earlier run has begun to copy a topic with its offsets.
+pub(crate) async fn keeps_offsets(context: &Context<'_>, source: &str) -> Result<bool> {
+    let cluster = context.target;
+    let name = checkpoint_topic(&format!("{}{source}", context.options.prefix));
+    let Some(checkpoints) = cluster.topic(&name).await? else {
+        return Ok(false);
+    };
+    for index in 0..checkpoints.partitions {
+        let partition = &checkpoints.partition(index);
+        let log = CheckpointLog { cluster, partition };
+        if let Some(last) = log.find(log.offsets().await?.rev()).await? {
+            return Ok(last.keeps_offsets);
+        }
+    }
+    Ok(false)
 }
 
 /// The error for a target topic that cannot take, or continue, the copy.
