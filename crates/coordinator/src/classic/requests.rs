@@ -53,7 +53,9 @@ fn sync(rebalance: &mut Rebalance<'_>, mut request: SyncGroup) -> Result<Answer,
     let (group, identity) = (rebalance.group(), &request.identity);
     group.member_in(identity, request.generation)?;
     let generation = &group.generation;
-    let differs = |said: Option<String>, own: &str| said.is_some_and(|said| said != own);
+    // A group that has just become classic again has no protocol yet.
+    let differs =
+        |said: Option<String>, own: &str| said.is_some_and(|said| !own.is_empty() && said != own);
     if differs(request.protocol_type, &generation.protocol_type)
         || differs(request.protocol, &generation.protocol)
     {

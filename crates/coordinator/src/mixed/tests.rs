@@ -218,8 +218,8 @@ impl Client {
             Next::Sync(members) => Action::Sync(SyncGroup {
                 identity: self.identity(),
                 generation: self.generation,
-                protocol_type: None,
-                protocol: None,
+                protocol_type: Some("consumer".to_owned()),
+                protocol: Some("sticky".to_owned()),
                 assignments: assign(members),
             }),
             Next::AwaitSync => Action::ResumeSync(self.identity(), self.generation),
@@ -344,6 +344,17 @@ proptest! {
     ) {
         come_and_go(if is_eager { Style::Eager } else { Style::Cooperative }, &steps);
     }
+}
+
+#[test]
+fn a_member_joins_again_if_the_group_becomes_classic_before_its_sync() {
+    let mut world = World::new(true);
+    let (mut leaving, mut staying) = (Client::new(1, Style::Kip848), Client::new(2, Style::Eager));
+    leaving.step(&mut world).unwrap();
+    staying.step(&mut world).unwrap();
+    world.leave(&leaving);
+    assert_eq!(staying.step(&mut world), Ok(()));
+    assert!(matches!(staying.next, Next::Join), "{staying:?}");
 }
 
 #[test]
