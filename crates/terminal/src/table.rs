@@ -5,6 +5,9 @@ use std::fmt::{self, Display};
 
 use crate::visible::visible_cell;
 
+/// A wider cell pushes the rest of its own row aside, and does not widen its column.
+const WIDEST_COLUMN: usize = 256;
+
 /// A table under construction. Each row has as many cells as there are headings.
 #[derive(Debug, Clone)]
 pub struct Table {
@@ -38,7 +41,8 @@ impl Display for Table {
         let mut widths: Vec<usize> = self.headings.iter().map(|heading| heading.len()).collect();
         for row in &self.rows {
             for (width, cell) in widths.iter_mut().zip(row) {
-                *width = (*width).max(cell.chars().count());
+                let chars = Some(cell.chars().count()).filter(|chars| *chars <= WIDEST_COLUMN);
+                *width = (*width).max(chars.unwrap_or(0));
             }
         }
         write_line(f, &widths, self.headings.iter().copied())?;
@@ -61,7 +65,7 @@ fn write_line<'a>(
             write!(f, "{:padding$}{cell}", "")?;
             padding = 0;
         }
-        padding += width - cell.chars().count() + 2;
+        padding += width.saturating_sub(cell.chars().count()) + 2;
     }
     writeln!(f)
 }
@@ -111,6 +115,14 @@ mod tests {
              flights  8            é\n\
              ä        12000000000\n"
         );
+    }
+
+    #[test]
+    fn one_huge_cell_does_not_pad_the_other_rows() {
+        let (mut table, huge) = (Table::new(["ID", "N"]), "x".repeat(4_096));
+        table.row([&huge, &1]);
+        table.row([&"abc", &2]);
+        assert_eq!(table.to_string(), format!("ID   N\n{huge}  1\nabc  2\n"));
     }
 
     #[test]
