@@ -157,6 +157,10 @@ pub(crate) fn missing_topic<'a>(
     known: impl IntoIterator<Item = &'a str>,
     remedy: &str,
 ) -> Failure {
+    if name == "__consumer_offsets" {
+        return Failure::new(what, "only Kafka's clients can read this topic")
+            .remedy("to see what groups have committed: highwater group describe GROUP");
+    }
     let failure = Failure::new(what, "there is no such topic");
     let near = near_names(name, known);
     let failure = if near.is_empty() {
@@ -278,5 +282,7 @@ mod tests {
             "error: cannot consume: there is no such topic\n  did you mean flights?\n  \
              create it: highwater topic create fligths"
         );
+        let reserved = unknown_topic("cannot consume", "__consumer_offsets", []).to_string();
+        assert!(reserved.ends_with("group describe GROUP"), "{reserved}");
     }
 }

@@ -92,7 +92,10 @@ impl fmt::Display for DecodeError {
             }
             Problem::UnknownApi(key) => write!(f, "no API has the key {key}"),
             Problem::UnsupportedVersion(api, version) => {
-                write!(f, "{api:?} has no version {version}")
+                write!(
+                    f,
+                    "{api:?} has no version {version} here: the client is too old, or too new"
+                )
             }
             Problem::Ends => write!(f, "{field}: the bytes end inside it"),
             Problem::Length { claimed, remaining } => {
