@@ -1,26 +1,27 @@
-"""Kafka Streams, Kafka Connect, Spark and Flink."""
+"""Kafka Streams, Quix Streams, Spark and Flink."""
 
-import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
-from http.client import HTTPConnection
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
 
-from harness.brokers import highwater_dev, write_properties
+from harness.brokers import Highwater, apache_kafka, highwater_dev, write_properties
 from harness.java import java
-from harness.processes import TIMEOUT_S, Process, free_address, run, wait_for
+from harness.processes import INSTALLED, SOURCES, Process, run, wait_for
 from harness.rdkafka import Client, values
-
-STRINGS = "org.apache.kafka.connect.storage.StringConverter"
 
 
 @pytest.fixture
 def bootstrap(tmp_path: Path) -> Iterator[str]:
     with highwater_dev(tmp_path) as address:
         yield address.replace("127.0.0.1", "localhost")
+
+
+def last_checkpoint(folder: Path) -> Path | None:
+    complete = sorted(folder.glob("*/chk-*/_metadata"), key=lambda file: file.stat().st_mtime)
+    return complete[-1].parent if complete else None
 
 
 @pytest.mark.parametrize("engine", ["spark", "flink"])
@@ -47,13 +48,71 @@ def test_flink_writes_exactly_once_across_kills(
         wait_for("copies", lambda: set(values(client.read("uppercase", settings))) == set(expected))
 
     for _ in range(3):
-        complete = sorted(checkpoints.glob("*/chk-*/_metadata"), key=lambda f: f.stat().st_mtime)
-        start = complete[-1].parent if complete else ""
+        start = last_checkpoint(checkpoints) or ""
         command = [*java("Uppercase", "flink"), bootstrap, checkpoints, start]
         with Process(tmp_path / "flink.log", *command):
             copy_more("read_committed")
             assert sorted(values(client.read("uppercase"))) == expected
             copy_more("read_uncommitted")
+
+
+def test_flink_goes_on_from_a_checkpoint_of_kafka_after_an_import(tmp_path: Path) -> None:
+    checkpoints = tmp_path / "checkpoints"
+    expected: list[str] = []
+
+    def add(client: Client) -> None:
+        texts = [f"event {len(expected) + number:03}" for number in range(20)]
+        # Kafka's markers leave a gap behind each.
+        client.transact("events", texts)
+        expected.extend(text.upper() for text in texts)
+
+    @contextmanager
+    def caught_up(bootstrap: str) -> Iterator[None]:
+        start, client = last_checkpoint(checkpoints) or "", Client(bootstrap)
+        command = [*java("Uppercase", "flink"), bootstrap, checkpoints, start]
+        with Process(tmp_path / "flink.log", *command):
+            wait_for("copies", lambda: set(values(client.read("uppercase"))) == set(expected))
+            assert sorted(values(client.read("uppercase"))) == expected
+            yield
+
+    with apache_kafka(tmp_path) as kafka, Highwater(tmp_path) as highwater:
+        source = Client(kafka)
+        for name in ("events", "uppercase"):
+            source.create_topic(2, name=name)
+        add(source)
+        with caught_up(kafka):
+            # The next checkpoint names no transaction of Kafka that is still to be committed.
+            with_transaction = last_checkpoint(checkpoints)
+            wait_for("a checkpoint", lambda: last_checkpoint(checkpoints) != with_transaction)
+        add(source)
+        highwater.cli(f"import --from kafka://{kafka} events uppercase --keep-offsets")
+        add(Client(highwater.bootstrap))
+        with caught_up(highwater.bootstrap):
+            assert len(Client(highwater.bootstrap).read("uppercase")) == 60
+
+
+def test_quix_restores_its_state_and_counts_exactly_once(
+    bootstrap: str, client: Client, tmp_path: Path
+) -> None:
+    source, sink = client.create_topic(2), client.create_topic()
+    python = INSTALLED / "quix/bin/python"
+
+    def count_to(total: int) -> None:
+        client.produce(source, ["a", "b"] * 5)
+        command = [
+            python,
+            SOURCES / "quix/count.py",
+            bootstrap,
+            source,
+            sink,
+            tmp_path / f"{total}",
+        ]
+        with Process(tmp_path / "quix.log", *command):
+            wait_for("the counts", lambda: len(client.read(sink)) >= 2 * total)
+
+    for total in (5, 10):
+        count_to(total)
+    assert sorted(map(int, values(client.read(sink)))) == sorted([*range(1, 11)] * 2)
 
 
 def test_streams_restores_its_state_from_the_changelog(
@@ -111,62 +170,3 @@ def test_the_smoke_test_of_streams_passes(
             start()
         verdict = driver.result()
         assert {"ALL-RECORDS-DELIVERED", "SUCCESS"} <= set(verdict.split()), verdict[-3000:]
-
-
-class ConnectWorker(Process):
-    def __init__(self, folder: Path, bootstrap: str, name: str) -> None:
-        self._address = free_address()
-        stores = ("config", "offset", "status")
-        config = write_properties(
-            folder / f"{name}.properties",
-            {
-                "bootstrap.servers": bootstrap,
-                "group.id": "connect",
-                "listeners": f"http://{self._address}",
-                "key.converter": STRINGS,
-                "value.converter": STRINGS,
-                "plugin.discovery": "service_load",
-                "scheduled.rebalance.max.delay.ms": 0,
-                **{f"{store}.storage.topic": f"connect-{store}" for store in stores},
-                **{f"{store}.storage.replication.factor": 1 for store in stores},
-            },
-        )
-        main = java("org.apache.kafka.connect.cli.ConnectDistributed", log_level="info")
-        super().__init__(folder / f"{name}.log", *main, config)
-
-    def wait_until_ready(self) -> None:
-        self.wait_for_output("Kafka Connect started")
-        self.wait_for_output("Finished starting connectors and tasks")
-
-    def add_connector(self, name: str, **config: str) -> None:
-        body = json.dumps({"connector.class": name, **config})
-
-        def accepted() -> bool:
-            with closing(HTTPConnection(self._address, timeout=TIMEOUT_S)) as rest:
-                headers = {"Content-Type": "application/json"}
-                rest.request("PUT", f"/connectors/{name}/config", body, headers)
-                return rest.getresponse().status in (200, 201)
-
-        wait_for(f"the worker to accept {name}", accepted)
-
-
-def test_connect_hands_its_connectors_to_another_worker(bootstrap: str, tmp_path: Path) -> None:
-    source, sink = tmp_path / "source.txt", tmp_path / "sink.txt"
-    sink.touch()
-
-    def copy(line: str) -> None:
-        with source.open("a") as file:
-            print(line, file=file)
-        wait_for(f"{line} in the sink", lambda: line in sink.read_text())
-
-    with ConnectWorker(tmp_path, bootstrap, "first") as first:
-        first.wait_until_ready()
-        first.add_connector("FileStreamSource", file=str(source), topic="lines")
-        first.add_connector("FileStreamSink", file=str(sink), topics="lines")
-        copy("one")
-        with ConnectWorker(tmp_path, bootstrap, "second") as second:
-            second.wait_until_ready()
-            copy("two")
-            first.stop()
-            copy("three")
-    assert sink.read_text().split() == ["one", "two", "three"]

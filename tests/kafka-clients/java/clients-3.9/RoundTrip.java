@@ -1,0 +1,1 @@
+../clients-2.0/RoundTrip.java
