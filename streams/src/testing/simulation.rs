@@ -316,6 +316,27 @@ mod tests {
     }
 
     #[test]
+    fn a_step_that_comes_back_is_warned_of_once() {
+        let mut stored = Default::default();
+        let warnings = [true, false, true, true].map(|counts| {
+            let app = App::new("app");
+            let events = app.stream(&Topic::<String, String>::text("in"));
+            events.to(&Topic::text("out"));
+            if counts {
+                events.count();
+            }
+            let driver = app.test();
+            let topics = driver.topics();
+            let plan = super::Plan::new("app", &driver.graph, &topics, &stored, driver.tolerance);
+            let mut plan = plan.unwrap();
+            stored = plan.succeed(&stored).unwrap();
+            let is_back = |warning: &&String| warning.starts_with("step `count` is back");
+            plan.warnings.iter().filter(is_back).count()
+        });
+        assert_eq!(warnings, [0, 0, 1, 0]);
+    }
+
+    #[test]
     fn in_a_backfill_an_input_waits_for_a_slower_one_while_that_advances() {
         let [fast, slow] = ["fast", "slow"].map(Topic::<String, String>::text);
         let app = App::new("app");
