@@ -202,6 +202,36 @@ fn a_standby_gets_later_topics_and_changed_configs() {
     }
 }
 
+#[test]
+fn a_standby_writes_its_lag_to_a_file() {
+    let (source, target) = (DevBroker::ephemeral(), DevBroker::ephemeral());
+    run(&source, "topic create orders");
+    produce(&source, "", 0..5);
+    let directory = tempfile::tempdir().unwrap();
+    let with_file = |name: &str| {
+        let mut command = import(&source, &target, "orders");
+        command.arg("--metrics-file");
+        command.arg(directory.path().join(name));
+        command
+    };
+    let mut nowhere = with_file("missing/lag.prom");
+    nowhere.arg("--follow");
+    assert_fails(nowhere, 1, "cannot write the metrics to");
+
+    let mut follower = Follower::start(with_file("lag.prom"));
+    follower.wait_until(|topic| topic["records"] == 5 && topic["lag"] == 0);
+    let page = std::fs::read_to_string(directory.path().join("lag.prom")).unwrap();
+    for sample in [
+        "records_total{topic=\"orders\"} 5",
+        "lag_offsets{topic=\"orders\"} 0",
+    ] {
+        assert!(
+            page.contains(&format!("\nhighwater_mirror_{sample}\n")),
+            "{page}"
+        );
+    }
+}
+
 fn copies_records_configs_and_groups(copy: Direction) {
     let (source, target) = (DevBroker::ephemeral(), DevBroker::ephemeral());
     run(

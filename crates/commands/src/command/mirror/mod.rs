@@ -1,8 +1,10 @@
 //! `highwater import` and `highwater export`: the same copy in two directions.
 
 mod kafka;
+mod metrics;
 mod report;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -91,6 +93,10 @@ struct CopyOptions {
     #[arg(short, long, value_name = "TIME", default_value = "5s", value_parser = parse_interval)]
     interval: Time,
 
+    /// Write the lag to this file too, in Prometheus' text format
+    #[arg(long, value_name = "FILE", requires = "follow")]
+    metrics_file: Option<PathBuf>,
+
     /// Stop retrying after a cluster has failed for this long [default: 2m; never with --follow]
     #[arg(long, value_name = "TIME")]
     timeout: Option<Time>,
@@ -144,6 +150,10 @@ impl CopyOptions {
         context: &CommandContext,
     ) -> Result<(), Failure> {
         let topics = self.select_topics(source, context).await?;
+        let metrics_file = self.metrics_file.as_deref();
+        if let Some(path) = metrics_file {
+            metrics::write(path, &[])?;
+        }
         let mut interrupts = Interrupts::listen()?;
         let report = Report::new(context, self.follow.then_some(self.interval.0));
         let on_event = |event: Event| report.event(event);
@@ -166,7 +176,7 @@ impl CopyOptions {
         };
         tokio::select! {
             () = copying => {}
-            failure = report.watch(&mirror) => return Err(failure),
+            failure = report.watch(&mirror, metrics_file) => return Err(failure),
             status = interrupts.next() => {
                 context.end_with(status);
                 report.note("stopped: the same command continues the copy");

@@ -1,6 +1,7 @@
 //! What `import` and `export` print: progress, lag, and the result.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use highwater_formats::Format;
@@ -8,7 +9,7 @@ use highwater_mirror::{Event, Mirror, TopicStatus};
 use highwater_terminal::{Progress, Table, counted};
 use serde::Serialize;
 
-use super::failure;
+use super::{failure, metrics};
 use crate::context::{CommandContext, print};
 use crate::failure::Failure;
 
@@ -56,10 +57,14 @@ impl<'a> Report<'a> {
     }
 
     /// Shows how far the copy is. Returns only if stdout cannot be written.
-    pub(super) async fn watch(&self, mirror: &Mirror<'_>) -> Failure {
+    pub(super) async fn watch(&self, mirror: &Mirror<'_>, metrics_file: Option<&Path>) -> Failure {
         loop {
             tokio::time::sleep(self.follow.unwrap_or(REDRAW_INTERVAL)).await;
             let topics = mirror.status();
+            // A full disk must not stop a standby.
+            if let Some(Err(failure)) = metrics_file.map(|path| metrics::write(path, &topics)) {
+                self.context.report(&failure);
+            }
             if self.follow.is_none() {
                 self.progress.draw(progress(&topics));
             } else if let Err(failure) = self.print_line(&topics) {
