@@ -123,6 +123,8 @@ pub enum LogSource {
         members: Members,
         /// The machine's state before the first entry.
         snapshot: Bytes,
+        /// The group's first leader gets a later term than this.
+        term: Term,
     },
 }
 

@@ -220,7 +220,13 @@ impl Hosted {
         self.current.load_full()
     }
 
-    /// Replaces the snapshot.
+    /// Drops all partitions, because the broker stops. Their topics go on elsewhere.
+    pub fn clear(&self) {
+        self.current.store(Arc::default());
+        self.leaderships.changed();
+    }
+
+    /// Replaces the snapshot. A topic that the new one lacks was deleted.
     pub fn store(&self, partitions: HostedPartitions) {
         let new = Arc::new(partitions);
         let old = self.current.swap(Arc::clone(&new));

@@ -268,6 +268,7 @@ impl ControllerStart<'_> {
                     },
                     members: Members::of_voters([FOUNDING_REPLICA]),
                     snapshot: Bytes::new(),
+                    term: highwater_storage::Term(0),
                 },
             },
         )

@@ -144,8 +144,7 @@ impl Node {
     pub async fn stop(self) {
         self.hand_over().await;
         self.tasks.stop().await;
-        self.hosted
-            .store(highwater_machines::HostedPartitions::default());
+        self.hosted.clear();
         let engine = self.engine;
         if let Err(error) = tokio::task::spawn_blocking(move || engine.stop()).await {
             warn!(%error, "the shards did not stop cleanly");

@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use highwater_cluster::ControllerClient;
+use highwater_cluster::peer::LeaderTable;
 use highwater_config::Config;
 use highwater_consensus::{
     self as raft, BuildMachine, FoundLog, GroupId, LogSource, Members, ReplicaId, ShardOperation,
@@ -27,7 +28,7 @@ use highwater_machines::{GroupMachine, Hosted};
 use highwater_net::health::Health;
 use highwater_partition::{self as partition, PartitionReplica, PartitionShared};
 use highwater_proto::BrokerId;
-use highwater_storage::{LogId, LogReader, LogSpec};
+use highwater_storage::{LogId, LogReader, LogSpec, Term};
 use highwater_topic::TopicConfig;
 use tokio::sync::watch;
 use tracing::{debug, error, info};
@@ -45,6 +46,7 @@ pub(super) struct Parts {
     pub(super) cluster: Arc<ClusterView>,
     pub(super) controller: ControllerClient,
     pub(super) hosted: Arc<Hosted>,
+    pub(super) leaders: Arc<LeaderTable>,
     pub(super) health: Arc<Health>,
     /// Logs found at startup that no replica uses yet.
     pub(super) recovered: BTreeMap<LogId, FoundLog>,
@@ -175,6 +177,10 @@ impl Reconciler {
 
     /// Applies the image. Returns whether every action succeeded.
     async fn follow(&mut self, image: &Arc<ClusterImage>) -> bool {
+        // One image can both delete a topic and create it again, and the table may not have it yet.
+        if let Some(last) = &self.last {
+            self.parts.leaders.note_deleted(last, image);
+        }
         let present = self.present(image);
         let mut plan = reconcile(self.last.as_deref(), image, self.me, &present);
         self.plan_spares(image, &mut plan);
@@ -353,6 +359,7 @@ impl Reconciler {
     ) -> impl Future<Output = Result<(Location, Running), (Location, raft::Error)>> + use<> {
         let StartReplica {
             location,
+            topic_name,
             founders,
             config,
             ..
@@ -371,6 +378,11 @@ impl Reconciler {
                 },
                 members: Members::of_voters(founders.iter().copied()),
                 snapshot: Bytes::new(),
+                // A replica that joins later must not unseat the leader.
+                term: match founders.contains(&location.replica) {
+                    true => self.parts.leaders.last_term_of_deleted(topic_name),
+                    false => Term(0),
+                },
             },
         };
         self.start_from(start, origin)
@@ -397,10 +409,11 @@ impl Reconciler {
         let coordinator = is_coordinator.then(Arc::<CoordinatorView>::default);
         let build = self.build(&shared, coordinator.clone());
         let shards = self.parts.shards.clone();
-        // A new group has no leader, so its first founder can campaign immediately.
-        let leads_first = matches!(origin, LogSource::New { .. })
-            && founders.len() > 1
-            && founders[0] == location.replica;
+        // A new group has no leader, so its first founder can campaign immediately. A sole one waits
+        // for a request, unless clients wait for a higher epoch before they send any.
+        let leads_first = matches!(origin, LogSource::New { term, .. }
+            if founders.len() > 1 || term > Term(0))
+            && founders.first() == Some(&location.replica);
         async move {
             let started = shards.perform(group, |answer| ShardOperation::Start {
                 group,

@@ -249,6 +249,7 @@ impl Running {
             cluster: Arc::clone(&self.cluster),
             controller: self.controller.clone(),
             hosted: Arc::clone(&self.hosted),
+            leaders: Arc::clone(self.peers.leaders()),
             health: Arc::clone(&health),
             recovered: found.map(|(id, log)| (id, FoundLog::new(log))).collect(),
         });

@@ -155,6 +155,7 @@ impl Process {
                 },
                 members: placed.first_members.clone(),
                 snapshot: Bytes::new(),
+                term: highwater_storage::Term(0),
             },
         };
         let (answer, answered) = oneshot::channel();

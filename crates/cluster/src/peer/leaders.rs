@@ -8,8 +8,11 @@ use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use highwater_consensus::{GroupId, Leadership, ReplicaId};
+use highwater_controller::ClusterImage;
 use highwater_partition::Leaderships;
 use highwater_storage::Term;
+
+use super::deleted_topics::DeletedTopics;
 
 /// Groups that the table may hold. More than any cluster has: beyond it announcements of unknown
 /// groups are dropped.
@@ -40,6 +43,7 @@ struct State {
     leaders: HashMap<GroupId, Leader>,
     /// The newest leadership of a local replica in each group, current or past.
     own: HashMap<GroupId, Leader>,
+    deleted: DeletedTopics,
 }
 
 impl LeaderTable {
@@ -77,6 +81,23 @@ impl LeaderTable {
             in_sync: leader.in_sync.to_vec(),
         })
         .collect()
+    }
+
+    /// Remembers the last terms of the topics that were deleted between two images.
+    pub fn note_deleted(&self, before: &ClusterImage, now: &ClusterImage) {
+        for topic in before.topics().filter(|it| now.topic(it.id).is_none()) {
+            let mut state = self.write();
+            let leaders = topic.partitions.iter();
+            let leaders = leaders.filter_map(|partition| state.leaders.get(&partition.group));
+            if let Some(term) = leaders.map(|leader| leader.term).max() {
+                state.deleted.note(&topic.name, term);
+            }
+        }
+    }
+
+    /// The highest term of any deleted topic with this name; 0 if none is remembered.
+    pub fn last_term_of_deleted(&self, name: &str) -> Term {
+        self.read().deleted.last_term(name)
     }
 
     /// Forgets deleted groups.

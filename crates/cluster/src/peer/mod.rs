@@ -24,6 +24,7 @@
 
 mod connection;
 mod counting;
+mod deleted_topics;
 mod describe;
 pub mod duplicates;
 mod endpoint;
@@ -68,7 +69,7 @@ use highwater_proto::internal::v1::{self, peer_service_server::PeerServiceServer
 use highwater_proto::{ApiError, BrokerId, Reason};
 use highwater_storage::mutex::lock;
 use incoming::Incoming;
-pub(crate) use leaders::LeaderTable;
+pub use leaders::LeaderTable;
 pub use listener::serve;
 use liveness::Liveness;
 use local_broker::Identity;

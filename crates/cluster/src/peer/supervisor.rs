@@ -102,6 +102,7 @@ impl Supervisor {
         let is_own = cluster_id.is_some_and(|id| self.shared.identity.enter(id));
         let gone = self.shared.routes.follow(&self.last, image, is_own);
         if !gone.is_empty() {
+            self.shared.leaders.note_deleted(&self.last, image);
             self.shared.leaders.forget(gone);
         }
         self.last = Arc::clone(image);

@@ -17,7 +17,7 @@ impl Group {
         if !raft.promotable() || !self.may_campaign() {
             return Err(Ignored::NotNow);
         }
-        if raft.term == 0 && !self.is_sole_voter() {
+        if raft.vote == 0 && raft.raft_log.last_index() == 0 && !self.is_sole_voter() {
             // The other founders may not have started yet, and then drop the request.
             self.clock.hurry(&mut self.node.raft, 0);
         }

@@ -5,7 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use highwater_storage::{
-    AppliedState, Damage, Log, LogId, LogReader, RaftIndex, RecoveredLog, Store, Term, Turn,
+    AppliedState, Damage, HardState, Log, LogId, LogReader, RaftIndex, RecoveredLog, Store, Term,
+    Turn,
 };
 
 use super::damage::resume;
@@ -242,13 +243,21 @@ fn open_log(
             spec,
             members,
             snapshot,
+            term,
         } => {
             let applied = AppliedState {
                 conf_state: members.encode()?,
                 snapshot,
                 ..AppliedState::default()
             };
-            let log = store.create_log(turn, LogId(replica.0), spec, applied.clone())?;
+            let mut log = store.create_log(turn, LogId(replica.0), spec, applied.clone())?;
+            if term > Term(0) {
+                let hard_state = HardState {
+                    term,
+                    ..HardState::default()
+                };
+                log.set_hard_state(turn, hard_state);
+            }
             Ok((log, applied, None))
         }
     }

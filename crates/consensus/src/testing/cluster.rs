@@ -199,6 +199,7 @@ impl Cluster {
                 outgoing: vec![],
             },
             snapshot: bytes::Bytes::new(),
+            term: highwater_storage::Term(0),
         };
         node.start(number, group, origin)?;
         self.step(number)

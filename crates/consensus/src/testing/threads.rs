@@ -64,6 +64,7 @@ fn start(store: Arc<Store>) -> (Shards<Words>, ShardThreads<Words>) {
             },
             members: Members::of_voters([replica]),
             snapshot: bytes::Bytes::new(),
+            term: highwater_storage::Term(0),
         };
         let operation = ShardOperation::Start {
             group: GroupId(group),
