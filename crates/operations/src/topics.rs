@@ -407,13 +407,15 @@ impl Topics {
         wait_deadline(Instant::now(), wait, caller.deadline())
     }
 
-    /// Waits until this broker has applied the image, as judged by `is_in`.
+    /// Waits until this broker has applied the image, as judged by `is_in`, and the others know it:
+    /// the client may ask any of them next.
     async fn wait_until(&self, deadline: Instant, is_in: impl FnMut(&Arc<ClusterImage>) -> bool) {
         let mut reconciled = self.reconciled.clone();
-        let waited = tokio::time::timeout_at(deadline, reconciled.wait_for(is_in)).await;
-        if waited.is_err() {
+        let waiting = tokio::time::timeout_at(deadline, reconciled.wait_for(is_in));
+        if waiting.await.is_err() {
             warn!("a change of topics is durable but not in force on this broker yet");
         }
+        self.controller.propagate(Some(deadline)).await;
     }
 
     /// Waits until this broker leads each partition of a topic that it should lead.
