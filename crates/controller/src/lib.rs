@@ -46,6 +46,7 @@ pub use logs::{ControllerLogs, DIRECTORY, is_controller_log};
 pub use machine::{
     AWAY_AFTER, ControllerMachine, Limits, PRODUCER_ID_BLOCK, default_replication_factor,
 };
+pub use name::OFFSETS_TOPIC;
 pub use partition::{Partition, Reassignment, Recovery, RemovedReplica, ReplicaAssignment};
 pub use registrations::Registrations;
 pub use replica::{ClusterView, ControllerReplica};

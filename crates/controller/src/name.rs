@@ -6,10 +6,12 @@ use super::error::Error;
 
 /// The topic whose partitions are the group coordinators.
 pub(super) const COORDINATOR_TOPIC: &str = "__consumer_groups";
+/// The name under which Kafka's clients read the commits of all groups.
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The broker's own topic, and Kafka's internal ones. Tools create others that begin with `__`.
 const RESERVED: [&str; 5] = [
     COORDINATOR_TOPIC,
-    "__consumer_offsets",
+    OFFSETS_TOPIC,
     "__transaction_state",
     "__cluster_metadata",
     "__share_group_state",

@@ -18,12 +18,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use all_commits::OFFSETS_TOPIC;
 use connections::MemberConnections;
 use highwater_cluster::api_error;
 use highwater_cluster::{Coordination, MemberOwners};
 use highwater_config::GroupsConfig;
 use highwater_controller::Feature;
+pub use highwater_controller::OFFSETS_TOPIC;
 use highwater_coordinator::{
     self as coordinator, Command, CommittedOffset, Dialect, FetchOffsets, GroupSummary,
     HeartbeatKind, Subscription,

@@ -116,15 +116,25 @@ impl Screening {
 
     /// Checks a batch that may have gaps, with all its records.
     pub(super) async fn check_with_gaps(&self, batch: Bytes) -> Result<CheckedBatch, ApiError> {
-        let permit = Arc::clone(&self.threads).acquire_owned().await;
         let (limits, most) = (self.limits.clone(), self.max_decompressed_bytes);
-        let checking = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            batch_intake::check_with_gaps(batch, &limits, most)
-        });
+        let checking = self.on_thread(move || batch_intake::check_with_gaps(batch, &limits, most));
         checking
             .await
-            .unwrap_or_else(|_| Err(highwater_cluster::unexpected()))
+            .unwrap_or_else(|| Err(highwater_cluster::unexpected()))
+    }
+
+    /// Does work that decompresses, on one of the threads for it. `None` after a panic.
+    async fn on_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        // The semaphore is never closed.
+        let permit = Arc::clone(&self.threads).acquire_owned().await;
+        let working = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            work()
+        });
+        working.await.ok()
     }
 
     /// The records whose timestamps the topic refuses; none if they are too many to list.
@@ -134,15 +144,13 @@ impl Screening {
         batch: Bytes,
         now_ms: i64,
     ) -> Box<[u64]> {
-        let permit = Arc::clone(&self.threads).acquire_owned().await;
         let most = self.max_decompressed_bytes;
-        let listing = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
+        let listing = self.on_thread(move || {
             let all = timestamps::out_of_bounds(&topic, batch, now_ms, most);
             all.take(MAX_LISTED_RECORDS + 1).collect::<Vec<_>>()
         });
         match listing.await {
-            Ok(all) if all.len() <= MAX_LISTED_RECORDS => all.into(),
+            Some(all) if all.len() <= MAX_LISTED_RECORDS => all.into(),
             _ => Box::default(),
         }
     }
@@ -160,11 +168,8 @@ impl Screening {
                 self.deliver(lanes, sending);
                 continue;
             }
-            // The semaphore is never closed.
-            let permit = Arc::clone(&self.threads).acquire_owned().await;
             let (limits, most) = (self.limits.clone(), self.max_decompressed_bytes);
-            let checking = tokio::task::spawn_blocking(move || {
-                let _permit = permit;
+            let checking = self.on_thread(move || {
                 let read = sending.checked.read(&limits, most);
                 let wanted = sending.topic.recompression;
                 let read = read.and_then(|()| sending.checked.recompress(wanted, most));
@@ -173,10 +178,10 @@ impl Screening {
                 (sending, checked)
             });
             match checking.await {
-                Ok((sending, Ok(()))) => self.deliver(lanes, sending),
-                Ok((sending, Err(error))) => sending.reply.answer(Err(error)),
+                Some((sending, Ok(()))) => self.deliver(lanes, sending),
+                Some((sending, Err(error))) => sending.reply.answer(Err(error)),
                 // Only a panic, which has been logged: the reply was dropped, and so answered.
-                Err(_) => {}
+                None => {}
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use highwater_controller::OFFSETS_TOPIC;
 use highwater_coordinator::{Command, CommittedOffset, Response};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_partition::PartitionRole;
@@ -9,9 +10,6 @@ use highwater_proto::{ApiError, PartitionIndex, Reason, TopicIdPartition};
 
 use super::Groups;
 use crate::coordinators::{LocalCoordinator, unexpected};
-
-/// Kafka's name for the topic of commits. Its partitions are the coordinators.
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// A coordinator that is led here, and whose commits its caller may read.
 pub struct CommitSource<'a> {
