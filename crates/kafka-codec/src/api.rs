@@ -86,11 +86,12 @@ macro_rules! apis {
 // is advertised if that is something else.
 //
 // librdkafka before 2.11 sends nothing compressed to a broker without Produce 0, and then uses the
-// highest version that both know. AddPartitionsToTxn 4 and later is for brokers only.
+// highest version that both know. AddPartitionsToTxn 4 and later is for brokers only. Burrow 1.2
+// sends ListOffsets 0 whatever the broker advertises.
 apis! {
     Produce = 0: 3..=13, 9, 0..=13;
     Fetch = 1: 4..=18, 12, 4..=17;
-    ListOffsets = 2: 1..=11, 6, 1..=10;
+    ListOffsets = 2: 0..=11, 6, 0..=10;
     Metadata = 3: 0..=13, 9;
     OffsetCommit = 8: 2..=10, 8, 2..=9;
     OffsetFetch = 9: 1..=10, 6, 1..=9;

@@ -285,6 +285,34 @@ fn lengths_that_the_frame_cannot_hold_are_refused_before_memory_is_taken() {
 }
 
 #[test]
+fn the_first_version_of_list_offsets_has_lists() {
+    let (one, topic) = (&[0, 0, 0, 1][..], &[0, 1, b't'][..]);
+    let (partition, latest, most) = (&[0, 0, 0, 3], &[0xff; 8], &[0, 0, 0, 2]);
+    let body = [&[0xff; 4], one, topic, one, partition, latest, most];
+    let request: ListOffsetsRequest = request(0, &body).expect("a request");
+    let wanted = &request.topics[0].partitions[0];
+    assert_eq!((wanted.timestamp, wanted.max_num_offsets), (-1, 2));
+
+    let found = ListOffsetsPartitionResponse {
+        partition_index: 3,
+        old_style_offsets: vec![9],
+        offset: 9,
+        ..Default::default()
+    };
+    let response = ListOffsetsResponse {
+        topics: vec![ListOffsetsTopicResponse {
+            name: "t".into(),
+            partitions: vec![found],
+        }],
+        ..Default::default()
+    };
+    let written = header(ApiKey::ListOffsets, 0).response(&response);
+    let (no_error, offset) = (&[0, 0], &9_i64.to_be_bytes());
+    let expected = frame(&[one, topic, one, partition, no_error, one, offset]);
+    assert_eq!(written.expect("a response").concat()[8..], expected);
+}
+
+#[test]
 fn a_request_takes_no_more_memory_than_its_budget() {
     let topics = [&1000_i32.to_be_bytes()[..], &[0; 2000]].concat();
     let header = header(ApiKey::Metadata, 1);

@@ -58,6 +58,10 @@ pub(super) async fn list(
         let partitions = topic.partitions.iter().zip(&mut found);
         let partitions = partitions.map(|(wanted, found)| ListOffsetsPartitionResponse {
             partition_index: wanted.partition_index,
+            old_style_offsets: Vec::from_iter(
+                (call.version == 0 && wanted.max_num_offsets > 0 && found.offset >= 0)
+                    .then_some(found.offset),
+            ),
             ..found
         });
         ListOffsetsTopicResponse {

@@ -267,6 +267,8 @@ fn both_codecs_mean_the_same() {
     };
     let unchecked: Vec<_> = only_ours
         .iter()
+        // Kafka 4 has dropped this version. The golden bytes hold it.
+        .filter(|known| **known != (ApiKey::ListOffsets, 0))
         .filter(|(api, version)| api.advertised().contains(version))
         .collect();
     assert!(

@@ -167,6 +167,7 @@ requests! {
         /// -1: the end; -2: the beginning; -3: the record with the largest timestamp; -4 and -5: of
         /// tiered storage.
         timestamp: i64,
+        max_num_offsets: i32 [0..=0] = 1,
     }
 }
 
@@ -182,8 +183,9 @@ responses! {
     ListOffsetsPartitionResponse {
         partition_index: i32,
         error_code: ErrorCode,
-        timestamp: i64 = -1,
-        offset: i64 = -1,
+        old_style_offsets: Vec<i64> [0..=0],
+        timestamp: i64 [1.., ignorable] = -1,
+        offset: i64 [1.., ignorable] = -1,
         leader_epoch: i32 [4.., ignorable] = -1,
     }
 }
