@@ -30,10 +30,10 @@ pub struct PasswordVerifier {
     /// Rounds of PBKDF2, 4096 to 16384.
     #[prost(uint32, tag = "3")]
     pub iterations: u32,
-    /// StoredKey. Empty in responses.
+    /// StoredKey. Empty in responses, unless `with_keys` asks for it.
     #[prost(bytes = "bytes", tag = "4")]
     pub stored_key: ::prost::bytes::Bytes,
-    /// ServerKey. Empty in responses.
+    /// ServerKey. Empty in responses, unless `with_keys` asks for it.
     #[prost(bytes = "bytes", tag = "5")]
     pub server_key: ::prost::bytes::Bytes,
     /// When a rotated password expires, in milliseconds since the Unix epoch. Set by the broker.
@@ -62,6 +62,9 @@ pub struct DescribeUsersRequest {
     /// Only this user.
     #[prost(string, optional, tag = "1")]
     pub name: ::core::option::Option<::prost::alloc::string::String>,
+    /// Include the keys of the verifiers, to copy the users to another cluster. Only for a logged-in administrator, and audited.
+    #[prost(bool, tag = "2")]
+    pub with_keys: bool,
 }
 /// Users.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8024,11 +8027,6 @@ pub struct ProduceStreamRequest {
     /// As in ProduceRequest, for the batches of this message.
     #[prost(bool, tag = "5")]
     pub override_owner: bool,
-    /// Whether a `record_batch` may take offsets without records: before any of its records, or
-    /// instead of all. Each takes a sequence number. A copy of a log keeps its offsets that way.
-    /// Needs feature level 4.
-    #[prost(bool, tag = "6")]
-    pub allow_gaps: bool,
 }
 /// A batch with the client's number for it.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -53,8 +53,26 @@ impl NewUser {
 impl Admin {
     /// All stored users, or the one with this name. Their verifiers have no keys.
     pub async fn users(&self, name: Option<&str>) -> Result<Vec<User>, Error> {
+        self.describe_users(name, false).await
+    }
+
+    /// All stored users with the keys of their verifiers, to copy them to another cluster. A broker
+    /// of version 0.1.1 leaves the keys out.
+    ///
+    /// # Errors
+    /// `CLUSTER_AUTHORIZATION_FAILED` unless the caller is logged in as an administrator.
+    pub async fn users_with_keys(&self) -> Result<Vec<User>, Error> {
+        self.describe_users(None, true).await
+    }
+
+    async fn describe_users(
+        &self,
+        name: Option<&str>,
+        with_keys: bool,
+    ) -> Result<Vec<User>, Error> {
         let request = v1::DescribeUsersRequest {
             name: name.map(str::to_owned),
+            with_keys,
         };
         let found = ask!(
             self,

@@ -22,11 +22,11 @@ impl AccessService for Access {
         request: Request<v1::DescribeUsersRequest>,
     ) -> Answer<v1::DescribeUsersResponse> {
         let (caller, request) = (caller(&request)?, request.into_inner());
-        let users = self
-            .0
-            .users(&caller, request.name.as_deref())
-            .await?
-            .encode();
+        let name = request.name.as_deref();
+        let users = match request.with_keys {
+            true => self.0.users_with_keys(&caller, name).await?.encode(),
+            false => self.0.users(&caller, name).await?.encode(),
+        };
         Ok(Response::new(v1::DescribeUsersResponse { users }))
     }
 

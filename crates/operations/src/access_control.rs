@@ -32,6 +32,12 @@ const NO_GROUPS: &str = "nobody is in a group on this broker, because that takes
 const NO_ADMINISTRATOR: &str = "this leaves the cluster without an administrator: to get one, run \
      `highwater user create NAME --admin --local DATA_DIR` on a broker's machine";
 
+/// The user with this name, or without one all users.
+fn named<'a>(policy: &'a Policy, name: Option<&'a str>) -> impl Iterator<Item = &'a User> {
+    let is_named = move |user: &&User| name.is_none_or(|name| user.name == name);
+    policy.users().filter(is_named)
+}
+
 /// The administration of users, access rules and quotas.
 #[derive(Clone)]
 pub struct AccessControl {
@@ -47,11 +53,29 @@ impl AccessControl {
     /// One user or all, without their keys and without expired passwords.
     pub async fn users(&self, caller: &Caller, name: Option<&str>) -> Result<Vec<User>, ApiError> {
         let policy = self.read(caller, Permission::Describe, name).await?;
-        let users = policy
-            .users()
-            .filter(|user| name.is_none_or(|name| user.name == name));
         let now_ms = self.clock.now_ms();
-        Ok(users.map(|user| user.redacted(now_ms)).collect())
+        Ok(named(&policy, name)
+            .map(|user| user.redacted(now_ms))
+            .collect())
+    }
+
+    /// The same with all verifiers and keys, for a copy in another cluster. Passwords can be
+    /// guessed from them, so only administrators get them, whatever rules and modes allow.
+    pub async fn users_with_keys(
+        &self,
+        caller: &Caller,
+        name: Option<&str>,
+    ) -> Result<Vec<User>, ApiError> {
+        let policy = self.read(caller, Permission::Alter, None).await?;
+        if !self.authorizer.is_admin(caller.login()) {
+            return Err(ApiError::new(
+                Reason::ClusterAuthorizationFailed,
+                "only an administrator may read the keys of passwords: log in as one",
+            ));
+        }
+        let audit = caller.change("keys_read", |event| event.with_some("user", name));
+        audit.routine().end(None);
+        Ok(named(&policy, name).cloned().collect())
     }
 
     /// The rules that a filter selects.

@@ -163,6 +163,10 @@ async fn a_user_without_rights_sees_itself_and_changes_only_its_own_password() {
         (1, 0, 0)
     );
     access.describe_users(about("bob")).await.unwrap_err();
+    let mut own_keys = about("ada");
+    own_keys.get_mut().with_keys = true;
+    let refused = access.describe_users(own_keys).await.unwrap_err();
+    assert_eq!(refused.code(), tonic::Code::PermissionDenied);
     let new = Verifier::from_password(Hash::Sha256, &"new".into(), b"salt", 4096);
     let set = UserAction::SetPassword {
         verifiers: vec![new],

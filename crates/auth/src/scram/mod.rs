@@ -132,9 +132,9 @@ pub struct Verifier {
     pub salt: Vec<u8>,
     /// The iteration count of PBKDF2.
     pub iterations: u32,
-    /// Checks the client's proof. Brokers never return it.
+    /// Checks the client's proof. Only administrators can read it.
     pub stored_key: Vec<u8>,
-    /// Makes the server's proof. Brokers never return it.
+    /// Makes the server's proof. Only administrators can read it.
     pub server_key: Vec<u8>,
     /// When a rotated password expires, in milliseconds since the Unix epoch.
     pub valid_until_ms: Option<i64>,
