@@ -63,17 +63,21 @@ impl Selection {
         &self,
         known: impl IntoIterator<Item = &'a str>,
     ) -> Result<Vec<&'a str>, Failure> {
-        let known = known.into_iter();
-        if !self.regex {
-            let wanted: HashSet<&str> = self.names.iter().map(String::as_str).collect();
-            return Ok(known.filter(|name| wanted.contains(name)).collect());
-        }
-        let expressions = self.expressions()?;
-        let is_match = |name: &&str| {
-            let mut expressions = expressions.iter();
-            expressions.any(|expression| expression.is_match(name))
+        let is_selected = self.matcher()?;
+        Ok(known.into_iter().filter(|name| is_selected(name)).collect())
+    }
+
+    /// Tells whether a name is selected.
+    pub(crate) fn matcher(&self) -> Result<impl Fn(&str) -> bool, Failure> {
+        let (expressions, names) = match self.regex {
+            true => (self.expressions()?, HashSet::new()),
+            false => (Vec::new(), self.names.iter().map(String::as_str).collect()),
         };
-        Ok(known.filter(is_match).collect())
+        Ok(
+            move |name: &str| {
+                names.contains(name) || expressions.iter().any(|it| it.is_match(name))
+            },
+        )
     }
 
     /// The given names that do not exist. Expressions may match nothing.

@@ -2,7 +2,9 @@
 //!
 //! ```text
 //! bytes  field                 all integers are big-endian
-//!  1     version               1, or 2 if each record keeps its offset
+//!  1     version               1; 2 if each record keeps its offset; 3 with the next two fields
+//! (1)    flags                 1: each record keeps its offset; 2: final
+//! (4)    round
 //!  8     offset                of this checkpoint in its own log
 //! 16     source topic id
 //! 16     target topic id
@@ -23,6 +25,10 @@ use crate::offset_map::{Anchor, OffsetMap};
 const VERSION: u8 = 1;
 /// Older programs must not continue such a copy: they would close its gaps.
 const KEEPS_OFFSETS: u8 = 2;
+/// Older programs must continue neither a finished copy nor the way back.
+const WITH_ROUND: u8 = 3;
+const FLAG_KEEPS_OFFSETS: u8 = 1;
+const FLAG_FINAL: u8 = 2;
 /// Sequence numbers wrap around here.
 const SEQUENCES: u64 = 1 << 31;
 
@@ -30,6 +36,11 @@ const SEQUENCES: u64 = 1 << 31;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
     pub(crate) keeps_offsets: bool,
+    /// The copy was finished. Its only anchor has the first source offset that was not copied, and
+    /// the offset at which the target's own records begin.
+    pub(crate) is_final: bool,
+    /// How often the direction has changed between the two topics.
+    pub(crate) round: u32,
     pub(crate) offset: u64,
     pub(crate) source_topic: TopicId,
     pub(crate) target_topic: TopicId,
@@ -50,11 +61,19 @@ impl Checkpoint {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = vec![if self.keeps_offsets {
-            KEEPS_OFFSETS
+        let mut out = Vec::new();
+        if self.is_final || self.round > 0 {
+            let flag = |is_set, flag| if is_set { flag } else { 0 };
+            out.put_u8(WITH_ROUND);
+            out.put_u8(
+                flag(self.keeps_offsets, FLAG_KEEPS_OFFSETS) | flag(self.is_final, FLAG_FINAL),
+            );
+            out.put_u32(self.round);
+        } else if self.keeps_offsets {
+            out.put_u8(KEEPS_OFFSETS);
         } else {
-            VERSION
-        }];
+            out.put_u8(VERSION);
+        }
         out.put_u64(self.offset);
         out.put_slice(self.source_topic.as_bytes());
         out.put_slice(self.target_topic.as_bytes());
@@ -70,12 +89,16 @@ impl Checkpoint {
 
     /// `None` if the bytes are not a checkpoint of this version.
     pub(crate) fn decode(mut bytes: &[u8]) -> Option<Self> {
-        let version = bytes
-            .try_get_u8()
-            .ok()
-            .filter(|it| [VERSION, KEEPS_OFFSETS].contains(it))?;
+        let (flags, round) = match bytes.try_get_u8().ok()? {
+            VERSION => (0, 0),
+            KEEPS_OFFSETS => (FLAG_KEEPS_OFFSETS, 0),
+            WITH_ROUND => (bytes.try_get_u8().ok()?, bytes.try_get_u32().ok()?),
+            _ => return None,
+        };
         Some(Self {
-            keeps_offsets: version == KEEPS_OFFSETS,
+            keeps_offsets: flags & FLAG_KEEPS_OFFSETS != 0,
+            is_final: flags & FLAG_FINAL != 0,
+            round,
             offset: bytes.try_get_u64().ok()?,
             source_topic: Uuid::from_u128(bytes.try_get_u128().ok()?).into(),
             target_topic: Uuid::from_u128(bytes.try_get_u128().ok()?).into(),
@@ -107,6 +130,8 @@ mod tests {
     fn checkpoint() -> Checkpoint {
         Checkpoint {
             keeps_offsets: false,
+            is_final: false,
+            round: 0,
             offset: 2,
             source_topic: Uuid::from_bytes([3; 16]).into(),
             target_topic: Uuid::from_bytes([4; 16]).into(),
@@ -129,6 +154,17 @@ mod tests {
         let golden = [&head[..], &long(7), &long(9), &long(8)].concat();
         assert_eq!(checkpoint().encode(), golden);
         assert_eq!(Checkpoint::decode(&golden), Some(checkpoint()));
+        for (start, is_final, round) in [(&[2][..], false, 0), (&[3, 3, 0, 0, 0, 4], true, 4)] {
+            let later = Checkpoint {
+                keeps_offsets: true,
+                is_final,
+                round,
+                ..checkpoint()
+            };
+            let golden = [start, &golden[1..]].concat();
+            assert_eq!(later.encode(), golden);
+            assert_eq!(Checkpoint::decode(&golden), Some(later));
+        }
     }
 
     #[test]

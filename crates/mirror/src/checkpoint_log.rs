@@ -14,7 +14,16 @@ use highwater_proto::batch::{BatchBuilder, Compression, NewRecord};
 use crate::checkpoint::Checkpoint;
 use crate::offset_map::Anchor;
 use crate::repack::find_record;
-use crate::{Cluster, Error, Partition, Result};
+use crate::{Cluster, Error, ErrorKind, Partition, Result, Topic};
+
+/// The target offset for a source offset.
+#[derive(Clone, Copy)]
+pub(crate) enum Found {
+    /// A checkpoint describes it.
+    Within(u64),
+    /// None does, and the next one begins here.
+    Before(u64),
+}
 
 pub(crate) struct CheckpointLog<'a> {
     pub(crate) cluster: &'a dyn Cluster,
@@ -63,11 +72,62 @@ impl CheckpointLog<'_> {
         Ok(None)
     }
 
+    /// The last checkpoint that counts, and the offset for the next one.
+    pub(crate) async fn last(&self) -> Result<(Option<Checkpoint>, u64)> {
+        let offsets = self.offsets().await?;
+        Ok((self.find(offsets.clone().rev()).await?, offsets.end))
+    }
+
+    /// The last checkpoint of the first partition that has one.
+    pub(crate) async fn any_last(
+        cluster: &dyn Cluster,
+        topic: &Topic,
+    ) -> Result<Option<Checkpoint>> {
+        for index in 0..topic.partitions {
+            let partition = &topic.partition(index);
+            if let (Some(last), _) = (CheckpointLog { cluster, partition }).last().await? {
+                return Ok(Some(last));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The newest checkpoint up to `last` that is not final, or else the oldest one.
+    pub(crate) async fn last_open(&self, last: &Checkpoint) -> Result<Checkpoint> {
+        let (start, mut found) = (self.offsets().await?.start, last.clone());
+        while found.is_final
+            && let Some(before) = self.find((start..found.offset).rev()).await?
+        {
+            found = before;
+        }
+        Ok(found)
+    }
+
+    /// Whether anything was appended at `offset`. It takes one request.
+    pub(crate) async fn has(&self, offset: u64) -> Result<bool> {
+        match self.cluster.fetch(self.partition, offset, 1).await {
+            Err(error) if error.kind == ErrorKind::OffsetOutOfRange => Ok(true),
+            fetched => Ok(fetched?.stable_end > offset),
+        }
+    }
+
     /// The target offset of the first record at or after `source`.
-    pub(crate) async fn translate(&self, last: &Checkpoint, source: u64) -> Result<u64> {
+    pub(crate) async fn translate(&self, last: &Checkpoint, source: u64) -> Result<Found> {
         let (before, after) = self.search(last, |first| first.source <= source).await?;
         let limit = after.map_or(u64::MAX, |next| next.target);
-        Ok(before.map_or(limit, |before| before.map.to_target(source).min(limit)))
+        Ok(match before.filter(|before| !before.is_final) {
+            Some(before) => Found::Within(before.map.to_target(source).min(limit)),
+            None => Found::Before(limit),
+        })
+    }
+
+    /// The source offset of the first copied record at or after `target`, or else where the copy
+    /// was finished.
+    pub(crate) async fn translate_back(&self, last: &Checkpoint, target: u64) -> Result<u64> {
+        let (before, after) = self.search(last, |first| first.target <= target).await?;
+        let limit = after.unwrap_or(last.map.first()).source;
+        let before = before.filter(|before| !before.is_final);
+        Ok(before.map_or(limit, |before| before.map.to_source(target).min(limit)))
     }
 
     /// Deletes the checkpoints that describe only records before the target offset `start`.

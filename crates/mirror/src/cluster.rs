@@ -1,13 +1,15 @@
 //! What a mirror needs from its source and its target.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use highwater_proto::batch::BatchHeader;
 use highwater_proto::{ProducerEpoch, ProducerId, TopicId, TopicPartition};
 
-use crate::{Error, ErrorKind, Result};
+use crate::{Access, Error, ErrorKind, Result};
 
 /// A cluster to copy from or to. Callers repeat what fails with a
 /// [transient](crate::ErrorKind::Transient) error.
@@ -55,6 +57,9 @@ pub trait Cluster {
 
     /// Sets offsets of a group without members.
     async fn commit(&self, group: &str, commits: &Commits) -> Result<()>;
+
+    /// Its access rules, quotas and users, as far as it tells them.
+    async fn access(&self) -> Result<Access>;
 }
 
 impl dyn Cluster + '_ {
@@ -68,6 +73,37 @@ impl dyn Cluster + '_ {
             Err(error) if error.kind == ErrorKind::OffsetOutOfRange => Ok(None),
             fetched => Ok(fetched?.batches.into_iter().next()),
         }
+    }
+
+    /// The header of the first batch that has committed records at or after `offset`.
+    pub(crate) async fn header_from(
+        &self,
+        partition: &Partition,
+        mut offset: u64,
+    ) -> Result<Option<BatchHeader>> {
+        loop {
+            let fetched = self.fetch_some(partition, offset, 1).await?;
+            for batch in &fetched.batches {
+                let header = BatchHeader::parse(batch)?;
+                if !header.control && header.record_count > 0 && header.next_offset().0 > offset {
+                    return Ok(Some(header));
+                }
+            }
+            if fetched.next_offset >= fetched.stable_end {
+                return Ok(None);
+            }
+            offset = fetched.next_offset;
+        }
+    }
+
+    /// The offsets from the first record at or after `offset` to the partition's end. Empty if only
+    /// markers and aborted records follow.
+    pub(crate) async fn rest(&self, partition: &Partition, offset: u64) -> Result<Range<u64>> {
+        let bounds = self.bounds(partition).await?;
+        let from = offset.max(bounds.start).min(bounds.stable_end);
+        let first = self.header_from(partition, from).await?;
+        let first = first.map_or(bounds.stable_end, |it| it.base_offset.0.max(from));
+        Ok(first..bounds.end.max(first))
     }
 
     /// Fetches, and treats an empty answer before the end as transient: Kafka throttles that way.

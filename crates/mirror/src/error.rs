@@ -28,6 +28,8 @@ pub enum ErrorKind {
     InvalidConfig,
     /// The group has members, so its offsets cannot be set from outside.
     GroupActive,
+    /// The copy was [finished](crate::Finish), so the target has its own producers.
+    Finished,
     /// Anything else that trying again does not fix.
     Permanent,
 }

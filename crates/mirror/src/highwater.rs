@@ -4,16 +4,18 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use highwater_client::access::{RuleFilter, User};
 use highwater_client::{Admin, Client, ConfigChanges, RawClient, StartOffset};
 use highwater_proto::{Offset, ProducerEpoch, ProducerId, Reason, v1};
 
 use crate::{
-    Bounds, Cluster, Commit, Commits, Config, Error, ErrorKind, Fetched, NewTopic, Partition,
-    Producer, Result, Topic,
+    Access, Bounds, Cluster, Commit, Commits, Config, Error, ErrorKind, Fetched, NewTopic,
+    Partition, Producer, Result, Topic,
 };
 
 /// A Highwater cluster as source or target. It needs no Kafka listener.
 pub struct HighwaterCluster {
+    client: Client,
     admin: Admin,
     raw: RawClient,
 }
@@ -22,9 +24,57 @@ impl HighwaterCluster {
     /// Shares the connections of `client`.
     pub fn new(client: &Client) -> Self {
         Self {
+            client: client.clone(),
             admin: client.admin(),
             raw: RawClient::new(client),
         }
+    }
+
+    pub(crate) fn admin(&self) -> &Admin {
+        &self.admin
+    }
+
+    /// The name of the user that is logged in.
+    pub(crate) async fn user(&self) -> Result<String> {
+        let principal = self.client.who_am_i().await?.principal;
+        Ok(principal
+            .strip_prefix("User:")
+            .unwrap_or(&principal)
+            .to_owned())
+    }
+
+    pub(crate) async fn access_with(&self, with_users: bool) -> Result<Access> {
+        let users = match with_users {
+            true => Some(self.users().await?),
+            false => None,
+        };
+        let rules = self.admin.rules(&RuleFilter::default()).await?;
+        let quotas = self.admin.quotas(None).await?.into_iter();
+        Ok(Access {
+            rules: Some(rules.into_iter().collect()),
+            quotas: quotas.map(|quota| (quota.entity, quota.limits)).collect(),
+            users,
+            left_out: Vec::new(),
+        })
+    }
+
+    async fn users(&self) -> Result<BTreeMap<String, User>> {
+        let users = self.admin.users_with_keys().await.map_err(|error| {
+            let remedy = "users are copied by an administrator of both clusters; rules and quotas \
+                          alone are copied from kafka://HOST:PORT";
+            match error.reason() {
+                Reason::ClusterAuthorizationFailed => Error::from(error).remedy(remedy),
+                _ => error.into(),
+            }
+        })?;
+        let mut verifiers = users.iter().flat_map(|user| &user.verifiers);
+        if verifiers.any(|verifier| verifier.stored_key.is_empty()) {
+            return Err(
+                Error::permanent("a broker is too old to tell its users' keys")
+                    .remedy("upgrade both clusters"),
+            );
+        }
+        Ok(users.into_iter().map(|it| (it.name.clone(), it)).collect())
     }
 }
 
@@ -159,6 +209,10 @@ impl Cluster for HighwaterCluster {
         };
         Ok(self.raw.commit_offsets(request).await?)
     }
+
+    async fn access(&self) -> Result<Access> {
+        self.access_with(true).await
+    }
 }
 
 fn to_message(partition: &Partition) -> v1::TopicPartition {
@@ -177,6 +231,7 @@ impl From<highwater_client::Error> for Error {
             Reason::InvalidConfig | Reason::Unsupported => ErrorKind::InvalidConfig,
             Reason::NonEmptyGroup | Reason::UnknownMemberId => ErrorKind::GroupActive,
             Reason::TopicAlreadyExists
+            | Reason::DuplicateResource
             | Reason::OutOfOrderSequenceNumber
             | Reason::DuplicateSequenceNumber
             | Reason::UnknownServerError => ErrorKind::Transient,

@@ -20,13 +20,18 @@
 //! The same checkpoints translate the offsets of consumer groups. With [`Options::keep_offsets`]
 //! the batches have the gaps of the source, and a checkpoint maps each offset to itself.
 //!
-//! Left out: access rules, quotas, producer ids, and the boundaries of transactions.
+//! [`Finish`] ends a copy. A mirror in the opposite direction then copies only what the target got
+//! from its own producers. [`AccessCopy`] copies access rules, quotas and users.
+//!
+//! Left out: producer ids, and the boundaries of transactions.
 
+mod access;
 mod checkpoint;
 mod checkpoint_log;
 mod cluster;
 mod context;
 mod error;
+mod finish;
 mod groups;
 mod highwater;
 mod kafka_client;
@@ -38,11 +43,14 @@ mod repack;
 mod retry;
 mod status;
 mod topic;
+mod way_back;
 
+pub use access::{Access, AccessCopy};
 pub use cluster::{
     Bounds, Cluster, Commit, Commits, Config, Fetched, NewTopic, Partition, Producer, Topic,
 };
 pub use error::{Error, ErrorKind, Result};
+pub use finish::{Ending, Finish};
 pub use highwater::HighwaterCluster;
 pub use kafka_client::{KafkaCluster, KafkaConfig, KafkaTls, Mechanism, Sasl};
 pub use mirror::Mirror;

@@ -1,13 +1,13 @@
 //! Runs the copies of topics, partitions and groups side by side.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Instant;
 
-use futures::StreamExt;
 use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryStreamExt};
 use tokio::time::sleep;
 
 use crate::context::Context;
@@ -15,6 +15,7 @@ use crate::groups::{GroupCopies, Partitions};
 use crate::partition::PartitionCopy;
 use crate::retry::Retry;
 use crate::topic::{self, Route};
+use crate::way_back::finished;
 use crate::{Cluster, Error, ErrorKind, Event, Options, Result, Topic, TopicStatus};
 
 const PARALLEL_LOOKS: usize = 16;
@@ -27,6 +28,8 @@ pub struct Mirror<'a> {
     groups: GroupCopies,
     /// When following: the last status of each topic that failed as a whole, and its time.
     failed: RefCell<Vec<(TopicStatus, Instant)>>,
+    /// Whether a topic that was followed has been finished.
+    has_finished: Cell<bool>,
     started_at: Instant,
 }
 
@@ -50,19 +53,20 @@ impl<'a> Mirror<'a> {
             partitions: RefCell::default(),
             groups: GroupCopies::default(),
             failed: RefCell::default(),
+            has_finished: Cell::new(false),
             started_at: Instant::now(),
         }
     }
 
     /// Copies the topics, then the offsets of their groups. With [`Options::follow`] it returns
-    /// only when all topics have failed. The future can be dropped at any time: a later run
-    /// continues the copy.
+    /// only when all topics have failed or were [finished](crate::Finish). The future can be
+    /// dropped at any time: a later run continues the copy.
     pub fn run<'b>(&'b self, topics: &'b [String]) -> LocalBoxFuture<'b, ()> {
         Box::pin(self.copy(topics, None))
     }
 
     /// As [`run`](Self::run). When following, it also takes up each later topic that `is_wanted`,
-    /// and so does not return.
+    /// and so returns only after a finish.
     pub fn run_matching<'b>(
         &'b self,
         topics: &'b [String],
@@ -84,11 +88,13 @@ impl<'a> Mirror<'a> {
             loop {
                 let copying = async {
                     copies.by_ref().collect::<()>().await;
-                    std::future::pending().await
+                    if !self.has_finished.get() {
+                        std::future::pending().await
+                    }
                 };
                 let new = tokio::select! {
                     new = self.wait_for_new_topics(&known, is_wanted) => new,
-                    never = copying => never,
+                    () = copying => return,
                 };
                 known.extend(new.iter().cloned());
                 copies.extend(new.into_iter().map(copy));
@@ -181,15 +187,23 @@ impl<'a> Mirror<'a> {
     }
 
     async fn copy_or_report(&self, name: String) {
-        if let Err(error) = self.copy_topic(&name).await {
-            if self.context.options.follow {
-                self.keep_last_status(&name);
-            }
-            // The name may belong to another topic now, whose offsets must not be translated.
-            self.partitions
-                .borrow_mut()
-                .retain(|partition, _| *partition.topic != *name);
-            self.context.fail(format!("topic \"{name}\""), error);
+        let Err(error) = self.copy_topic(&name).await else {
+            return;
+        };
+        let follows = self.context.options.follow;
+        let has_begun = self.status().iter().any(|status| status.topic == name);
+        let is_finished = error.kind == ErrorKind::Finished;
+        self.has_finished.update(|any| any || is_finished);
+        if follows && !is_finished {
+            self.keep_last_status(&name);
+        }
+        // The name may belong to another topic now, whose offsets must not be translated.
+        self.partitions
+            .borrow_mut()
+            .retain(|partition, _| *partition.topic != *name);
+        match follows && has_begun && is_finished {
+            true => self.context.note(format!("topic \"{name}\": {error}")),
+            false => self.context.fail(format!("topic \"{name}\""), error),
         }
     }
 
@@ -218,16 +232,34 @@ impl<'a> Mirror<'a> {
                 let mut partitions = self.partitions.borrow_mut();
                 partitions.insert(copy.source.name(), Rc::clone(&copy));
                 copies.push(async move {
-                    if let Err(error) = copy.run().await {
-                        context.fail(copy.source.to_string(), error);
+                    match copy.run().await {
+                        Err(error) if error.kind == ErrorKind::Finished => return Err(error),
+                        Err(error) => context.fail(copy.source.to_string(), error),
+                        Ok(()) => {}
                     }
+                    Ok(())
                 });
             }
             started = route.source.partitions;
             route = tokio::select! {
-                () = copies.by_ref().collect() => return Ok(()),
+                ended = copies.by_ref().try_collect() => return ended,
+                () = self.wait_for_finish(&route), if context.options.follow => return Err(finished()),
                 extended = self.wait_for_new_partitions(&route, &mut configs) => extended?,
             };
+        }
+    }
+
+    /// Asks only the target, and without a permit: the source may be gone for good.
+    async fn wait_for_finish(&self, route: &Route) {
+        let name = route.source.partition(0).name();
+        loop {
+            sleep(self.context.options.interval).await;
+            let first = self.partitions.borrow().get(&name).cloned();
+            if let Some(first) = first
+                && first.was_finished().await.unwrap_or(false)
+            {
+                return;
+            }
         }
     }
 

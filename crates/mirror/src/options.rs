@@ -12,6 +12,8 @@ pub struct Options {
     pub dry_run: bool,
     /// Gives each record its offset in the source. The target must be Highwater.
     pub keep_offsets: bool,
+    /// Continues a copy that was finished, if nothing else has written to the target.
+    pub resume: bool,
     /// Put before the name of each topic in the target.
     pub prefix: String,
     /// Replicas of the topics that are created; `None` for the target's default.

@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 use highwater_proto::batch::{BatchHeader, set_producer};
 
 use crate::checkpoint::Checkpoint;
-use crate::checkpoint_log::CheckpointLog;
+use crate::checkpoint_log::{CheckpointLog, Found};
 use crate::context::Context;
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::repack::{Batch, find_record, repack};
 use crate::retry::Backoff;
 use crate::topic::{Route, conflict};
+use crate::way_back::{Origin, finished};
 use crate::{Bounds, Error, ErrorKind, Partition, Result};
 
 const FETCH_BYTES: u32 = 4 << 20;
@@ -25,8 +26,10 @@ pub(crate) struct PartitionCopy<'a> {
     pub(crate) source: Partition,
     pub(crate) target: Partition,
     checkpoints: Partition,
-    /// False in a dry run that would have created the partitions in the target.
+    origins: Option<Partition>,
+    /// False in a dry run that would have created these partitions in the target.
     has_target: bool,
+    has_checkpoints: bool,
     max_message_bytes: usize,
     /// The last position that the target confirmed.
     position: RefCell<Option<Position>>,
@@ -48,6 +51,8 @@ struct Position {
     is_contested: bool,
     /// The first run decides this for all later ones.
     keeps_offsets: bool,
+    /// Set on the way back.
+    origin: Option<Rc<Origin>>,
 }
 
 impl Position {
@@ -72,7 +77,11 @@ impl<'a> PartitionCopy<'a> {
             source: route.source.partition(index),
             target: route.target.partition(index),
             checkpoints: route.checkpoints.partition(index),
-            has_target: index < route.target.partitions.min(route.checkpoints.partitions),
+            origins: (route.origins.as_ref())
+                .filter(|origins| index < origins.partitions)
+                .map(|origins| origins.partition(index)),
+            has_target: index < route.target.partitions,
+            has_checkpoints: index < route.checkpoints.partitions,
             max_message_bytes: route.max_message_bytes,
             position: RefCell::default(),
             source_end: Cell::default(),
@@ -93,14 +102,37 @@ impl<'a> PartitionCopy<'a> {
             return Ok(None);
         };
         let next = position.next;
-        let target = match &position.checkpoint {
+        let found = match &position.checkpoint {
+            Some(_) if source < next.source && !self.has_checkpoints => Found::Before(next.target),
             Some(last) if source < next.source => self.log().translate(last, source).await?,
-            _ => next.target,
+            _ => Found::Within(next.target),
+        };
+        let is_way_back = position.checkpoint.as_ref().is_some_and(|it| it.round > 0);
+        let target = match (&position.origin, found) {
+            // A group that has read all copies and nothing else also gets what was never copied.
+            (Some(origin), _) if source == origin.start() => {
+                origin.translate(&self.context, source).await?
+            }
+            (Some(origin), Found::Before(_)) if source < origin.start() => {
+                origin.translate(&self.context, source).await?
+            }
+            (None, Found::Before(_)) if is_way_back => return Ok(None),
+            (_, Found::Within(target) | Found::Before(target)) => target,
         };
         Ok(Some(Translation {
             target: target.min(next.target),
             is_final: source <= next.source && !position.must_skip(),
         }))
+    }
+
+    /// Whether the copy was finished after this run began.
+    pub(crate) async fn was_finished(&self) -> Result<bool> {
+        let position = self.position.borrow().clone();
+        let (Some(position), log) = (position, self.log()) else {
+            return Ok(false);
+        };
+        Ok(log.has(position.next_checkpoint_offset).await?
+            && log.last().await?.0.is_some_and(|last| last.is_final))
     }
 
     /// Copies up to the source's current end or, when following, until an error.
@@ -149,7 +181,16 @@ impl<'a> PartitionCopy<'a> {
         let asked_at = Instant::now();
         let source = self.context.source.bounds(&self.source).await?;
         self.source_end.set(source.stable_end);
-        let (checkpoint, next_checkpoint_offset, target) = self.read_target().await?;
+        let (mut checkpoint, mut next_checkpoint_offset, target) = self.read_target().await?;
+        let origins = self.origins.as_ref();
+        let origin = Origin::find(&self.context, origins, &self.source, &self.target).await?;
+        let (last, at) = (checkpoint.as_ref(), next_checkpoint_offset);
+        if let Some(opening) = self.opening(last, origin.as_ref(), target.end, at).await? {
+            if !self.context.options.dry_run {
+                self.log().append(&opening).await?;
+            }
+            (checkpoint, next_checkpoint_offset) = (Some(opening), at + 1);
+        }
         let is_asked = self.context.options.keep_offsets;
         let if_new = self.context.keeps_offsets.get();
         let keeps_offsets = checkpoint.as_ref().map_or(if_new, |it| it.keeps_offsets);
@@ -179,26 +220,59 @@ impl<'a> PartitionCopy<'a> {
             keeps_offsets,
             checkpoint: checkpoint.map(Rc::new),
             next_checkpoint_offset,
+            origin: origin.map(Rc::new),
         };
         self.publish(&position, asked_at);
         Ok((position, source))
     }
 
+    /// The checkpoint at `offset` that begins the way back or resumes a finished copy, if this run
+    /// does either. The target ends at `end`.
+    async fn opening(
+        &self,
+        last: Option<&Checkpoint>,
+        origin: Option<&Origin>,
+        end: u64,
+        offset: u64,
+    ) -> Result<Option<Checkpoint>> {
+        if let Some(origin) = origin
+            && origin.is_after(last)?
+        {
+            let opening = origin.opening(&self.context, &self.target, end, offset);
+            return opening.await.map(Some);
+        }
+        let Some(last) = last.filter(|last| last.is_final) else {
+            return Ok(None);
+        };
+        // A run that has resumed a copy does not resist the next finish.
+        if !self.context.options.resume || self.position.borrow().is_some() {
+            return Err(finished());
+        }
+        self.verify(last, end).await?;
+        Ok(Some(Checkpoint {
+            is_final: false,
+            offset,
+            ..last.clone()
+        }))
+    }
+
     /// The last checkpoint, the offset for the next one, and the target's bounds, as of one moment.
     async fn read_target(&self) -> Result<(Option<Checkpoint>, u64, Bounds)> {
-        if !self.has_target {
-            return Ok(Default::default());
+        let bounds = async || self.context.target.bounds(&self.target).await;
+        match (self.has_target, self.has_checkpoints) {
+            (false, _) => return Ok(Default::default()),
+            (true, false) => return Ok((None, 0, bounds().await?)),
+            (true, true) => {}
         }
         let log = self.log();
-        let offsets = log.offsets().await?;
-        let last = log.find(offsets.clone().rev()).await?;
-        let target = self.context.target.bounds(&self.target).await?;
-        if log.offsets().await?.end != offsets.end {
+        let (last, next_offset) = log.last().await?;
+        let target = bounds().await?;
+        if log.has(next_offset).await? {
             return Err(log.changed());
         }
         // If the target topic was deleted, the copy starts over.
         let last = last.filter(|last| last.target_topic == self.target.topic_id);
-        Ok((last, offsets.end, target))
+        Ok((last, next_offset, target))
     }
 
     /// Checks that the target's record before `end` is the one that `checkpoint` says, as far as
@@ -267,6 +341,10 @@ impl<'a> PartitionCopy<'a> {
             tokio::task::spawn_blocking(move || repack(fetched, next, limit, keeps)).await;
         let (batches, next_source) =
             repacked.map_err(|error| Error::permanent(error.to_string()))??;
+        // The copy may have been finished.
+        if !batches.is_empty() && self.log().has(position.next_checkpoint_offset).await? {
+            return Err(self.log().changed());
+        }
         for batch in batches {
             self.append(&mut position, &batch).await?;
             if keeps {
@@ -297,7 +375,7 @@ impl<'a> PartitionCopy<'a> {
     async fn append(&self, position: &mut Position, batch: &Batch) -> Result<()> {
         let mut checkpoint = match position.checkpoint.clone() {
             Some(last) if last.map.agrees_with(&batch.map, batch.end.target) => last,
-            _ => self.write_checkpoint(position, &batch.map).await?,
+            _ => self.write_checkpoint(position, &batch.map, false).await?,
         };
         match self.send(&checkpoint, batch).await {
             // The producer id has expired, so no batch with it can be stored any more.
@@ -305,8 +383,7 @@ impl<'a> PartitionCopy<'a> {
                 if self.context.target.bounds(&self.target).await?.end != position.next.target {
                     return Err(self.log().changed());
                 }
-                position.checkpoint = None;
-                checkpoint = self.write_checkpoint(position, &batch.map).await?;
+                checkpoint = self.write_checkpoint(position, &batch.map, true).await?;
                 self.send(&checkpoint, batch).await?;
             }
             sent => sent?,
@@ -319,13 +396,15 @@ impl<'a> PartitionCopy<'a> {
         Ok(())
     }
 
-    /// Stores `map` with the producer of the position's checkpoint, or else with a new one.
+    /// Stores `map` with the producer of the position's checkpoint, unless that `has_expired`.
     async fn write_checkpoint(
         &self,
         position: &mut Position,
         map: &OffsetMap,
+        has_expired: bool,
     ) -> Result<Rc<Checkpoint>> {
-        let (producer, producer_start) = match &position.checkpoint {
+        let last = position.checkpoint.as_ref();
+        let (producer, producer_start) = match last.filter(|_| !has_expired) {
             Some(last) => (last.producer, last.producer_start),
             None => (
                 self.context.target.new_producer().await?,
@@ -334,6 +413,8 @@ impl<'a> PartitionCopy<'a> {
         };
         let checkpoint = Rc::new(Checkpoint {
             keeps_offsets: position.keeps_offsets,
+            is_final: false,
+            round: last.map_or(0, |last| last.round),
             offset: position.next_checkpoint_offset,
             source_topic: self.source.topic_id,
             target_topic: self.target.topic_id,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::checkpoint_log::CheckpointLog;
 use crate::context::Context;
+use crate::way_back::{Origin, finished, unless_refused};
 use crate::{Cluster, Config, Error, ErrorKind, NewTopic, Result, Topic};
 
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
@@ -50,6 +51,8 @@ pub(crate) struct Route {
     pub(crate) source: Topic,
     pub(crate) target: Topic,
     pub(crate) checkpoints: Topic,
+    /// The source's own checkpoints, if it is a copy too.
+    pub(crate) origins: Option<Topic>,
     pub(crate) max_message_bytes: usize,
 }
 
@@ -74,8 +77,10 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
         configs: configs.into(),
         ..copy.clone()
     };
+    let origins = context.source.topic(&checkpoint_topic(&source.name)).await;
+    let origins = unless_refused(origins)?;
     match cluster.topic(&copy.name).await? {
-        Some(existing) => check_existing(cluster, source, &existing).await?,
+        Some(existing) => check_existing(context, source, origins.as_ref(), &existing).await?,
         None => copy.configs = target_configs(context, source, &copy).await?,
     }
     let target = ensure(cluster, &copy).await?;
@@ -87,6 +92,7 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
         source: source.clone(),
         target,
         checkpoints: ensure(cluster, &companion).await?,
+        origins,
         max_message_bytes: limit.unwrap_or(LARGEST_MESSAGE_BYTES),
     })
 }
@@ -98,14 +104,8 @@ pub(crate) async fn keeps_offsets(context: &Context<'_>, source: &str) -> Result
     let Some(checkpoints) = cluster.topic(&name).await? else {
         return Ok(false);
     };
-    for index in 0..checkpoints.partitions {
-        let partition = &checkpoints.partition(index);
-        let log = CheckpointLog { cluster, partition };
-        if let Some(last) = log.find(log.offsets().await?.rev()).await? {
-            return Ok(last.keeps_offsets);
-        }
-    }
-    Ok(false)
+    let any = CheckpointLog::any_last(cluster, &checkpoints).await?;
+    Ok(any.is_some_and(|last| last.keeps_offsets))
 }
 
 /// The error for a target topic that cannot take, or continue, the copy.
@@ -117,7 +117,7 @@ pub(crate) fn conflict(target: &str, problem: impl Into<String>) -> Error {
     ))
 }
 
-fn checkpoint_topic(target: &str) -> String {
+pub(crate) fn checkpoint_topic(target: &str) -> String {
     let name = format!("{CHECKPOINT_PREFIX}{target}");
     if name.len() <= MAX_NAME_CHARS {
         return name;
@@ -128,11 +128,31 @@ fn checkpoint_topic(target: &str) -> String {
 }
 
 /// Refuses an unsuitable topic before anything about it is changed.
-async fn check_existing(cluster: &dyn Cluster, source: &Topic, target: &Topic) -> Result<()> {
-    let name = &target.name;
+async fn check_existing(
+    context: &Context<'_>,
+    source: &Topic,
+    origins: Option<&Topic>,
+    target: &Topic,
+) -> Result<()> {
+    let (cluster, name) = (context.target, &target.name);
     if source.id == target.id && !source.id.0.is_nil() {
         return Err(Error::permanent("source and target are the same topic")
             .remedy("name another cluster, or copy under another name with --prefix"));
+    }
+    let checkpoints = cluster.topic(&checkpoint_topic(name)).await?;
+    let own = match &checkpoints {
+        Some(checkpoints) => CheckpointLog::any_last(cluster, checkpoints).await?,
+        None => None,
+    };
+    let own = own.filter(|own| own.target_topic == target.id);
+    let [from, to] = [source, target].map(|topic| topic.partition(0));
+    let origins = origins.map(|topic| topic.partition(0));
+    let turns = match Origin::find(context, origins.as_ref(), &from, &to).await? {
+        Some(origin) => origin.is_after(own.as_ref())?,
+        None => false,
+    };
+    if own.is_some_and(|own| own.is_final) && !turns && !context.options.resume {
+        return Err(finished());
     }
     if target.partitions > source.partitions {
         let problem = format!(
@@ -146,7 +166,7 @@ async fn check_existing(cluster: &dyn Cluster, source: &Topic, target: &Topic) -
         let remedy = format!("set {TIMESTAMP_TYPE}={CREATE_TIME} on it until the copy is complete");
         return Err(Error::permanent("the target topic would replace timestamps").remedy(remedy));
     }
-    if cluster.topic(&checkpoint_topic(name)).await?.is_none() {
+    if checkpoints.is_none() && !turns {
         for index in 0..target.partitions {
             let bounds = cluster.bounds(&target.partition(index)).await?;
             if bounds.start < bounds.end {

@@ -167,6 +167,10 @@ class Process:
 
         wait_for(f"{text!r} in {self._log}", printed)
 
+    def wait(self) -> int:
+        """Waits until it ends by itself, and returns its exit status."""
+        return self._child.wait(TIMEOUT_S)
+
     def stop(self) -> None:
         """Sends SIGTERM and waits for the end."""
         self._child.terminate()

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from harness.brokers import Highwater, apache_kafka
+from harness.java import tool
 from harness.rdkafka import Client, values
 
 
@@ -32,3 +33,23 @@ def test_committed_records_and_a_groups_position_are_copied(tmp_path: Path, comm
             highwater.cli(f"{command} kafka://{kafka} {topic}")
         assert content(target, topic) == content(source, topic)
         assert values(target.read(topic))[target.committed("readers")] == "second"
+
+
+def test_a_move_is_taken_back(tmp_path: Path) -> None:
+    with apache_kafka(tmp_path) as kafka, Highwater(tmp_path) as highwater:
+        old, new = Client(kafka), Client(highwater.bootstrap)
+        topic = old.create_topic()
+        old.transact(topic, ["first", "aborted", "second"])
+        limits = "producer_byte_rate=1000,request_percentage=50"
+        tool("ConfigCommand", kafka, f"--alter --user ada --add-config {limits}")
+        (ending,) = highwater.cli_json(f"import --from kafka://{kafka} {topic} --access --finish")
+        assert (ending["target_offset"], ending["missing"]) == (2, 0)
+        assert "producer_byte_rate" in highwater.cli("quota list --format json")
+        new.produce(topic, ["third", "fourth"])
+        new.commit("early", topic, 1)
+        new.commit("late", topic, 3)
+        highwater.cli(f"export --to kafka://{kafka} {topic} --finish")
+        records = old.read(topic)
+        assert values(records) == ["first", "second", "third", "fourth"]
+        offsets = [old.committed(group) for group in ("early", "late")]
+        assert offsets == [records[1].offset(), records[3].offset()]

@@ -32,7 +32,7 @@ pub enum Command {
     Diff(diff::Options),
     /// Create and alter topics to match their declarations in files
     Apply(apply::Options),
-    /// Copy topics and their groups' offsets from a Kafka cluster
+    /// Copy topics and their groups' offsets from Kafka or another Highwater cluster
     Import(mirror::ImportOptions),
     /// Copy topics and their groups' offsets to a Kafka cluster
     Export(mirror::ExportOptions),

@@ -1,5 +1,6 @@
 //! A cluster that speaks Kafka's protocol, from Kafka 2.4 on.
 
+mod access;
 mod brokers;
 mod committed;
 mod connection;
@@ -19,7 +20,7 @@ use self::brokers::Brokers;
 pub use self::sasl::{Mechanism, Sasl};
 pub use self::tls::KafkaTls;
 use crate::{
-    Bounds, Cluster, Commits, Config, Fetched, NewTopic, Partition, Producer, Result, Topic,
+    Access, Bounds, Cluster, Commits, Config, Fetched, NewTopic, Partition, Producer, Result, Topic,
 };
 
 /// How a Kafka cluster is reached.
@@ -114,5 +115,9 @@ impl Cluster for KafkaCluster {
 
     async fn commit(&self, group: &str, commits: &Commits) -> Result<()> {
         groups::commit(&self.brokers, group, commits).await
+    }
+
+    async fn access(&self) -> Result<Access> {
+        access::describe(&self.brokers).await
     }
 }

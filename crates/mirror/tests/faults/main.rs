@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod memory;
+mod way_back;
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -47,18 +48,7 @@ impl Pair {
 
     /// Returns the notes and errors.
     async fn run(&self) -> String {
-        let said = RefCell::new(String::new());
-        let report = |event| {
-            *said.borrow_mut() += &match event {
-                Event::Note(note) if note.starts_with("waiting") => return,
-                Event::Note(note) if note == "copying continues" => return,
-                Event::Note(note) => note,
-                Event::Failed { error, .. } => format!("error: {error}"),
-            }
-        };
-        let mirror = Mirror::new(&self.source, &self.target, options(), &report);
-        mirror.run(&[TOPIC.into()]).await;
-        said.take()
+        copy(&self.source, &self.target, options()).await
     }
 
     /// Ends a run at an append. Returns false if the run needs fewer appends.
@@ -87,11 +77,28 @@ impl Pair {
     }
 }
 
+/// Returns the notes and errors.
+async fn copy(source: &Memory, target: &Memory, options: Options) -> String {
+    let said = RefCell::new(String::new());
+    let report = |event| {
+        *said.borrow_mut() += &match event {
+            Event::Note(note) if note.starts_with("waiting") => return,
+            Event::Note(note) if note == "copying continues" => return,
+            Event::Note(note) => note,
+            Event::Failed { error, .. } => format!("error: {error}"),
+        }
+    };
+    let mirror = Mirror::new(source, target, options, &report);
+    mirror.run(&[TOPIC.into()]).await;
+    said.take()
+}
+
 fn options() -> Options {
     Options {
         follow: false,
         dry_run: false,
         keep_offsets: false,
+        resume: false,
         prefix: String::new(),
         replicas: None,
         configs: [].into(),

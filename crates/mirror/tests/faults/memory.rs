@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use bytes::Bytes;
 use highwater_mirror::{
-    Bounds, Cluster, Commits, Config, Error, ErrorKind, Fetched, NewTopic, Partition, Producer,
-    Result, Topic,
+    Access, Bounds, Cluster, Commits, Config, Error, ErrorKind, Fetched, NewTopic, Partition,
+    Producer, Result, Topic,
 };
 use highwater_proto::batch::{
     BatchBuilder, BatchHeader, Compression, NewRecord, Records, set_position,
@@ -41,6 +41,7 @@ pub(crate) struct Memory {
     pub(crate) groups: RefCell<BTreeMap<String, Commits>>,
     pub(crate) fault: Cell<Option<Fault>>,
     pub(crate) batches_per_fetch: Cell<usize>,
+    pub(crate) is_down: Cell<bool>,
     producers: Cell<i64>,
 }
 
@@ -101,6 +102,13 @@ impl Log {
         Ok(base)
     }
 
+    /// Stores the batch that was on its way.
+    pub(crate) fn deliver_delayed(&mut self) {
+        if let Some((_, late)) = self.delayed.take() {
+            drop(self.append(&late));
+        }
+    }
+
     fn deliver(&mut self, batch: &[u8]) -> Result<u64> {
         let delayed = self.delayed.take();
         if let Some((Fate::Overtakes, late)) = &delayed {
@@ -115,6 +123,14 @@ impl Log {
 }
 
 impl Memory {
+    async fn answer(&self) -> Result<()> {
+        tokio::task::yield_now().await;
+        match self.is_down.get() {
+            true => Err(Error::new(ErrorKind::Transient, "down")),
+            false => Ok(()),
+        }
+    }
+
     /// Creates the topic if it is missing.
     pub(crate) fn log(&self, topic: &str) -> RefMut<'_, Log> {
         RefMut::map(self.logs.borrow_mut(), |logs| {
@@ -158,7 +174,7 @@ impl Cluster for Memory {
     }
 
     async fn bounds(&self, partition: &Partition) -> Result<Bounds> {
-        tokio::task::yield_now().await;
+        self.answer().await?;
         let log = self.log(&partition.topic);
         Ok(Bounds {
             start: log.start,
@@ -168,7 +184,7 @@ impl Cluster for Memory {
     }
 
     async fn fetch(&self, partition: &Partition, offset: u64, _: u32) -> Result<Fetched> {
-        tokio::task::yield_now().await;
+        self.answer().await?;
         let log = self.log(&partition.topic);
         if !(log.start..=log.end).contains(&offset) {
             return Err(Error::new(ErrorKind::OffsetOutOfRange, "out of range"));
@@ -224,5 +240,9 @@ impl Cluster for Memory {
         let mut groups = self.groups.borrow_mut();
         groups.insert(group.into(), commits.clone());
         Ok(())
+    }
+
+    async fn access(&self) -> Result<Access> {
+        unreachable!("only records and offsets are copied")
     }
 }

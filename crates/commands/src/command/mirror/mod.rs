@@ -1,19 +1,24 @@
 //! `highwater import` and `highwater export`: the same copy in two directions.
 
+mod finish;
 mod kafka;
 mod metrics;
+mod other;
 mod report;
 
+use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use highwater_mirror::{
-    Cluster, Error, Event, Groups, HighwaterCluster, Mirror, is_internal_topic,
+    AccessCopy, Cluster, Error, ErrorKind, Event, Finish, Groups, HighwaterCluster, Mirror,
+    Options, is_internal_topic,
 };
 use highwater_terminal::{Time, near_names, parse_at_least_one};
 
-use self::kafka::{KafkaOptions, KafkaUrl};
+use self::kafka::KafkaOptions;
+use self::other::Other;
 use self::report::Report;
 use super::top::parse_interval;
 use crate::context::CommandContext;
@@ -28,14 +33,26 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Options of `highwater import`.
 #[derive(Debug, Args)]
 pub(crate) struct ImportOptions {
-    /// The Kafka cluster to copy from; separate brokers by commas
-    #[arg(long, value_name = "kafka://HOST:PORT")]
-    from: KafkaUrl,
+    /// The cluster to copy from: Kafka's brokers with commas, or profile:NAME for Highwater
+    #[arg(
+        long,
+        value_name = "kafka://HOST:PORT",
+        required_unless_present = "finish"
+    )]
+    from: Option<Other>,
 
     /// Give each record the offset that it has in the source, so that offsets which programs store
     /// elsewhere stay valid
     #[arg(long)]
     keep_offsets: bool,
+
+    /// Copy all access rules and quotas too and, from a profile, all users
+    #[arg(long, requires = "from", conflicts_with = "prefix")]
+    access: bool,
+
+    /// Remove the rules, quotas and users that the source does not have, except your own
+    #[arg(long, requires = "access")]
+    prune: bool,
 
     #[command(flatten)]
     copy: CopyOptions,
@@ -44,9 +61,9 @@ pub(crate) struct ImportOptions {
 /// Options of `highwater export`.
 #[derive(Debug, Args)]
 pub(crate) struct ExportOptions {
-    /// The Kafka cluster to copy to; separate brokers by commas
+    /// The cluster to copy to: Kafka's brokers with commas, or profile:NAME for Highwater
     #[arg(long, value_name = "kafka://HOST:PORT")]
-    to: KafkaUrl,
+    to: Other,
 
     #[command(flatten)]
     copy: CopyOptions,
@@ -68,6 +85,15 @@ struct CopyOptions {
     /// Keep copying records and group offsets, and print the lag
     #[arg(short, long)]
     follow: bool,
+
+    /// Copy the rest, end the copy wherever it runs, and show what is missing. After the loss of
+    /// the source, import without --from
+    #[arg(long, conflicts_with_all = ["follow", "dry_run"])]
+    finish: bool,
+
+    /// Continue a copy that was finished; nothing else may have written to the target
+    #[arg(long)]
+    resume: bool,
 
     /// Copy the offsets of this group only; may be repeated [default: all groups]
     #[arg(short, long = "group", value_name = "GROUP")]
@@ -113,7 +139,7 @@ struct CopyOptions {
     kafka: KafkaOptions,
 }
 
-/// Copies from Kafka to Highwater.
+/// Copies from another cluster to Highwater.
 pub(crate) async fn import(
     options: ImportOptions,
     context: &CommandContext,
@@ -122,85 +148,170 @@ pub(crate) async fn import(
     let ImportOptions {
         from,
         keep_offsets,
+        access,
+        prune,
         copy,
     } = options;
-    let kafka = copy.kafka.connect(from, WHAT, context).await?;
+    let source =
+        match from {
+            Some(from) => Some(from.connect(&copy.kafka, WHAT, context).await.map_err(
+                |failure| match copy.finish {
+                    true => failure.remedy("if the source is lost, leave out --from"),
+                    false => failure,
+                },
+            )?),
+            None => None,
+        };
     let highwater = HighwaterCluster::new(&context.connect(WHAT).await?);
-    copy.run(&kafka, &highwater, keep_offsets, context).await
+    let sides = Sides {
+        source: source.as_deref(),
+        target: &highwater,
+        access: access.then_some((&highwater, prune)),
+    };
+    copy.run(&sides, copy.mirror_options(keep_offsets), context)
+        .await
 }
 
-/// Copies from Highwater to Kafka.
+/// Copies from Highwater to another cluster.
 pub(crate) async fn export(
     options: ExportOptions,
     context: &CommandContext,
 ) -> Result<(), Failure> {
     const WHAT: &str = "cannot export";
     let ExportOptions { to, copy } = options;
-    let kafka = copy.kafka.connect(to, WHAT, context).await?;
+    let target = to.connect(&copy.kafka, WHAT, context).await?;
     let highwater = HighwaterCluster::new(&context.connect(WHAT).await?);
-    copy.run(&highwater, &kafka, false, context).await
+    let sides = Sides {
+        source: Some(&highwater),
+        target: &*target,
+        access: None,
+    };
+    copy.run(&sides, copy.mirror_options(false), context).await
+}
+
+/// The clusters of a copy.
+struct Sides<'a> {
+    /// `None` to finish a copy whose source is lost.
+    source: Option<&'a dyn Cluster>,
+    target: &'a dyn Cluster,
+    /// With `--access`: the target, and whether it is pruned.
+    access: Option<(&'a HighwaterCluster, bool)>,
 }
 
 impl CopyOptions {
     async fn run(
         &self,
-        source: &dyn Cluster,
-        target: &dyn Cluster,
-        keep_offsets: bool,
+        sides: &Sides<'_>,
+        options: Options,
         context: &CommandContext,
     ) -> Result<(), Failure> {
-        let topics = self.select_topics(source, context).await?;
+        let report = Report::new(context, self.follow.then_some(self.interval.0));
+        let is_complete = Cell::new(true);
+        let on_event = |event: Event| match &event {
+            Event::Failed { error, .. } if self.finish && error.kind == ErrorKind::Finished => {}
+            Event::Failed { .. } => {
+                is_complete.set(false);
+                report.event(event);
+            }
+            Event::Note(_) => report.event(event),
+        };
+        let finish = Finish::new(sides.source, sides.target, &options, &on_event);
+        let Some(source) = sides.source else {
+            let names = finish.copied_topics().await;
+            let names = names.map_err(|error| failure("cannot list the target's topics", error))?;
+            let topics = self.select_topics(&names, "the target has no such copy", context)?;
+            return finish::run(&finish, &topics, context).await;
+        };
+        let names = source.topic_names().await;
+        let names = names.map_err(|error| failure("cannot list the source's topics", error))?;
+        let why = "the source has no such topic, or hides it from this user";
+        let topics = self.select_topics(&names, why, context)?;
+        let mirror = Mirror::new(source, sides.target, options.clone(), &on_event);
+        let access = (sides.access)
+            .map(|(target, prunes)| AccessCopy::new(source, target, &options, prunes, &on_event));
+        let has_ended = self
+            .copy(&mirror, access, &topics, &report, context)
+            .await?;
+        if !self.finish || !has_ended {
+            return report.finish(mirror.status());
+        }
+        if !is_complete.get() {
+            report.finish(mirror.status())?;
+            return Err(
+                Failure::new("cannot finish the copy", "a part of it has failed").remedy(
+                    "mend that, or finish with what is there: import --finish without --from",
+                ),
+            );
+        }
+        report.end_progress();
+        note_left_out(&names, &topics, sides, context);
+        finish::run(&finish, &topics, context).await
+    }
+
+    /// Returns false if the user stopped it.
+    async fn copy(
+        &self,
+        mirror: &Mirror<'_>,
+        access: Option<AccessCopy<'_>>,
+        topics: &[String],
+        report: &Report<'_>,
+        context: &CommandContext,
+    ) -> Result<bool, Failure> {
         let metrics_file = self.metrics_file.as_deref();
         if let Some(path) = metrics_file {
             metrics::write(path, &[])?;
         }
         let mut interrupts = Interrupts::listen()?;
-        let report = Report::new(context, self.follow.then_some(self.interval.0));
-        let on_event = |event: Event| report.event(event);
-        let mirror = Mirror::new(source, target, self.mirror_options(keep_offsets), &on_event);
         let selection = self.selection();
+        let is_selected = selection.matcher()?;
         // A copy within one cluster must not copy its own copies.
         let is_copy = |name: &str| {
             self.prefix
                 .as_ref()
                 .is_some_and(|it| !it.is_empty() && name.starts_with(it))
         };
-        let is_wanted = |name: &str| {
-            !is_internal_topic(name)
-                && !is_copy(name)
-                && selection.select([name]).is_ok_and(|it| !it.is_empty())
+        let is_wanted =
+            |name: &str| !is_internal_topic(name) && !is_copy(name) && is_selected(name);
+        let records = match self.regex {
+            true => mirror.run_matching(topics, &is_wanted),
+            false => mirror.run(topics),
         };
-        let copying = match self.regex {
-            true => mirror.run_matching(&topics, &is_wanted),
-            false => mirror.run(&topics),
+        let copying = async {
+            match &access {
+                Some(access) if self.follow => tokio::select! {
+                    () = records => {}
+                    () = access.run() => {}
+                },
+                Some(access) => drop(tokio::join!(records, access.run())),
+                None => records.await,
+            }
         };
         tokio::select! {
             () = copying => {}
-            failure = report.watch(&mirror, metrics_file) => return Err(failure),
+            failure = report.watch(mirror, metrics_file) => return Err(failure),
             status = interrupts.next() => {
                 context.end_with(status);
                 report.note("stopped: the same command continues the copy");
+                return Ok(false);
             }
         }
         if self.dry_run {
             report.note("dry run: nothing was changed");
         }
-        report.finish(mirror.status())
+        Ok(true)
     }
 
-    /// The selected topics that the source has. Reports the others.
-    async fn select_topics(
+    /// The selected topics among `names`. Reports the others, and `why` they are not there.
+    fn select_topics(
         &self,
-        source: &dyn Cluster,
+        names: &[String],
+        why: &str,
         context: &CommandContext,
     ) -> Result<Vec<String>, Failure> {
-        let names = source.topic_names().await;
-        let names = names.map_err(|error| failure("cannot list the source's topics", error))?;
         let mut known: Vec<_> = names.iter().map(String::as_str).collect();
         known.retain(|name| !(self.regex && is_internal_topic(name)));
         let selection = self.selection();
         for name in selection.unknown(&known) {
-            let why = "the source has no such topic, or hides it from this user";
             let failure = Failure::new(format!("cannot copy topic \"{name}\""), why);
             context.report(&match &near_names(name, known.iter().copied())[..] {
                 [] => failure,
@@ -223,12 +334,13 @@ impl CopyOptions {
         }
     }
 
-    fn mirror_options(&self, keep_offsets: bool) -> highwater_mirror::Options {
+    fn mirror_options(&self, keep_offsets: bool) -> Options {
         let default_timeout = (!self.follow).then_some(DEFAULT_TIMEOUT);
-        highwater_mirror::Options {
+        Options {
             follow: self.follow,
             dry_run: self.dry_run,
             keep_offsets,
+            resume: self.resume,
             prefix: self.prefix.clone().unwrap_or_default(),
             replicas: self.replicas,
             configs: self.configs.iter().cloned().collect(),
@@ -241,6 +353,24 @@ impl CopyOptions {
             timeout: self.timeout.map(|time| time.0).or(default_timeout),
             parallel: self.parallel as usize,
         }
+    }
+}
+
+/// Names what the source has beside the `copied` topics.
+fn note_left_out(all: &[String], copied: &[String], sides: &Sides<'_>, context: &CommandContext) {
+    let copied = std::collections::HashSet::<_>::from_iter(copied);
+    let others = all
+        .iter()
+        .filter(|name| !is_internal_topic(name) && !copied.contains(name));
+    let others = Vec::from_iter(others.map(String::as_str));
+    if !others.is_empty() {
+        context.note(&format!(
+            "topics that were not selected: {}",
+            others.join(", ")
+        ));
+    }
+    if sides.access.is_none() {
+        context.note("this command copied no access rules, quotas or users; import --access does");
     }
 }
 

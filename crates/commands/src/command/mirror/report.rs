@@ -73,8 +73,12 @@ impl<'a> Report<'a> {
         }
     }
 
-    pub(super) fn finish(&self, topics: Vec<TopicStatus>) -> Result<(), Failure> {
+    pub(super) fn end_progress(&self) {
         self.progress.finish();
+    }
+
+    pub(super) fn finish(&self, topics: Vec<TopicStatus>) -> Result<(), Failure> {
+        self.end_progress();
         if self.follow.is_some() && self.context.format == Format::Json {
             return self.print_line(&topics);
         }

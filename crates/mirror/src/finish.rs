@@ -1,0 +1,231 @@
+//! Ends a copy, so that the target can get producers of its own. It needs only the target.
+//!
+//! Each partition gets a final checkpoint. Runs look at the checkpoints before they append, and stop
+//! when they see it.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use highwater_proto::TopicId;
+
+use crate::checkpoint::Checkpoint;
+use crate::checkpoint_log::CheckpointLog;
+use crate::offset_map::{Anchor, OffsetMap};
+use crate::retry::Retry;
+use crate::topic::{checkpoint_topic, is_internal_topic};
+use crate::{Bounds, Cluster, Error, Event, Options, Partition, Result, Topic};
+
+/// How long batches that were on their way may take to arrive.
+const SETTLING: Duration = Duration::from_secs(1);
+
+/// Where the copy of a partition ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ending {
+    /// The topic's name in the source.
+    pub topic: String,
+    /// The partition's number.
+    pub partition: u32,
+    /// The source's records from this offset on were not copied.
+    pub source_offset: u64,
+    /// The target's own records begin here.
+    pub target_offset: u64,
+    /// The newest timestamp in the last batch that was copied, if the target still has it.
+    pub last_timestamp_ms: Option<i64>,
+    /// Source offsets that were not copied, gaps included. `None` if the source was not asked.
+    pub missing: Option<u64>,
+}
+
+/// Finishes the copies of topics.
+pub struct Finish<'a> {
+    source: Option<&'a dyn Cluster>,
+    target: &'a dyn Cluster,
+    options: &'a Options,
+    retry: Retry<'a>,
+}
+
+/// The topics of one copy in the target.
+struct Copied<'a> {
+    name: &'a str,
+    target: Topic,
+    checkpoints: Topic,
+    /// The id of the source topic and whether offsets are kept, for partitions without a checkpoint.
+    source_topic: TopicId,
+    keeps_offsets: bool,
+}
+
+impl<'a> Finish<'a> {
+    /// With a `source`, it also measures what was not copied. It tells `report` of outages.
+    pub fn new(
+        source: Option<&'a dyn Cluster>,
+        target: &'a dyn Cluster,
+        options: &'a Options,
+        report: &'a dyn Fn(Event),
+    ) -> Self {
+        let retry = Retry::new(options, report);
+        Self {
+            source,
+            target,
+            options,
+            retry,
+        }
+    }
+
+    /// The topics of which the target has a copy, by their names in the source.
+    ///
+    /// # Errors
+    /// The target cannot list its topics.
+    pub async fn copied_topics(&self) -> Result<Vec<String>> {
+        let names = self.retry.run(async || self.target.topic_names().await);
+        let names = std::collections::BTreeSet::from_iter(names.await?);
+        let copies = names
+            .iter()
+            .filter(|name| !is_internal_topic(name) && names.contains(&checkpoint_topic(name)));
+        let copies = copies.filter_map(|name| name.strip_prefix(&self.options.prefix));
+        Ok(copies.map(str::to_owned).collect())
+    }
+
+    /// Finishes the copy of the source's topic `name`. Repeating it changes nothing.
+    ///
+    /// # Errors
+    /// The target has no such copy, or a cluster fails.
+    pub async fn topic(&self, name: &str) -> Result<Vec<Ending>> {
+        let copied = &self.retry.run(async || self.find(name).await).await?;
+        let partitions = 0..copied.target.partitions.min(copied.checkpoints.partitions);
+        let close = async |index| {
+            let close = async || self.close(copied, index).await;
+            self.retry.run(close).await
+        };
+        try_join_all(partitions.clone().map(close)).await?;
+        tokio::time::sleep(SETTLING.min(self.options.interval)).await;
+        let end = async |index| {
+            let at = close(index).await?;
+            let measure = async || self.measure(copied, index, at).await;
+            self.retry.run(measure).await
+        };
+        try_join_all(partitions.map(end)).await
+    }
+
+    async fn find<'b>(&self, name: &'b str) -> Result<Copied<'b>> {
+        let copy = format!("{}{name}", self.options.prefix);
+        let target = self.target.topic(&copy).await?;
+        let checkpoints = self.target.topic(&checkpoint_topic(&copy)).await?;
+        let (target, checkpoints) = target
+            .zip(checkpoints)
+            .ok_or_else(|| Error::permanent("the target has no copy of it"))?;
+        let any = CheckpointLog::any_last(self.target, &checkpoints).await?;
+        let any = any.filter(|any| any.target_topic == target.id);
+        let source_topic = match (&any, self.source) {
+            (Some(any), _) => Some(any.source_topic),
+            (None, Some(source)) => source.topic(name).await?.map(|topic| topic.id),
+            (None, None) => None,
+        };
+        Ok(Copied {
+            name,
+            target,
+            checkpoints,
+            source_topic: source_topic.unwrap_or_default(),
+            keeps_offsets: any.map_or(self.options.keep_offsets, |any| any.keeps_offsets),
+        })
+    }
+
+    /// Writes the final checkpoint, or a new one if copies arrived after it. Returns its anchor.
+    async fn close(&self, copied: &Copied<'_>, index: u32) -> Result<Anchor> {
+        let (cluster, partition) = (self.target, &copied.checkpoints.partition(index));
+        let log = CheckpointLog { cluster, partition };
+        let target = &copied.target.partition(index);
+        let (last, offset) = log.last().await?;
+        let bounds = cluster.bounds(target).await?;
+        let last = match last.filter(|last| last.target_topic == target.topic_id) {
+            Some(last) => last,
+            None => self.blank(copied, bounds).await?,
+        };
+        let first = last.map.first();
+        let from = first.target.max(bounds.start);
+        let (end, map) = match self.end_of_copies(target, &last, from, bounds).await? {
+            None if last.is_final => return Ok(first),
+            // The batch that arrived late is described by the checkpoint before the final ones.
+            Some(end) if last.is_final => (end, log.last_open(&last).await?.map),
+            end => (end.unwrap_or(from), last.map.clone()),
+        };
+        let anchor = Anchor {
+            source: map.to_source(end),
+            target: end,
+        };
+        let closing = Checkpoint {
+            is_final: true,
+            offset,
+            map: OffsetMap::new(anchor),
+            ..last
+        };
+        log.append(&closing).await?;
+        Ok(anchor)
+    }
+
+    /// Stands for the checkpoint of a partition into which nothing was copied.
+    async fn blank(&self, copied: &Copied<'_>, bounds: Bounds) -> Result<Checkpoint> {
+        Ok(Checkpoint {
+            keeps_offsets: copied.keeps_offsets,
+            is_final: false,
+            round: 0,
+            offset: 0,
+            source_topic: copied.source_topic,
+            target_topic: copied.target.id,
+            producer: self.target.new_producer().await?,
+            producer_start: bounds.start,
+            map: OffsetMap::new(Anchor {
+                source: 0,
+                target: bounds.start,
+            }),
+        })
+    }
+
+    /// The offset after the last copy at or after `from`. Other producers may have written behind it.
+    async fn end_of_copies(
+        &self,
+        target: &Partition,
+        last: &Checkpoint,
+        from: u64,
+        bounds: Bounds,
+    ) -> Result<Option<u64>> {
+        let (mut unknown, mut end) = (from..bounds.stable_end, None);
+        while !unknown.is_empty() {
+            let middle = unknown.start.midpoint(unknown.end);
+            match self.target.header_from(target, middle).await? {
+                Some(header) if header.producer == Some(last.stamp(header.base_offset.0)) => {
+                    unknown.start = header.next_offset().0;
+                    end = Some(unknown.start);
+                }
+                _ => unknown.end = middle,
+            }
+        }
+        Ok(end)
+    }
+
+    async fn measure(&self, copied: &Copied<'_>, index: u32, at: Anchor) -> Result<Ending> {
+        let target = &copied.target.partition(index);
+        let before = at.target.checked_sub(1);
+        let last = match before {
+            Some(offset) if offset >= self.target.bounds(target).await?.start => {
+                self.target.header_from(target, offset).await?
+            }
+            _ => None,
+        };
+        let last = last.filter(|last| last.base_offset.0 < at.target);
+        let mut missing = None;
+        if let Some(source) = self.source
+            && let Some(topic) = source.topic(copied.name).await?
+            && topic.id == copied.source_topic
+        {
+            let rest = source.rest(&topic.partition(index), at.source).await?;
+            missing = Some(rest.end - rest.start);
+        }
+        Ok(Ending {
+            topic: copied.name.to_owned(),
+            partition: index,
+            source_offset: at.source,
+            target_offset: at.target,
+            last_timestamp_ms: last.map(|last| last.max_timestamp_ms),
+            missing,
+        })
+    }
+}

@@ -1,0 +1,133 @@
+//! Copies into the topic that the source was once copied from.
+//!
+//! The source then has checkpoints too. Its final one says where its own records begin, and only
+//! those are copied. The earlier ones translate the offsets of groups that have not come that far.
+
+use crate::checkpoint::Checkpoint;
+use crate::checkpoint_log::CheckpointLog;
+use crate::context::Context;
+use crate::offset_map::{Anchor, OffsetMap};
+use crate::topic::conflict;
+use crate::{Error, ErrorKind, Partition, Result};
+
+/// The copy in the opposite direction that filled a partition of the source.
+pub(crate) struct Origin {
+    /// Where its checkpoints are, in the source.
+    checkpoints: Partition,
+    last: Checkpoint,
+}
+
+impl Origin {
+    /// `None` if `source` is no copy of `target`, or the user may not read its `checkpoints`.
+    pub(crate) async fn find(
+        context: &Context<'_>,
+        checkpoints: Option<&Partition>,
+        source: &Partition,
+        target: &Partition,
+    ) -> Result<Option<Self>> {
+        let Some(partition) = checkpoints else {
+            return Ok(None);
+        };
+        let cluster = context.source;
+        let last = unless_refused(CheckpointLog { cluster, partition }.last().await)?.0;
+        let ids = (source.topic_id, target.topic_id);
+        let last = last.filter(|last| (last.target_topic, last.source_topic) == ids);
+        Ok(last.map(|last| Self {
+            checkpoints: partition.clone(),
+            last,
+        }))
+    }
+
+    /// The offset at which the source's own records begin.
+    pub(crate) fn start(&self) -> u64 {
+        self.last.map.first().target
+    }
+
+    /// Whether the direction changes: the target's last checkpoint `own` is from an earlier round.
+    ///
+    /// # Errors
+    /// The copy in the other direction may still run.
+    pub(crate) fn is_after(&self, own: Option<&Checkpoint>) -> Result<bool> {
+        let is_after = own.is_none_or(|own| own.round < self.last.round);
+        if is_after && !self.last.is_final {
+            let problem = "the source is a copy of the target, and that copy is not finished";
+            return Err(Error::permanent(problem)
+                .remedy("run the command that made it with --finish, then this one again"));
+        }
+        Ok(is_after)
+    }
+
+    /// The checkpoint at `offset` that begins the way back, at the `end` of the `target`.
+    pub(crate) async fn opening(
+        &self,
+        context: &Context<'_>,
+        target: &Partition,
+        end: u64,
+        offset: u64,
+    ) -> Result<Checkpoint> {
+        let (left_at, start) = (self.last.map.first().source, self.start());
+        if end < left_at {
+            let problem = "the target has lost records that the source has from it";
+            return Err(conflict(&target.topic, problem));
+        }
+        let stranded = context.target.rest(target, left_at).await?;
+        if context.keeps_offsets.get() && start != end {
+            let problem = format!(
+                "the new records cannot keep their offsets: they begin at {start}, and the target \
+                 ends at {end}"
+            );
+            if context.options.keep_offsets {
+                return Err(Error::permanent(problem).remedy("leave out --keep-offsets"));
+            }
+            context.note(format!("{target}: {problem}"));
+        }
+        if !stranded.is_empty() {
+            context.note(format!(
+                "{target}: the source never got the target's offsets {} to {}. They stay, but a \
+                 group that has read newer records in the source continues behind them",
+                stranded.start,
+                stranded.end - 1
+            ));
+        }
+        let producer = match context.options.dry_run {
+            true => self.last.producer,
+            false => context.target.new_producer().await?,
+        };
+        Ok(Checkpoint {
+            keeps_offsets: context.keeps_offsets.get() && start == end,
+            is_final: false,
+            round: self.last.round.saturating_add(1),
+            offset,
+            source_topic: self.last.target_topic,
+            target_topic: self.last.source_topic,
+            producer,
+            producer_start: end,
+            map: OffsetMap::new(Anchor {
+                source: start,
+                target: end,
+            }),
+        })
+    }
+
+    /// The target offset from which the source's record at `offset` once came.
+    pub(crate) async fn translate(&self, context: &Context<'_>, offset: u64) -> Result<u64> {
+        let (cluster, partition) = (context.source, &self.checkpoints);
+        let log = CheckpointLog { cluster, partition };
+        log.translate_back(&self.last, offset).await
+    }
+}
+
+/// Most sources are no copies, so a user needs no right on their checkpoints.
+pub(crate) fn unless_refused<T: Default>(result: Result<T>) -> Result<T> {
+    match result {
+        Err(error) if error.kind != ErrorKind::Transient => Ok(T::default()),
+        result => result,
+    }
+}
+
+/// The error for a copy that was finished and does not change its direction.
+pub(crate) fn finished() -> Error {
+    Error::new(ErrorKind::Finished, "its copy was finished").remedy(
+        "if nothing else has written to the target, add --resume; otherwise copy the other way",
+    )
+}

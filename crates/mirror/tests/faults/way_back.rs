@@ -1,0 +1,192 @@
+//! Copies that are finished, resumed, and turned round.
+
+use std::time::Duration;
+
+use highwater_mirror::{Cluster, Ending, ErrorKind, Finish, Options};
+
+use crate::memory::{Fate, Fault, Memory};
+use crate::{END, OFFSETS, Pair, TOPIC, commit, copy, options, partition};
+
+const COPIES: u64 = OFFSETS.len() as u64;
+
+fn quick() -> Options {
+    Options {
+        interval: Duration::from_millis(1),
+        ..options()
+    }
+}
+
+async fn finish(source: Option<&Memory>, target: &Memory) -> Ending {
+    let (options, source) = (quick(), source.map(|it| it as &dyn Cluster));
+    let finish = Finish::new(source, target, &options, &drop);
+    finish.topic(TOPIC).await.unwrap().remove(0)
+}
+
+fn produce(cluster: &Memory, values: &[u64]) {
+    let mut log = cluster.log(TOPIC);
+    for value in values {
+        let end = log.end;
+        log.put(end, *value);
+    }
+}
+
+/// What a group has left to read.
+fn unread(cluster: &Memory, group: &str) -> Vec<u64> {
+    let offset = cluster.groups.borrow()[group][&partition()].offset;
+    let log = cluster.log(TOPIC);
+    let mut values = Vec::new();
+    for batch in log.batches.range(offset..).map(|(_, batch)| batch.clone()) {
+        for record in highwater_proto::batch::Records::open(batch, usize::MAX).unwrap() {
+            let record = record.unwrap();
+            if record.offset.0 >= offset {
+                values.push(bytes::Buf::get_u64(&mut record.value.unwrap()));
+            }
+        }
+    }
+    values
+}
+
+/// The source took 40 and 41 and was lost. The target took 50 to 52 before the copy was finished.
+async fn failed_over() -> Pair {
+    let pair = Pair::copied().await;
+    pair.source.groups.take();
+    pair.target.groups.take();
+    produce(&pair.source, &[40, 41]);
+    produce(&pair.target, &[50, 51, 52]);
+    let ending = finish(None, &pair.target).await;
+    let found = (ending.source_offset, ending.target_offset, ending.missing);
+    assert_eq!(found, (30, COPIES, None));
+    pair
+}
+
+#[tokio::test]
+async fn a_finish_tells_what_is_missing_and_no_run_copies_it() {
+    let pair = failed_over().await;
+    assert_eq!(
+        finish(Some(&pair.source), &pair.target).await.missing,
+        Some(2)
+    );
+    assert_eq!(pair.run().await, "error: its copy was finished");
+    let resuming = Options {
+        resume: true,
+        ..options()
+    };
+    let said = copy(&pair.source, &pair.target, resuming).await;
+    assert!(said.contains("another producer"), "{said}");
+    assert_eq!(pair.target.log(TOPIC).end, COPIES + 3);
+}
+
+#[tokio::test]
+async fn a_finish_at_any_append_is_resumed_without_a_loss() {
+    let resuming = Options {
+        resume: true,
+        ..options()
+    };
+    for fate in [Fate::Lost, Fate::Stored, Fate::Trails] {
+        for after in 0..10 {
+            let pair = Pair::new();
+            pair.interrupt(after, fate, ErrorKind::Permanent).await;
+            finish(None, &pair.target).await;
+            pair.target.log(TOPIC).deliver_delayed();
+            let ending = finish(None, &pair.target).await;
+            let copied = OFFSETS.partition_point(|offset| *offset < ending.source_offset);
+            assert_eq!(pair.target.log(TOPIC).values(), OFFSETS[..copied]);
+            let said = copy(&pair.source, &pair.target, resuming.clone()).await;
+            assert!(!said.contains("error"), "{fate:?} {after}: {said}");
+            pair.assert_holds(&OFFSETS);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_follower_stops_at_a_finish_also_without_its_source() {
+    for is_down in [false, true] {
+        let pair = Pair::new();
+        let following = Options {
+            follow: true,
+            timeout: None,
+            ..quick()
+        };
+        let finishing = async {
+            while !pair.target.groups.borrow().contains_key("29") || pair.committed("29") < 15 {
+                tokio::task::yield_now().await;
+            }
+            pair.source.is_down.set(is_down);
+            let ending = finish(None, &pair.target).await;
+            produce(&pair.source, &[40]);
+            ending
+        };
+        let (said, ending) = tokio::join!(copy(&pair.source, &pair.target, following), finishing);
+        assert_eq!(said, "topic \"orders\": its copy was finished");
+        assert_eq!(pair.target.log(TOPIC).end, ending.target_offset);
+    }
+}
+
+#[tokio::test]
+async fn the_way_back_copies_only_new_records_whatever_append_fails() {
+    for fate in [Fate::Lost, Fate::Stored, Fate::Overtakes, Fate::Trails] {
+        for after in 0..4 {
+            let Pair { source, target } = failed_over().await;
+            for (group, offset) in [("old", 14), ("copies", COPIES), ("new", COPIES + 2)] {
+                commit(&target, group, offset);
+            }
+            let kind = ErrorKind::Permanent;
+            source.fault.set(Some(Fault { after, fate, kind }));
+            let said = copy(&target, &source, options()).await;
+            assert!(
+                said.contains(&format!("offsets {END} to {}", END + 1)),
+                "{said}"
+            );
+            let said = copy(&target, &source, options()).await;
+            assert!(!said.contains("error"), "{fate:?} {after}: {said}");
+            let all = [&OFFSETS[..], &[40, 41, 50, 51, 52]].concat();
+            assert_eq!(source.log(TOPIC).values(), all);
+            assert_eq!(unread(&source, "old"), all[14..]);
+            assert_eq!(unread(&source, "copies"), all[16..]);
+            assert_eq!(unread(&source, "new"), [52]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_direction_changes_again_and_again() {
+    let pair = failed_over().await;
+    let mut sides = [&pair.target, &pair.source];
+    let mut new = vec![50, 51, 52];
+    for round in 0..5 {
+        let [from, to] = sides;
+        // A group at each of the newest records, whichever side has written them.
+        let end = from.log(TOPIC).end;
+        to.groups.take();
+        from.groups.take();
+        let behind = 0..new.len() as u64;
+        behind
+            .clone()
+            .for_each(|it| commit(from, &it.to_string(), end - it));
+        assert!(!copy(from, to, options()).await.contains("error"));
+        for group in behind.map(|it| it.to_string()) {
+            assert_eq!(unread(to, &group), unread(from, &group), "round {round}");
+        }
+        assert!(copy(to, from, options()).await.contains("is not finished"));
+        assert_eq!(finish(Some(from), to).await.missing, Some(0));
+        assert_eq!(
+            copy(from, to, options()).await,
+            "error: its copy was finished"
+        );
+        // In every other round, nothing new is written.
+        if round % 2 == 0 {
+            produce(to, &[60 + round]);
+            new.push(60 + round);
+        }
+        sides.reverse();
+    }
+    assert_eq!(pair.source.log(TOPIC).values()[18..], new);
+}
+
+#[tokio::test]
+async fn the_way_back_refuses_a_target_that_has_lost_what_it_gave() {
+    let pair = failed_over().await;
+    pair.source.log(TOPIC).end = 20;
+    let said = copy(&pair.target, &pair.source, options()).await;
+    assert!(said.contains("the target has lost records"), "{said}");
+}

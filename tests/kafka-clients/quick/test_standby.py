@@ -1,0 +1,110 @@
+"""A standby cluster from the first copy to the way back, as its page in the manual has it."""
+
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from harness.brokers import Highwater, binary
+from harness.processes import Process, run, wait_for
+
+
+class Site:
+    """A cluster with logins, and a profile for its administrator, who has the site's name."""
+
+    def __init__(self, folder: Path, name: str) -> None:
+        self.name, self.folder, home = name, folder, folder / name
+        home.mkdir()
+        self.cluster = Highwater(home, settings={"auth.methods": "scram"})
+
+    @contextmanager
+    def running(self) -> Iterator["Site"]:
+        with self.cluster:
+            password, data = self.password(self.name), self.folder / self.name / "data-1"
+            run(*self.program(), "--local", data, "user", "create", self.name, "--admin", *password)
+            login = ("--user", self.name, "--password-file", password[1])
+            address = ("--brokers", self.cluster.grpc)
+            run(*self.program(), "profile", "create", self.name, *address, *login)
+            yield self
+
+    def program(self) -> list[object]:
+        return ["env", f"XDG_CONFIG_HOME={self.folder}", binary("highwater")]
+
+    def password(self, text: str) -> tuple[str, Path]:
+        """The option that gives a user a password of which `text` is a part."""
+        path = self.folder / f"password-{text}"
+        path.touch(0o600)
+        path.write_text(f"a long password: {text}")
+        return "--new-password-file", path
+
+    def command(self, arguments: str) -> list[object]:
+        return [*self.program(), "--profile", self.name, *arguments.split()]
+
+    def cli(self, arguments: str, *more: object, stdin: str = "") -> str:
+        return run(*self.command(arguments), *more, stdin=stdin)
+
+    def json(self, arguments: str) -> Any:
+        return json.loads(self.cli(f"{arguments} --format json"))
+
+    def records(self, options: str = "-o start") -> list[str]:
+        return self.cli(f"consume orders -e {options}").split()
+
+    def access(self) -> list[Any]:
+        users = [user["name"] for user in self.json("user list") if user["name"] != self.name]
+        return [users, self.json("rules"), self.json("quota list")]
+
+
+def test_fail_over_and_back(tmp_path: Path) -> None:
+    with Site(tmp_path, "east").running() as east, Site(tmp_path, "west").running() as west:
+        east.cli("topic create orders")
+        east.cli("produce orders", stdin="a\nb\n")
+        for user in ("ada", "bob"):
+            east.cli(f"user create {user}", *east.password(user))
+            east.cli(f"grant {user} read topic orders")
+        east.cli("quota set ada --produce 1MiB/s")
+        follow = west.command("import --from profile:east --regex .* --follow --access -i 100ms")
+        with Process(tmp_path / "import.log", *follow) as follower:
+            follower.wait_for_output("lag 0")
+            east.cli("user delete bob --yes")
+            _, rules, quotas = east.access()
+            wait_for("the deletion", lambda: west.access() == [["ada", "east"], rules, quotas])
+            login = ("--user", "ada", "--password-file", west.password("ada")[1])
+            assert west.cli("consume orders -o start -e", *login).split() == ["a", "b"]
+
+            east.cluster.kill(1)
+            (ending,) = west.json("import --finish --regex .*")
+            assert (ending["source_offset"], ending["missing"]) == (2, None)
+            assert follower.wait() == 0
+
+        west.cli("produce orders", stdin="c\nd\n")
+        assert west.records("-g billing -o start -n 3") == ["a", "b", "c"]
+        east.cluster.start(1)
+        east.cli("produce orders", stdin="stranded\n")
+        (ending,) = east.json("import --from profile:west orders --finish")
+        assert (ending["source_offset"], ending["target_offset"], ending["missing"]) == (4, 5, 0)
+        assert east.records() == ["a", "b", "stranded", "c", "d"]
+        assert east.records("-g billing") == ["d"]
+
+        east.cli("produce orders", stdin="e\n")
+        west.cli("import --from profile:east orders")
+        assert west.records() == ["a", "b", "c", "d", "e"]
+
+
+def test_rules_and_quotas_come_over_kafkas_protocol(tmp_path: Path) -> None:
+    for name in ("from", "to"):
+        (tmp_path / name).mkdir()
+    with Highwater(tmp_path / "from") as source, Highwater(tmp_path / "to") as target:
+        source.cli("topic create orders")
+        source.cli("grant ada read,write topic orders-*")
+        source.cli("grant bob read group * --deny --host 10.0.0.0/8")
+        source.cli("quota set --client-id app --consume 1MiB/s")
+        target.cli("grant eve read topic orders")
+        command = f"import --from kafka://{source.bootstrap} orders --access"
+        target.cli(f"{command} --prune --dry-run")
+        assert [rule["principal"] for rule in target.cli_json("rules")] == ["User:eve"]
+        target.cli(command)
+        assert len(target.cli_json("rules")) == len(source.cli_json("rules")) + 1
+        target.cli(f"{command} --prune")
+        for listing in ("rules", "quota list"):
+            assert target.cli_json(listing) == source.cli_json(listing)
