@@ -1,9 +1,18 @@
 # Alert rules for Highwater brokers. The metrics are described in docs/reference/metrics.md.
+# Clusters in one Prometheus are kept apart by the label `cluster` of their targets, or by their jobs.
+# `promtool test rules alerts_test.yml` tests the rules.
 groups:
   - name: highwater
     rules:
+      # A target is a broker if it showed a broker's metrics within a day. The alert itself remembers that for
+      # longer outages. One that has never answered is known only by the name of its job.
       - alert: HighwaterBrokerDown
-        expr: up{job="highwater"} == 0
+        expr: |
+          up == 0 and on (cluster, job, instance) (
+            last_over_time(highwater_ready[1d])
+            or ALERTS{alertname="HighwaterBrokerDown"}
+            or up{job="highwater"}
+          )
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -42,7 +51,7 @@ groups:
 
       # Each broker reports on the whole cluster, so one remaining broker is enough.
       - alert: HighwaterPartitionsWithoutLeader
-        expr: max by (job) (highwater_partitions_without_leader) > 0
+        expr: max by (cluster, job) (highwater_partitions_without_leader) > 0
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -50,7 +59,7 @@ groups:
           description: "Coordinators of consumer groups count, too. Too few of their replicas vote, or they do not reach each other. `highwater cluster health` says why, and what helps."
 
       - alert: HighwaterNoController
-        expr: max by (job) (highwater_controller_broker_id) == 0
+        expr: max by (cluster, job) (highwater_controller_broker_id) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -72,6 +81,23 @@ groups:
         annotations:
           summary: "{{ $value }} partitions led by {{ $labels.instance }} have replicas that are not in sync"
           description: "A broker is down, or does not keep up. `highwater topic explain` says which; stop no other broker meanwhile."
+
+      # Moves pass through such placements, hence the long wait.
+      - alert: HighwaterPartitionsDependOnOneRack
+        expr: max by (cluster, job) (highwater_rack_exposed_partitions) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} partitions would lose their majority with one rack"
+          description: "The racks allow a better placement. Coordinators count, too. See `highwater cluster health`; `highwater cluster move` moves replicas."
+
+      - alert: HighwaterControllerDependsOnOneRack
+        expr: max by (cluster, job) (highwater_rack_exposed_controller) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The controller would lose its majority with one rack"
+          description: "The racks allow a better choice of its voters. See `highwater cluster health`."
 
       - alert: HighwaterCriticalFinding
         expr: highwater_health_findings{state="critical"} > 0
@@ -108,7 +134,7 @@ groups:
 
       # The clock that is wrong differs from all others, so that the least difference names it.
       - alert: HighwaterClockIsWrong
-        expr: min by (job, broker) (abs(highwater_peer_clock_difference_seconds)) > 30
+        expr: min by (cluster, job, broker) (abs(highwater_peer_clock_difference_seconds)) > 30
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -117,7 +143,7 @@ groups:
 
       - alert: HighwaterSyncsAreSlow
         expr: |
-          histogram_quantile(0.99, sum by (instance, le) (rate(highwater_journal_sync_duration_seconds_bucket[5m]))) > 0.25
+          histogram_quantile(0.99, sum by (cluster, job, instance, le) (rate(highwater_journal_sync_duration_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -126,7 +152,7 @@ groups:
 
       - alert: HighwaterProduceIsSlow
         expr: |
-          histogram_quantile(0.99, sum by (instance, le) (rate(highwater_produce_acknowledgement_seconds_bucket[5m]))) > 1
+          histogram_quantile(0.99, sum by (cluster, job, instance, le) (rate(highwater_produce_acknowledgement_seconds_bucket[5m]))) > 1
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -135,7 +161,7 @@ groups:
 
       - alert: HighwaterRequestsFail
         expr: |
-          sum by (instance, method) (rate(highwater_request_errors_total{reason=~"STORAGE_ERROR|DATA_LOSS|UNKNOWN_SERVER_ERROR|REQUEST_TIMED_OUT"}[5m])) > 0.1
+          sum by (cluster, job, instance, method) (rate(highwater_request_errors_total{reason=~"STORAGE_ERROR|DATA_LOSS|UNKNOWN_SERVER_ERROR|REQUEST_TIMED_OUT"}[5m])) > 0.1
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -143,7 +169,7 @@ groups:
           description: "These reasons are the broker's fault, not the client's. Its log says more."
 
       - alert: HighwaterRequestsAreThrottled
-        expr: sum by (instance) (rate(highwater_request_errors_total{reason="THROTTLED"}[5m])) > 1
+        expr: sum by (cluster, job, instance) (rate(highwater_request_errors_total{reason="THROTTLED"}[5m])) > 1
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -192,8 +218,8 @@ groups:
       # Unused groups keep their offsets for a while and are behind, too: those have no members.
       - alert: HighwaterGroupIsBehind
         expr: |
-          max by (group, topic) (highwater_group_topic_lag_seconds) > 300
-          and on (group) max by (group) (highwater_group_size) > 0
+          max by (cluster, job, group, topic) (highwater_group_topic_lag_seconds) > 300
+          and on (cluster, job, group) max by (cluster, job, group) (highwater_group_size) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -202,8 +228,8 @@ groups:
 
       - alert: HighwaterGroupLostItsMembers
         expr: |
-          max by (group) (highwater_group_size) == 0
-          and avg_over_time(max by (group) (highwater_group_size)[6h:1m]) > 0.5
+          max by (cluster, job, group) (highwater_group_size) == 0
+          and avg_over_time(max by (cluster, job, group) (highwater_group_size)[6h:1m]) > 0.5
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -212,8 +238,8 @@ groups:
 
       - alert: HighwaterGroupLagGrows
         expr: |
-          deriv(max by (group, topic) (highwater_group_topic_lag_records)[30m:1m]) > 0
-          and max by (group, topic) (highwater_group_topic_lag_records) > 100000
+          deriv(max by (cluster, job, group, topic) (highwater_group_topic_lag_records)[30m:1m]) > 0
+          and max by (cluster, job, group, topic) (highwater_group_topic_lag_records) > 100000
         for: 30m
         labels: { severity: warning }
         annotations:
