@@ -28,9 +28,11 @@ COPY --from=build /image/usr/local/bin/ /usr/local/bin/
 USER 65532:65532
 ENV HIGHWATER_DATA_DIR=/var/lib/highwater
 VOLUME /var/lib/highwater
-EXPOSE 7410 7411 7412
+EXPOSE 7410 7411 7412 9092
 # The broker ends in order on SIGTERM within server.shutdown_grace_ms; `docker stop` must wait at least that long.
 STOPSIGNAL SIGTERM
+# Asks this broker's /readyz. It sees the container's environment but not the broker's flags, so
+# name a file with HIGHWATER_CONFIG, and move the HTTP listener with HIGHWATER_SERVER_HTTP_ADDRESS.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=60s \
-    CMD ["highwater", "cluster", "health"]
+    CMD ["highwater-broker", "probe"]
 ENTRYPOINT ["highwater-broker"]

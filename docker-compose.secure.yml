@@ -20,10 +20,11 @@ x-broker: &broker
   depends_on:
     init:
       condition: service_completed_successfully
-  restart: unless-stopped
+  # A decommissioned broker ends with status 3 at each start. Docker cannot exempt one status.
+  restart: on-failure:10
   stop_grace_period: 30s
   healthcheck:
-    test: ["CMD", "highwater", "whoami", "--local", "/var/lib/highwater"]
+    test: ["CMD", "highwater-broker", "probe", "--config", "broker.toml"]
     interval: 5s
     timeout: 3s
     retries: 12

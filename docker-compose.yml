@@ -1,7 +1,8 @@
 # Three brokers of one cluster, each with a volume of its own.
 #
-# Inside of this network they are broker-1:7410, broker-2:7410 and broker-3:7410; on the host they are localhost:9410, :9411
-# and :9412. Each broker has a listener for either, and tells clients the addresses of the one they came in by.
+# On the host: gRPC at localhost:9410 to 9412, Kafka's protocol at 9492 to 9494, metrics at 9420 to
+# 9422. Inside this network: broker-N:7410, 9092 and 7412. Each broker has listeners for either, and
+# tells clients the addresses of the one they came in by.
 #
 #   docker compose up --build --wait
 #   highwater --brokers localhost:9410 cluster brokers
@@ -12,10 +13,11 @@
 x-broker: &broker
   build: .
   image: ${HIGHWATER_IMAGE:-highwater:local}
-  restart: unless-stopped
+  # A decommissioned broker ends with status 3 at each start. Docker cannot exempt one status.
+  restart: on-failure:10
   stop_grace_period: 30s
   healthcheck:
-    test: ["CMD", "highwater", "cluster", "health"]
+    test: ["CMD", "highwater-broker", "probe"]
     interval: 5s
     timeout: 3s
     retries: 12
@@ -24,6 +26,7 @@ x-broker: &broker
 x-environment: &environment
   HIGHWATER_CLUSTER_SEEDS: 1@broker-1:7411,2@broker-2:7411,3@broker-3:7411
   HIGHWATER_SERVER_CLIENT_ADDRESS: 0.0.0.0:7410
+  HIGHWATER_SERVER_KAFKA_ADDRESS: 0.0.0.0:9092
   HIGHWATER_SERVER_PEER_ADDRESS: 0.0.0.0:7411
   HIGHWATER_SERVER_HTTP_ADDRESS: 0.0.0.0:7412
   HIGHWATER_INSECURE: "true"
@@ -37,9 +40,12 @@ services:
       HIGHWATER_BROKER_ID: "1"
       HIGHWATER_SERVER_CLIENT_ADVERTISED: broker-1:7410
       HIGHWATER_SERVER_CLIENT_NAMED: host=0.0.0.0:9410@localhost:9410
+      HIGHWATER_SERVER_KAFKA_ADVERTISED: broker-1:9092
+      HIGHWATER_SERVER_KAFKA_NAMED: host=0.0.0.0:9492@localhost:9492
       HIGHWATER_SERVER_PEER_ADVERTISED: broker-1:7411
     ports:
       - 127.0.0.1:9410:9410
+      - 127.0.0.1:9492:9492
       - 127.0.0.1:9420:7412
     volumes:
       - broker-1:/var/lib/highwater
@@ -52,9 +58,12 @@ services:
       HIGHWATER_BROKER_ID: "2"
       HIGHWATER_SERVER_CLIENT_ADVERTISED: broker-2:7410
       HIGHWATER_SERVER_CLIENT_NAMED: host=0.0.0.0:9411@localhost:9411
+      HIGHWATER_SERVER_KAFKA_ADVERTISED: broker-2:9092
+      HIGHWATER_SERVER_KAFKA_NAMED: host=0.0.0.0:9493@localhost:9493
       HIGHWATER_SERVER_PEER_ADVERTISED: broker-2:7411
     ports:
       - 127.0.0.1:9411:9411
+      - 127.0.0.1:9493:9493
       - 127.0.0.1:9421:7412
     volumes:
       - broker-2:/var/lib/highwater
@@ -67,9 +76,12 @@ services:
       HIGHWATER_BROKER_ID: "3"
       HIGHWATER_SERVER_CLIENT_ADVERTISED: broker-3:7410
       HIGHWATER_SERVER_CLIENT_NAMED: host=0.0.0.0:9412@localhost:9412
+      HIGHWATER_SERVER_KAFKA_ADVERTISED: broker-3:9092
+      HIGHWATER_SERVER_KAFKA_NAMED: host=0.0.0.0:9494@localhost:9494
       HIGHWATER_SERVER_PEER_ADVERTISED: broker-3:7411
     ports:
       - 127.0.0.1:9412:9412
+      - 127.0.0.1:9494:9494
       - 127.0.0.1:9422:7412
     volumes:
       - broker-3:/var/lib/highwater
