@@ -1,0 +1,1 @@
+"""Tests of the packages, the Helm chart and the compose files."""

@@ -1,0 +1,66 @@
+"""The tools that `run` installs, and what the tests ask of any broker."""
+
+import json
+import random
+import ssl
+import subprocess
+from http.client import HTTPConnection, HTTPSConnection
+from pathlib import Path
+from typing import Any
+
+from harness.brokers import SMALL_FILES, binary
+from harness.processes import ENVIRONMENT, TIMEOUT_S, run
+
+ROOT = Path(__file__).parents[2]
+TOOLS = ROOT / "target" / "deploy-tools" / "bin"
+# Small files, and no elections on a busy machine.
+MODEST = {**SMALL_FILES, "cluster.missed_heartbeats": 20, "cluster.stall_timeout_ms": 60_000}
+
+
+def variables(settings: dict[str, Any]) -> dict[str, str]:
+    return {f"HIGHWATER_{key.replace('.', '_').upper()}": str(v) for key, v in settings.items()}
+
+
+def env(environment: dict[str, str]) -> list[str]:
+    """What to put before a command to give it these variables."""
+    return ["env", *(f"{name}={value}" for name, value in environment.items())]
+
+
+def attempt(*command: object) -> subprocess.CompletedProcess[str]:
+    """Runs a command that may fail."""
+    words = [str(word) for word in command]
+    return subprocess.run(
+        words, capture_output=True, text=True, env=ENVIRONMENT, timeout=TIMEOUT_S, check=False
+    )
+
+
+def cli(*arguments: object, stdin: str = "") -> str:
+    return run(binary("highwater"), *arguments, stdin=stdin)
+
+
+def cli_json(*arguments: object) -> Any:
+    return json.loads(cli(*arguments, "--format=json"))
+
+
+def loopback_network() -> str:
+    """Three bytes of addresses on loopback, for brokers that all listen at the same ports."""
+    return f"127.{random.randint(1, 254)}.{random.randint(1, 254)}"
+
+
+def http_status(address: str, path: str, tls: bool = False) -> int | None:
+    """None if nothing answers. Like a kubelet, it shows no certificate and verifies none."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    connection = (
+        HTTPSConnection(address, timeout=TIMEOUT_S, context=context)
+        if tls
+        else HTTPConnection(address, timeout=TIMEOUT_S)
+    )
+    try:
+        connection.request("GET", path)
+        return connection.getresponse().status
+    except OSError:
+        return None
+    finally:
+        connection.close()
