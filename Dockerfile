@@ -3,8 +3,8 @@
 #   docker build -t highwater .
 #   docker compose up
 #
-# BUILDER and RUNTIME can name other images: RUNTIME needs glibc of the builder's version or later, and nothing else. With
-# PROFILE=release the build takes half the time and memory of `dist`.
+# BUILDER and RUNTIME can name other images: RUNTIME needs glibc of the builder's version or later,
+# and nothing else. With PROFILE=release the build takes half the time and memory of `dist`.
 ARG BUILDER=rust:1-bookworm
 ARG RUNTIME=gcr.io/distroless/cc-debian12:latest
 
@@ -29,7 +29,8 @@ USER 65532:65532
 ENV HIGHWATER_DATA_DIR=/var/lib/highwater
 VOLUME /var/lib/highwater
 EXPOSE 7410 7411 7412 9092
-# The broker ends in order on SIGTERM within server.shutdown_grace_ms; `docker stop` must wait at least that long.
+# The broker ends in order on SIGTERM within server.shutdown_grace_ms; `docker stop` must wait at
+# least that long.
 STOPSIGNAL SIGTERM
 # Asks this broker's /readyz. It sees the container's environment but not the broker's flags, so
 # name a file with HIGHWATER_CONFIG, and move the HTTP listener with HIGHWATER_SERVER_HTTP_ADDRESS.
