@@ -110,10 +110,16 @@ async fn the_largest_batch_fits_into_a_broker_in_memory() {
     assert_eq!(acked.base_offset, 0);
 }
 
+/// A broker that takes records on a disk that is nearly full.
+fn on_disk(directory: &std::path::Path) -> highwater_broker::BrokerBuilder {
+    let builder = Broker::builder().data_dir(directory).without_ports();
+    builder.configure(|config| config.storage.min_free_bytes = 0)
+}
+
 #[tokio::test]
 async fn data_on_disk_is_there_at_the_next_start() {
     let directory = tempfile::tempdir().unwrap();
-    let builder = || Broker::builder().data_dir(directory.path()).without_ports();
+    let builder = || on_disk(directory.path());
     let broker = TestBroker::embedded(builder()).await;
     broker.create("t", 1).await;
     broker.append_values("t", 0, &["kept"]).await;
@@ -125,7 +131,7 @@ async fn data_on_disk_is_there_at_the_next_start() {
 #[tokio::test]
 async fn a_dropped_broker_gives_its_data_directory_free() {
     let directory = tempfile::tempdir().unwrap();
-    let builder = || Broker::builder().data_dir(directory.path()).without_ports();
+    let builder = || on_disk(directory.path());
     let broker = TestBroker::embedded(builder()).await;
     broker.create("t", 1).await;
     broker.append_values("t", 0, &["kept"]).await;

@@ -37,6 +37,7 @@ async fn a_batch_may_be_as_large_as_every_reader_takes() {
     let directory = tempfile::tempdir().unwrap();
     let builder = Broker::builder()
         .data_dir(directory.path())
+        .configure(|config| config.storage.min_free_bytes = 0)
         .kafka_address("127.0.0.1:0");
     let (_broker, mut client) =
         records::start(builder, &[("max.message.bytes", "104857600")]).await;
