@@ -165,3 +165,34 @@ pub(crate) async fn until_up(client: &mut Connection, count: usize) {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_majority_a_request_that_has_no_timeout_is_answered_too() {
+    let mut brokers = start_brokers(3, |builder| {
+        builder.configure(|config| config.requests.timeout_ms = 10_000)
+    })
+    .await;
+    let mut client = Connection::to(&brokers[0]).await;
+    until_up(&mut client, 3).await;
+    create(&brokers[0], &[]).await;
+    brokers.truncate(1);
+    let resource = IncrementalAlterConfigsResource {
+        resource_type: 2,
+        resource_name: "t".to_owned(),
+        configs: vec![IncrementallyAlterableConfig {
+            name: "retention.ms".to_owned(),
+            config_operation: 0,
+            value: Some("1000".to_owned()),
+        }],
+    };
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![resource],
+        validate_only: false,
+    };
+    // Dropped brokers take a moment to stop.
+    eventually(async || {
+        let response = client.ask(1, request.clone()).await;
+        (response.responses[0].error_code == ErrorCode::RequestTimedOut).then_some(())
+    })
+    .await;
+}
