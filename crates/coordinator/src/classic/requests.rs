@@ -30,7 +30,14 @@ pub(crate) fn decide(
     let rebalance = &mut Rebalance::new(update, now_ms);
     match action {
         Action::Join(request) => join::decide(rebalance, &request, limits),
-        Action::ResumeJoin(identity) => join::resume(rebalance, &identity),
+        Action::ResumeJoin(identity) => {
+            // The group was mixed meanwhile, and has forgotten what this join said the member owns.
+            let group = rebalance.group();
+            if group.generation.leader.is_empty() && group.member(&identity)?.is_awaited {
+                return Ok(Answer::Rebalancing);
+            }
+            join::resume(rebalance, &identity)
+        }
         Action::Sync(request) => sync(rebalance, request),
         Action::ResumeSync(identity, generation) => resume_sync(rebalance, &identity, generation),
         Action::Heartbeat(identity, generation) => {

@@ -358,6 +358,21 @@ fn a_member_joins_again_if_the_group_becomes_classic_before_its_sync() {
 }
 
 #[test]
+fn a_join_that_waited_while_the_group_was_mixed_is_made_again() {
+    let mut world = World::new(true);
+    let [mut owner, mut second] = [1, 2].map(|number| Client::new(number, Style::Cooperative));
+    owner.step(&mut world).unwrap();
+    owner.step(&mut world).unwrap();
+    second.step(&mut world).unwrap();
+    assert!(matches!(second.next, Next::AwaitJoin), "{second:?}");
+    let mut passing = Client::new(3, Style::Kip848);
+    passing.step(&mut world).unwrap();
+    world.leave(&passing);
+    second.step(&mut world).unwrap();
+    assert!(matches!(second.next, Next::Join), "{second:?}");
+}
+
+#[test]
 fn protocols_are_mixed_only_at_their_feature_level() {
     for [first, second] in [[Style::Eager, Style::Kip848], [Style::Kip848, Style::Eager]] {
         let mut world = World::new(false);
