@@ -352,7 +352,7 @@ fn mistakes_are_explained() {
     produce(&broker, "", 0..1);
     let copy = |arguments| import(&broker, &broker, arguments);
     assert_fails(copy("ordres"), 1, "did you mean orders?");
-    assert_fails(copy("--regex x.*"), 1, "no topic of the source matches");
+    assert_fails(copy("--regex x.*"), 1, "the source has no such topic");
     assert_fails(copy("orders"), 1, "the same topic");
     assert_fails(copy("orders --prefix wide."), 1, "has 2 partitions");
     assert_fails(copy("orders --prefix a. -c nope=1"), 1, "-c NAME=VALUE");

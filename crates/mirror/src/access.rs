@@ -10,7 +10,7 @@ use highwater_client::access::{Limits, Outcome, QuotaEntity, Rule, User};
 
 use self::plan::{Plan, Sides, Step};
 use crate::retry::Retry;
-use crate::{Cluster, Error, ErrorKind, Event, HighwaterCluster, Options, Result};
+use crate::{Cluster, Error, ErrorKind, Event, HighwaterCluster, Options, Result, Trust};
 
 /// Who may do what in a cluster.
 #[derive(Clone, Debug, Default)]
@@ -61,11 +61,38 @@ impl<'a> AccessCopy<'a> {
         }
     }
 
-    /// Copies once or, with [`Options::follow`], at each interval without end.
-    pub async fn run(&self) {
+    /// What its failures are about.
+    pub const SUBJECT: &'static str = "access rules, quotas and users";
+
+    /// Whether it removes what only the target has.
+    #[must_use]
+    pub fn prunes(&self) -> bool {
+        self.prunes
+    }
+
+    /// Runs the copy of the `records`. Beside it, copies once or, with [`Options::follow`], at each
+    /// interval until that ends or is finished.
+    pub async fn run_beside(&self, records: impl Future<Output = ()>, trust: &Trust<'_, '_>) {
+        if !self.options.follow {
+            tokio::join!(records, self.run(trust));
+            return;
+        }
+        let following = async {
+            self.run(trust).await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = records => {}
+            () = following => {}
+        }
+    }
+
+    async fn run(&self, trust: &Trust<'_, '_>) {
         loop {
-            if let Err(error) = self.retry.run(async || self.round().await).await {
-                self.fail("access rules, quotas and users".into(), error);
+            match self.retry.run(async || self.round(trust).await).await {
+                Err(error) if error.kind == ErrorKind::Finished => return,
+                Err(error) => self.fail(Self::SUBJECT.into(), error),
+                Ok(()) => {}
             }
             if !self.options.follow {
                 return;
@@ -76,10 +103,11 @@ impl<'a> AccessCopy<'a> {
         }
     }
 
-    async fn round(&self) -> Result<()> {
+    async fn round(&self, trust: &Trust<'_, '_>) -> Result<()> {
         let source = self.source.access().await?;
         let target = self.target.access_with(source.users.is_some()).await?;
         let me = self.target.user().await?;
+        trust.confirm().await?;
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let Plan { steps, remarks } = plan::plan(&Sides {
             source: &source,

@@ -15,7 +15,7 @@
 //! ```
 
 use bytes::{Buf, BufMut};
-use highwater_proto::batch::ProducerStamp;
+use highwater_proto::batch::{BatchHeader, ProducerStamp};
 use highwater_proto::{ProducerEpoch, ProducerId, Sequence, TopicId};
 use uuid::Uuid;
 
@@ -42,6 +42,7 @@ pub(crate) struct Checkpoint {
     /// How often the direction has changed between the two topics.
     pub(crate) round: u32,
     pub(crate) offset: u64,
+    /// Nil if the copy was finished without its source, before anything had been copied.
     pub(crate) source_topic: TopicId,
     pub(crate) target_topic: TopicId,
     pub(crate) producer: Producer,
@@ -50,6 +51,16 @@ pub(crate) struct Checkpoint {
 }
 
 impl Checkpoint {
+    /// Whether `topic` is, or may be, the source.
+    pub(crate) fn is_from(&self, topic: TopicId) -> bool {
+        self.source_topic == topic || self.source_topic.0.is_nil()
+    }
+
+    /// Whether its producer has written this batch, at whatever offset.
+    pub(crate) fn has_written(&self, batch: &BatchHeader) -> bool {
+        batch.producer.is_some_and(|it| it.id == self.producer.id)
+    }
+
     /// The producer fields of the batch that belongs at the offset `target`.
     pub(crate) fn stamp(&self, target: u64) -> ProducerStamp {
         let sequence = target.wrapping_sub(self.producer_start) % SEQUENCES;

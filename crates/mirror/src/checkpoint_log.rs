@@ -14,7 +14,7 @@ use highwater_proto::batch::{BatchBuilder, Compression, NewRecord};
 use crate::checkpoint::Checkpoint;
 use crate::offset_map::Anchor;
 use crate::repack::find_record;
-use crate::{Cluster, Error, ErrorKind, Partition, Result, Topic};
+use crate::{Cluster, Error, Partition, Result, Topic};
 
 /// The target offset for a source offset.
 #[derive(Clone, Copy)]
@@ -103,12 +103,9 @@ impl CheckpointLog<'_> {
         Ok(found)
     }
 
-    /// Whether anything was appended at `offset`. It takes one request.
+    /// Whether anything was appended at `offset`.
     pub(crate) async fn has(&self, offset: u64) -> Result<bool> {
-        match self.cluster.fetch(self.partition, offset, 1).await {
-            Err(error) if error.kind == ErrorKind::OffsetOutOfRange => Ok(true),
-            fetched => Ok(fetched?.stable_end > offset),
-        }
+        self.cluster.has(self.partition, offset).await
     }
 
     /// The target offset of the first record at or after `source`.
@@ -150,7 +147,7 @@ impl CheckpointLog<'_> {
         if is_before(last.map.first()) {
             return Ok((Some(last.clone()), None));
         }
-        let (mut before, mut after) = (None, last.map.first());
+        let (mut before, mut after) = (None, last.clone());
         let mut range = self.offsets().await?.start..last.offset;
         while !range.is_empty() {
             let middle = range.start.midpoint(range.end);
@@ -163,12 +160,22 @@ impl CheckpointLog<'_> {
                 }
                 Some(found) => {
                     range.end = middle;
-                    after = found.map.first();
+                    after = found;
                 }
                 None => range.end = middle,
             }
         }
-        Ok((before, Some(after)))
+        // Batches that arrived behind a finish are described by the checkpoint before it.
+        if let Some(ended) = before
+            .as_ref()
+            .filter(|it| it.is_final && it.round == after.round)
+        {
+            let open = self.last_open(ended).await?;
+            before = Some(open)
+                .filter(|it| it.target_topic == last.target_topic)
+                .or(before);
+        }
+        Ok((before, Some(after.map.first())))
     }
 
     async fn read(&self, offset: u64) -> Result<Checkpoint> {

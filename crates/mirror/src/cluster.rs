@@ -63,6 +63,14 @@ pub trait Cluster {
 }
 
 impl dyn Cluster + '_ {
+    /// Whether anything was appended at `offset`. It takes one request.
+    pub(crate) async fn has(&self, partition: &Partition, offset: u64) -> Result<bool> {
+        match self.fetch(partition, offset, 1).await {
+            Err(error) if error.kind == ErrorKind::OffsetOutOfRange => Ok(true),
+            fetched => Ok(fetched?.stable_end > offset),
+        }
+    }
+
     /// The batch that holds `offset`, or else the next one. `None` if it was deleted or aborted.
     pub(crate) async fn batch_at(
         &self,

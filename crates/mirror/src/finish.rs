@@ -1,7 +1,7 @@
 //! Ends a copy, so that the target can get producers of its own. It needs only the target.
 //!
-//! Each partition gets a final checkpoint. Runs look at the checkpoints before they append, and stop
-//! when they see it.
+//! Each partition gets a final checkpoint. Runs look at the checkpoints before they append, and
+//! stop when they see it.
 
 use std::time::Duration;
 
@@ -31,8 +31,11 @@ pub struct Ending {
     pub target_offset: u64,
     /// The newest timestamp in the last batch that was copied, if the target still has it.
     pub last_timestamp_ms: Option<i64>,
-    /// Source offsets that were not copied, gaps included. `None` if the source was not asked.
+    /// Source offsets from the first record that was not copied on. `None` if the source was not
+    /// asked.
     pub missing: Option<u64>,
+    /// Whether an earlier call had finished the copy.
+    pub was_finished: bool,
 }
 
 /// Finishes the copies of topics.
@@ -48,9 +51,10 @@ struct Copied<'a> {
     name: &'a str,
     target: Topic,
     checkpoints: Topic,
-    /// The id of the source topic and whether offsets are kept, for partitions without a checkpoint.
+    /// This and `keeps_offsets` are for partitions without a checkpoint.
     source_topic: TopicId,
     keeps_offsets: bool,
+    was_finished: bool,
 }
 
 impl<'a> Finish<'a> {
@@ -114,8 +118,9 @@ impl<'a> Finish<'a> {
             .ok_or_else(|| Error::permanent("the target has no copy of it"))?;
         let any = CheckpointLog::any_last(self.target, &checkpoints).await?;
         let any = any.filter(|any| any.target_topic == target.id);
-        let source_topic = match (&any, self.source) {
-            (Some(any), _) => Some(any.source_topic),
+        let known = any.as_ref().map(|any| any.source_topic);
+        let source_topic = match (known.filter(|id| !id.0.is_nil()), self.source) {
+            (Some(known), _) => Some(known),
             (None, Some(source)) => source.topic(name).await?.map(|topic| topic.id),
             (None, None) => None,
         };
@@ -124,6 +129,7 @@ impl<'a> Finish<'a> {
             target,
             checkpoints,
             source_topic: source_topic.unwrap_or_default(),
+            was_finished: any.as_ref().is_some_and(|any| any.is_final),
             keeps_offsets: any.map_or(self.options.keep_offsets, |any| any.keeps_offsets),
         })
     }
@@ -179,7 +185,7 @@ impl<'a> Finish<'a> {
         })
     }
 
-    /// The offset after the last copy at or after `from`. Other producers may have written behind it.
+    /// The offset after the last copy at or after `from`. Others may have written behind it.
     async fn end_of_copies(
         &self,
         target: &Partition,
@@ -226,6 +232,7 @@ impl<'a> Finish<'a> {
             target_offset: at.target,
             last_timestamp_ms: last.map(|last| last.max_timestamp_ms),
             missing,
+            was_finished: copied.was_finished,
         })
     }
 }

@@ -53,7 +53,7 @@ pub use error::{Error, ErrorKind, Result};
 pub use finish::{Ending, Finish};
 pub use highwater::HighwaterCluster;
 pub use kafka_client::{KafkaCluster, KafkaConfig, KafkaTls, Mechanism, Sasl};
-pub use mirror::Mirror;
+pub use mirror::{Mirror, Trust};
 pub use options::{Groups, Options};
 pub use status::{Event, TopicStatus};
 pub use topic::is_internal_topic;

@@ -1,5 +1,7 @@
 //! Runs the copies of topics, partitions and groups side by side.
 
+mod trust;
+
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -10,6 +12,7 @@ use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
 use tokio::time::sleep;
 
+pub use self::trust::Trust;
 use crate::context::Context;
 use crate::groups::{GroupCopies, Partitions};
 use crate::partition::PartitionCopy;
@@ -243,7 +246,9 @@ impl<'a> Mirror<'a> {
             started = route.source.partitions;
             route = tokio::select! {
                 ended = copies.by_ref().try_collect() => return ended,
-                () = self.wait_for_finish(&route), if context.options.follow => return Err(finished()),
+                () = self.wait_for_finish(&route), if context.options.follow => {
+                    return Err(finished());
+                }
                 extended = self.wait_for_new_partitions(&route, &mut configs) => extended?,
             };
         }

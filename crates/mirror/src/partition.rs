@@ -1,19 +1,21 @@
 //! Copies the records of one partition.
 
+mod resuming;
+
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use highwater_proto::batch::{BatchHeader, set_producer};
+use highwater_proto::batch::set_producer;
 
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::{CheckpointLog, Found};
 use crate::context::Context;
 use crate::offset_map::{Anchor, OffsetMap};
-use crate::repack::{Batch, find_record, repack};
+use crate::repack::{Batch, repack};
 use crate::retry::Backoff;
-use crate::topic::{Route, conflict};
-use crate::way_back::{Origin, finished};
+use crate::topic::{Route, conflict, foreign_records};
+use crate::way_back::Origin;
 use crate::{Bounds, Error, ErrorKind, Partition, Result};
 
 const FETCH_BYTES: u32 = 4 << 20;
@@ -142,7 +144,7 @@ impl<'a> PartitionCopy<'a> {
         if source.stable_end < source.end && !options.follow {
             self.context.note(format!(
                 "{}: an open transaction holds back the records from offset {} on; run the \
-                 command again when it has ended",
+                 command again when it has ended, and after --finish with --resume",
                 self.source, source.stable_end
             ));
         }
@@ -176,138 +178,6 @@ impl<'a> PartitionCopy<'a> {
         Ok(())
     }
 
-    /// Finds the position from what the target holds. Also returns the source's bounds.
-    async fn resume(&self) -> Result<(Position, Bounds)> {
-        let asked_at = Instant::now();
-        let source = self.context.source.bounds(&self.source).await?;
-        self.source_end.set(source.stable_end);
-        let (mut checkpoint, mut next_checkpoint_offset, target) = self.read_target().await?;
-        let origins = self.origins.as_ref();
-        let origin = Origin::find(&self.context, origins, &self.source, &self.target).await?;
-        let (last, at) = (checkpoint.as_ref(), next_checkpoint_offset);
-        if let Some(opening) = self.opening(last, origin.as_ref(), target.end, at).await? {
-            if !self.context.options.dry_run {
-                self.log().append(&opening).await?;
-            }
-            (checkpoint, next_checkpoint_offset) = (Some(opening), at + 1);
-        }
-        let is_asked = self.context.options.keep_offsets;
-        let if_new = self.context.keeps_offsets.get();
-        let keeps_offsets = checkpoint.as_ref().map_or(if_new, |it| it.keeps_offsets);
-        let next_source = match &checkpoint {
-            Some(_) if is_asked && !keeps_offsets => {
-                return Err(self.conflict("the copy was begun without --keep-offsets"));
-            }
-            Some(checkpoint) => {
-                self.verify(checkpoint, target.end).await?;
-                checkpoint.map.to_source(target.end)
-            }
-            None if target.start < target.end => return Err(self.foreign_records()),
-            None if keeps_offsets && target.end > source.start => {
-                return Err(self.conflict("the target has used offsets that the records must keep"));
-            }
-            None => source.start,
-        };
-        if next_source > source.end {
-            self.check_source_reaches(next_source).await?;
-        }
-        let position = Position {
-            next: Anchor {
-                source: next_source,
-                target: target.end,
-            },
-            is_contested: checkpoint.is_some(),
-            keeps_offsets,
-            checkpoint: checkpoint.map(Rc::new),
-            next_checkpoint_offset,
-            origin: origin.map(Rc::new),
-        };
-        self.publish(&position, asked_at);
-        Ok((position, source))
-    }
-
-    /// The checkpoint at `offset` that begins the way back or resumes a finished copy, if this run
-    /// does either. The target ends at `end`.
-    async fn opening(
-        &self,
-        last: Option<&Checkpoint>,
-        origin: Option<&Origin>,
-        end: u64,
-        offset: u64,
-    ) -> Result<Option<Checkpoint>> {
-        if let Some(origin) = origin
-            && origin.is_after(last)?
-        {
-            let opening = origin.opening(&self.context, &self.target, end, offset);
-            return opening.await.map(Some);
-        }
-        let Some(last) = last.filter(|last| last.is_final) else {
-            return Ok(None);
-        };
-        // A run that has resumed a copy does not resist the next finish.
-        if !self.context.options.resume || self.position.borrow().is_some() {
-            return Err(finished());
-        }
-        self.verify(last, end).await?;
-        Ok(Some(Checkpoint {
-            is_final: false,
-            offset,
-            ..last.clone()
-        }))
-    }
-
-    /// The last checkpoint, the offset for the next one, and the target's bounds, as of one moment.
-    async fn read_target(&self) -> Result<(Option<Checkpoint>, u64, Bounds)> {
-        let bounds = async || self.context.target.bounds(&self.target).await;
-        match (self.has_target, self.has_checkpoints) {
-            (false, _) => return Ok(Default::default()),
-            (true, false) => return Ok((None, 0, bounds().await?)),
-            (true, true) => {}
-        }
-        let log = self.log();
-        let (last, next_offset) = log.last().await?;
-        let target = bounds().await?;
-        if log.has(next_offset).await? {
-            return Err(log.changed());
-        }
-        // If the target topic was deleted, the copy starts over.
-        let last = last.filter(|last| last.target_topic == self.target.topic_id);
-        Ok((last, next_offset, target))
-    }
-
-    /// Checks that the target's record before `end` is the one that `checkpoint` says, as far as
-    /// both sides still hold it.
-    async fn verify(&self, checkpoint: &Checkpoint, end: u64) -> Result<()> {
-        let first = checkpoint.map.first().target;
-        if checkpoint.source_topic != self.source.topic_id {
-            return Err(self.conflict("the target is a copy of another topic with this name"));
-        }
-        if end < first {
-            return Err(self.conflict("the target has lost records that were copied"));
-        }
-        if end == first {
-            return Ok(());
-        }
-        let copies = self.context.target.batch_at(&self.target, end - 1).await?;
-        let Some(copies) = copies else {
-            return Ok(());
-        };
-        let header = BatchHeader::parse(&copies)?;
-        if header.producer != Some(checkpoint.stamp(header.base_offset.0)) {
-            return Err(self.foreign_records());
-        }
-        let offset = checkpoint.map.to_source(end - 1);
-        if let Some(originals) = self.context.source.batch_at(&self.source, offset).await?
-            && let Some(original) = find_record(originals, offset)?
-            && let Some(copy) = find_record(copies, end - 1)?
-            && (original.key, original.value) != (copy.key, copy.value)
-        {
-            let problem = format!("the source's record at offset {offset} differs from its copy");
-            return Err(self.conflict(&problem));
-        }
-        Ok(())
-    }
-
     /// Returns the source's bounds, unless it was truncated below `offset`.
     async fn check_source_reaches(&self, offset: u64) -> Result<Bounds> {
         let bounds = self.context.source.bounds(&self.source).await?;
@@ -324,7 +194,7 @@ impl<'a> PartitionCopy<'a> {
     async fn copy_next(&self, mut position: Position) -> Result<Position> {
         let (asked_at, next, limit) = (Instant::now(), position.next, self.max_message_bytes);
         let source = self.context.source;
-        let fetched = match source
+        let mut fetched = match source
             .fetch_some(&self.source, next.source, FETCH_BYTES)
             .await
         {
@@ -336,14 +206,16 @@ impl<'a> PartitionCopy<'a> {
             fetched => fetched?,
         };
         self.source_end.set(fetched.stable_end);
+        if let Some(origin) = &position.origin {
+            fetched.batches.retain(|batch| !origin.has_copied(batch));
+        }
         let keeps = position.keeps_offsets;
         let repacked =
             tokio::task::spawn_blocking(move || repack(fetched, next, limit, keeps)).await;
         let (batches, next_source) =
             repacked.map_err(|error| Error::permanent(error.to_string()))??;
-        // The copy may have been finished.
-        if !batches.is_empty() && self.log().has(position.next_checkpoint_offset).await? {
-            return Err(self.log().changed());
+        if !batches.is_empty() {
+            self.check_unchanged(&position).await?;
         }
         for batch in batches {
             self.append(&mut position, &batch).await?;
@@ -356,6 +228,19 @@ impl<'a> PartitionCopy<'a> {
         position.next.source = next_source;
         self.publish(&position, asked_at);
         Ok(position)
+    }
+
+    /// While the source was silent, the copy may have been finished, or clients switched over.
+    async fn check_unchanged(&self, position: &Position) -> Result<()> {
+        let target = self.context.target;
+        let (is_finished, has_grown) = futures::try_join!(
+            target.has(&self.checkpoints, position.next_checkpoint_offset),
+            target.has(&self.target, position.next.target),
+        )?;
+        match is_finished || has_grown {
+            true => Err(self.log().changed()),
+            false => Ok(()),
+        }
     }
 
     /// Where to continue after the source refused `offset` as out of range.
@@ -434,7 +319,7 @@ impl<'a> PartitionCopy<'a> {
         set_producer(&mut bytes, Some(checkpoint.stamp(first.target)))?;
         match self.context.target.append(&self.target, bytes.into()).await {
             Ok(offset) if offset == first.target => Ok(()),
-            Ok(_) => Err(self.foreign_records()),
+            Ok(_) => Err(foreign_records()),
             Err(error) if error.kind == ErrorKind::Permanent => {
                 let (first, last) = (first.source, batch.end.source - 1);
                 let problem = format!("the target refuses offsets {first} to {last}: {error}");
@@ -491,10 +376,6 @@ impl<'a> PartitionCopy<'a> {
             cluster: self.context.target,
             partition: &self.checkpoints,
         }
-    }
-
-    fn foreign_records(&self) -> Error {
-        self.conflict("another producer has written to the target")
     }
 
     fn conflict(&self, problem: &str) -> Error {

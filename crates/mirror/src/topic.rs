@@ -32,6 +32,8 @@ const OPTIONAL_CONFIGS: &[&str] = &[
     "segment.ms",
 ];
 
+pub(crate) const OF_ANOTHER_TOPIC: &str = "the target is a copy of another topic with this name";
+
 const CHECKPOINT_PREFIX: &str = "_mirror.";
 const CHECKPOINT_CONFIGS: [(&str, &str); 5] = [
     ("cleanup.policy", "delete"),
@@ -77,11 +79,9 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
         configs: configs.into(),
         ..copy.clone()
     };
-    let origins = context.source.topic(&checkpoint_topic(&source.name)).await;
-    let origins = unless_refused(origins)?;
-    match cluster.topic(&copy.name).await? {
-        Some(existing) => check_existing(context, source, origins.as_ref(), &existing).await?,
-        None => copy.configs = target_configs(context, source, &copy).await?,
+    let origins = origins_of(context, source).await?;
+    if standing(context, source).await? == Standing::Missing {
+        copy.configs = target_configs(context, source, &copy).await?;
     }
     let target = ensure(cluster, &copy).await?;
     let limit = match target.partitions {
@@ -127,14 +127,36 @@ pub(crate) fn checkpoint_topic(target: &str) -> String {
     stem + &suffix
 }
 
+/// The error for a target that has got records of its own while the copy was not finished.
+pub(crate) fn foreign_records() -> Error {
+    Error::permanent("another producer has written to the target").remedy(
+        "if clients have switched over to the target, end the copy: import --finish without \
+         --from. Otherwise copy under another name with --prefix",
+    )
+}
+
+/// What the target has of a topic that can be copied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    Missing,
+    /// It has the topic, and no sign of where from.
+    Blank,
+    /// One of the two topics is a copy of the other.
+    Copy,
+}
+
+/// The source's own checkpoints, if it is a copy too.
+async fn origins_of(context: &Context<'_>, source: &Topic) -> Result<Option<Topic>> {
+    unless_refused(context.source.topic(&checkpoint_topic(&source.name)).await)
+}
+
 /// Refuses an unsuitable topic before anything about it is changed.
-async fn check_existing(
-    context: &Context<'_>,
-    source: &Topic,
-    origins: Option<&Topic>,
-    target: &Topic,
-) -> Result<()> {
-    let (cluster, name) = (context.target, &target.name);
+pub(crate) async fn standing(context: &Context<'_>, source: &Topic) -> Result<Standing> {
+    let name = &format!("{}{}", context.options.prefix, source.name);
+    let cluster = context.target;
+    let Some(target) = &cluster.topic(name).await? else {
+        return Ok(Standing::Missing);
+    };
     if source.id == target.id && !source.id.0.is_nil() {
         return Err(Error::permanent("source and target are the same topic")
             .remedy("name another cluster, or copy under another name with --prefix"));
@@ -146,15 +168,22 @@ async fn check_existing(
     };
     let own = own.filter(|own| own.target_topic == target.id);
     let [from, to] = [source, target].map(|topic| topic.partition(0));
-    let origins = origins.map(|topic| topic.partition(0));
+    let origins = origins_of(context, source).await?.map(|it| it.partition(0));
     let turns = match Origin::find(context, origins.as_ref(), &from, &to).await? {
         Some(origin) => origin.is_after(own.as_ref())?,
         None => false,
     };
-    if own.is_some_and(|own| own.is_final) && !turns && !context.options.resume {
-        return Err(finished());
+    if let Some((own, checkpoints)) = own.as_ref().zip(checkpoints.as_ref()).filter(|_| !turns) {
+        match own.is_final {
+            true if !context.options.resume => return Err(finished()),
+            _ if !own.is_from(source.id) => return Err(conflict(name, OF_ANOTHER_TOPIC)),
+            true => check_untouched(cluster, target, checkpoints).await?,
+            false => {}
+        }
     }
-    if target.partitions > source.partitions {
+    // On the way back, the target may have grown while the source did not follow it.
+    let is_way_back = turns || own.as_ref().is_some_and(|own| own.round > 0);
+    if target.partitions > source.partitions && !is_way_back {
         let problem = format!(
             "the target has {} partitions and the source {}, so keys would be in the wrong ones",
             target.partitions, source.partitions
@@ -175,6 +204,29 @@ async fn check_existing(
                     "the target topic already holds other records",
                 ));
             }
+        }
+    }
+    Ok(
+        match turns || own.is_some_and(|own| own.source_topic == source.id) {
+            true => Standing::Copy,
+            false => Standing::Blank,
+        },
+    )
+}
+
+/// Checks that no partition of a finished copy has got records of its own.
+async fn check_untouched(cluster: &dyn Cluster, target: &Topic, checkpoints: &Topic) -> Result<()> {
+    for index in 0..target.partitions.min(checkpoints.partitions) {
+        let partition = &checkpoints.partition(index);
+        let Some(last) = CheckpointLog { cluster, partition }.last().await?.0 else {
+            continue;
+        };
+        let records = &target.partition(index);
+        let start = cluster.rest(records, last.map.first().target).await?.start;
+        if let Some(next) = cluster.header_from(records, start).await?
+            && !last.has_written(&next)
+        {
+            return Err(foreign_records());
         }
     }
     Ok(())

@@ -3,6 +3,8 @@
 //! The source then has checkpoints too. Its final one says where its own records begin, and only
 //! those are copied. The earlier ones translate the offsets of groups that have not come that far.
 
+use highwater_proto::batch::BatchHeader;
+
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
 use crate::context::Context;
@@ -30,8 +32,8 @@ impl Origin {
         };
         let cluster = context.source;
         let last = unless_refused(CheckpointLog { cluster, partition }.last().await)?.0;
-        let ids = (source.topic_id, target.topic_id);
-        let last = last.filter(|last| (last.target_topic, last.source_topic) == ids);
+        let last = last
+            .filter(|last| last.target_topic == source.topic_id && last.is_from(target.topic_id));
         Ok(last.map(|last| Self {
             checkpoints: partition.clone(),
             last,
@@ -43,6 +45,12 @@ impl Origin {
         self.last.map.first().target
     }
 
+    /// Whether a batch of the source is a copy. One that crossed with the first records of the
+    /// source's own producers lies among them.
+    pub(crate) fn has_copied(&self, batch: &[u8]) -> bool {
+        BatchHeader::parse(batch).is_ok_and(|header| self.last.has_written(&header))
+    }
+
     /// Whether the direction changes: the target's last checkpoint `own` is from an earlier round.
     ///
     /// # Errors
@@ -51,8 +59,9 @@ impl Origin {
         let is_after = own.is_none_or(|own| own.round < self.last.round);
         if is_after && !self.last.is_final {
             let problem = "the source is a copy of the target, and that copy is not finished";
-            return Err(Error::permanent(problem)
-                .remedy("run the command that made it with --finish, then this one again"));
+            let remedy = "check the direction. If it is right, first finish that copy in the \
+                          source: import --finish, without --from";
+            return Err(Error::permanent(problem).remedy(remedy));
         }
         Ok(is_after)
     }
@@ -61,16 +70,22 @@ impl Origin {
     pub(crate) async fn opening(
         &self,
         context: &Context<'_>,
-        target: &Partition,
+        [source, target]: [&Partition; 2],
         end: u64,
         offset: u64,
     ) -> Result<Checkpoint> {
-        let (left_at, start) = (self.last.map.first().source, self.start());
+        let (left_at, mut start) = (self.last.map.first().source, self.start());
         if end < left_at {
             let problem = "the target has lost records that the source has from it";
             return Err(conflict(&target.topic, problem));
         }
         let stranded = context.target.rest(target, left_at).await?;
+        // The last copies may be followed by a gap, such as that of an aborted transaction.
+        if context.keeps_offsets.get()
+            && (start..=context.source.rest(source, start).await?.start).contains(&end)
+        {
+            start = end;
+        }
         if context.keeps_offsets.get() && start != end {
             let problem = format!(
                 "the new records cannot keep their offsets: they begin at {start}, and the target \
@@ -99,7 +114,7 @@ impl Origin {
             round: self.last.round.saturating_add(1),
             offset,
             source_topic: self.last.target_topic,
-            target_topic: self.last.source_topic,
+            target_topic: target.topic_id,
             producer,
             producer_start: end,
             map: OffsetMap::new(Anchor {

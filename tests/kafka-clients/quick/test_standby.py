@@ -1,6 +1,7 @@
 """A standby cluster from the first copy to the way back, as its page in the manual has it."""
 
 import json
+import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -21,12 +22,15 @@ class Site:
     @contextmanager
     def running(self) -> Iterator["Site"]:
         with self.cluster:
-            password, data = self.password(self.name), self.folder / self.name / "data-1"
-            run(*self.program(), "--local", data, "user", "create", self.name, "--admin", *password)
-            login = ("--user", self.name, "--password-file", password[1])
+            self.create_administrator()
+            login = ("--user", self.name, "--password-file", self.password(self.name)[1])
             address = ("--brokers", self.cluster.grpc)
             run(*self.program(), "profile", "create", self.name, *address, *login)
             yield self
+
+    def create_administrator(self) -> None:
+        password, data = self.password(self.name), self.folder / self.name / "data-1"
+        run(*self.program(), "--local", data, "user", "create", self.name, "--admin", *password)
 
     def program(self) -> list[object]:
         return ["env", f"XDG_CONFIG_HOME={self.folder}", binary("highwater")]
@@ -81,6 +85,11 @@ def test_fail_over_and_back(tmp_path: Path) -> None:
         assert west.records("-g billing -o start -n 3") == ["a", "b", "c"]
         east.cluster.start(1)
         east.cli("produce orders", stdin="stranded\n")
+        west.cli("user delete ada --yes")
+        before = west.access()
+        with Process(tmp_path / "restarted.log", *follow, "--prune") as restarted:
+            assert restarted.wait() == 1
+        assert west.access() == before
         (ending,) = east.json("import --from profile:west orders --finish")
         assert (ending["source_offset"], ending["target_offset"], ending["missing"]) == (4, 5, 0)
         assert east.records() == ["a", "b", "stranded", "c", "d"]
@@ -89,6 +98,22 @@ def test_fail_over_and_back(tmp_path: Path) -> None:
         east.cli("produce orders", stdin="e\n")
         west.cli("import --from profile:east orders")
         assert west.records() == ["a", "b", "c", "d", "e"]
+
+
+def test_a_source_that_is_rebuilt_empty_removes_nothing(tmp_path: Path) -> None:
+    with Site(tmp_path, "east").running() as east, Site(tmp_path, "west").running() as west:
+        east.cli("topic create orders")
+        east.cli("grant ada read topic orders")
+        follow = west.command("import --from profile:east --regex .* --follow --access -i 100ms")
+        with Process(tmp_path / "import.log", *follow) as follower:
+            wait_for("the rule", lambda: west.json("rules") == east.json("rules"))
+            before = west.access()
+            east.cluster.kill(1)
+            shutil.rmtree(tmp_path / "east" / "data-1")
+            east.cluster.start(1)
+            east.create_administrator()
+            follower.wait_for_output("may be another cluster")
+        assert west.access()[1:] == before[1:]
 
 
 def test_rules_and_quotas_come_over_kafkas_protocol(tmp_path: Path) -> None:

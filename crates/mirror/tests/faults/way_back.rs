@@ -99,6 +99,60 @@ async fn a_finish_at_any_append_is_resumed_without_a_loss() {
 }
 
 #[tokio::test]
+async fn a_topic_of_which_nothing_was_copied_takes_the_way_back() {
+    let pair = Pair::new();
+    pair.interrupt(0, Fate::Lost, ErrorKind::Permanent).await;
+    assert_eq!(finish(None, &pair.target).await.target_offset, 0);
+    produce(&pair.target, &[50]);
+    let said = copy(&pair.target, &pair.source, options()).await;
+    assert!(!said.contains("error"), "{said}");
+    let values = pair.source.log(TOPIC).values();
+    assert_eq!(values, [&OFFSETS[..], &[50]].concat());
+}
+
+#[tokio::test]
+async fn a_follower_appends_nothing_behind_the_targets_own_records() {
+    let pair = Pair::new();
+    let following = Options {
+        follow: true,
+        ..quick()
+    };
+    let switching = async {
+        while !pair.target.groups.borrow().contains_key("29") || pair.committed("29") < 15 {
+            tokio::task::yield_now().await;
+        }
+        produce(&pair.target, &[50]);
+        produce(&pair.source, &[40]);
+    };
+    let (said, ()) = tokio::join!(copy(&pair.source, &pair.target, following), switching);
+    assert!(said.contains("another producer"), "{said}");
+    assert_eq!(pair.target.log(TOPIC).end, COPIES + 1);
+}
+
+#[tokio::test]
+async fn access_is_not_taken_from_a_source_in_doubt() {
+    let is_trusted = async |source: &Memory, target: &Memory| {
+        let mirror = highwater_mirror::Mirror::new(source, target, options(), &drop);
+        mirror.trust(&[TOPIC.into()], true).await.is_ok()
+    };
+    let pair = Pair::new();
+    assert!(is_trusted(&pair.source, &pair.target).await);
+    pair.run().await;
+    assert!(is_trusted(&pair.source, &pair.target).await);
+    assert!(
+        !is_trusted(&pair.target, &pair.source).await,
+        "wrong direction"
+    );
+    assert!(
+        !is_trusted(&Pair::new().source, &pair.target).await,
+        "another cluster"
+    );
+    finish(None, &pair.target).await;
+    assert!(!is_trusted(&pair.source, &pair.target).await, "finished");
+    assert!(is_trusted(&pair.target, &pair.source).await, "the way back");
+}
+
+#[tokio::test]
 async fn a_follower_stops_at_a_finish_also_without_its_source() {
     for is_down in [false, true] {
         let pair = Pair::new();

@@ -35,6 +35,9 @@ pub(super) async fn run(
         }
     }
     context.answer(|| table(&endings), || json(&endings))?;
+    if !endings.is_empty() && endings.iter().all(|ending| ending.was_finished) {
+        context.note("these copies had been finished before; a copy is finished in its target");
+    }
     if endings.iter().any(|ending| ending.missing.is_none()) {
         context.note(
             "the source's records from SOURCE-OFFSET on were not copied, if it has any; to count \

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use futures::future::LocalBoxFuture;
 use highwater_mirror::{
     AccessCopy, Cluster, Error, ErrorKind, Event, Finish, Groups, HighwaterCluster, Mirror,
     Options, is_internal_topic,
@@ -29,6 +30,8 @@ use crate::selection::{Kind, Selection};
 
 /// How long a copy that does not follow waits for a cluster, by default.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
+
+const WHY_NO_COPY: &str = "the target has no such copy, or hides it from this user";
 
 /// Options of `highwater import`.
 #[derive(Debug, Args)]
@@ -219,7 +222,7 @@ impl CopyOptions {
         let Some(source) = sides.source else {
             let names = finish.copied_topics().await;
             let names = names.map_err(|error| failure("cannot list the target's topics", error))?;
-            let topics = self.select_topics(&names, "the target has no such copy", context)?;
+            let topics = self.select_topics(&names, WHY_NO_COPY, context)?;
             return finish::run(&finish, &topics, context).await;
         };
         let names = source.topic_names().await;
@@ -229,6 +232,12 @@ impl CopyOptions {
         let mirror = Mirror::new(source, sides.target, options.clone(), &on_event);
         let access = (sides.access)
             .map(|(target, prunes)| AccessCopy::new(source, target, &options, prunes, &on_event));
+        if self.resume {
+            refuse_unless_all_resume(&mirror, &topics, context).await?;
+        }
+        let access = async |records: LocalBoxFuture<'_, ()>| {
+            with_access(records, access.as_ref(), &mirror, &topics, &on_event).await;
+        };
         let has_ended = self
             .copy(&mirror, access, &topics, &report, context)
             .await?;
@@ -252,7 +261,7 @@ impl CopyOptions {
     async fn copy(
         &self,
         mirror: &Mirror<'_>,
-        access: Option<AccessCopy<'_>>,
+        with_access: impl AsyncFnOnce(LocalBoxFuture<'_, ()>),
         topics: &[String],
         report: &Report<'_>,
         context: &CommandContext,
@@ -276,16 +285,7 @@ impl CopyOptions {
             true => mirror.run_matching(topics, &is_wanted),
             false => mirror.run(topics),
         };
-        let copying = async {
-            match &access {
-                Some(access) if self.follow => tokio::select! {
-                    () = records => {}
-                    () = access.run() => {}
-                },
-                Some(access) => drop(tokio::join!(records, access.run())),
-                None => records.await,
-            }
-        };
+        let copying = with_access(records);
         tokio::select! {
             () = copying => {}
             failure = report.watch(mirror, metrics_file) => return Err(failure),
@@ -321,7 +321,7 @@ impl CopyOptions {
         let selected = selection.select(known)?;
         if self.regex && selected.is_empty() {
             let what = format!("cannot select topics by {}", self.topics.join(" "));
-            return Err(Failure::new(what, "no topic of the source matches"));
+            return Err(Failure::new(what, why));
         }
         Ok(selected.into_iter().map(str::to_owned).collect())
     }
@@ -354,6 +354,46 @@ impl CopyOptions {
             parallel: self.parallel as usize,
         }
     }
+}
+
+/// Copies the `records` and, if the source is the right one for it, the access beside them.
+async fn with_access(
+    records: LocalBoxFuture<'_, ()>,
+    access: Option<&AccessCopy<'_>>,
+    mirror: &Mirror<'_>,
+    topics: &[String],
+    report: &dyn Fn(Event),
+) {
+    let Some(access) = access else {
+        return records.await;
+    };
+    match mirror.trust(topics, access.prunes()).await {
+        Ok(trust) => access.run_beside(records, &trust).await,
+        Err(error) => {
+            let subject = AccessCopy::SUBJECT.to_owned();
+            report(Event::Failed { subject, error });
+            records.await;
+        }
+    }
+}
+
+/// A copy that is open for some topics and finished for others could go neither way.
+async fn refuse_unless_all_resume(
+    mirror: &Mirror<'_>,
+    topics: &[String],
+    context: &CommandContext,
+) -> Result<(), Failure> {
+    let refusals = mirror.refusals(topics).await;
+    if refusals.is_empty() {
+        return Ok(());
+    }
+    for (name, error) in refusals {
+        context.report(&failure(format!("cannot resume topic \"{name}\""), error));
+    }
+    Err(
+        Failure::new("cannot resume the copy", "nothing was changed")
+            .remedy("copy the other way, or name only the topics that can be resumed"),
+    )
 }
 
 /// Names what the source has beside the `copied` topics.

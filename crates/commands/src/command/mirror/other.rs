@@ -23,6 +23,9 @@ impl FromStr for Other {
         match text.strip_prefix("profile:") {
             Some("") => Err("use profile:NAME; `highwater profile list` has the names".into()),
             Some(name) => Ok(Self::Profile(name.to_owned())),
+            None if !text.contains(':') => Err(format!(
+                "use kafka://{text}:PORT for Kafka, or profile:{text} for Highwater"
+            )),
             None => text.parse().map(Self::Kafka),
         }
     }
