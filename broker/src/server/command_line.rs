@@ -4,23 +4,20 @@
 //! connect to. Everything else it has to say goes to stderr.
 
 use std::ffi::OsString;
-use std::io::{ErrorKind, IsTerminal as _, Write as _};
+use std::io::{ErrorKind, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use highwater_config::Config;
-use highwater_config::{self as config, Effective, Layers, LogConfig, LogFormat};
+use highwater_config::{self as config, Effective, Layers, LogConfig};
 use highwater_net::tls;
 use tokio::signal::unix::{SignalKind, signal};
-use tracing::Subscriber;
-use tracing_subscriber::Layer;
-use tracing_subscriber::layer::SubscriberExt as _;
-use tracing_subscriber::registry::LookupSpan;
-use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing::{info, warn};
 
-use super::offline;
+use super::logging::{self, SetLevel};
+use super::{offline, probe};
 use crate::Broker;
 use crate::Clock;
 use crate::Error;
@@ -53,6 +50,9 @@ enum Command {
     /// Check or show the configuration without starting a broker
     #[command(subcommand)]
     Config(ConfigCommand),
+    /// Ask the broker that runs with this configuration whether it is ready; the exit status is 1
+    /// if it is not
+    Probe(Run),
     /// Show and verify the data directory of a stopped broker; the exit status is 1 if it is
     /// damaged. Changes nothing
     Inspect(offline::Inspect),
@@ -218,15 +218,16 @@ pub fn main_with(
         None => run(&arguments.run, clock),
         Some(Command::Run(options)) => run(&options, clock),
         Some(Command::Config(command)) => configure(&command),
+        Some(Command::Probe(options)) => ask_if_ready(&options),
         Some(Command::Inspect(options)) => offline::inspect(&options),
         Some(Command::Repair(options)) => {
-            start_logging(&LogConfig::default()).and_then(|()| offline::repair(&options))
+            logging::start(&LogConfig::default()).and_then(|_| offline::repair(&options))
         }
         Some(Command::Recover(options)) => {
-            start_logging(&LogConfig::default()).and_then(|()| offline::recover(&options))
+            logging::start(&LogConfig::default()).and_then(|_| offline::recover(&options))
         }
         Some(Command::Fork(options)) => {
-            start_logging(&LogConfig::default()).and_then(|()| offline::fork(&options))
+            logging::start(&LogConfig::default()).and_then(|_| offline::fork(&options))
         }
     };
     match done {
@@ -250,6 +251,10 @@ fn with_causes(error: &anyhow::Error) -> String {
         }
     }
     text
+}
+
+fn ask_if_ready(options: &Run) -> anyhow::Result<()> {
+    print(&probe::ask(options.load()?.config())?)
 }
 
 fn configure(command: &ConfigCommand) -> anyhow::Result<()> {
@@ -336,28 +341,57 @@ fn run(options: &Run, clock: Clock) -> anyhow::Result<()> {
         .context("cannot start the threads that serve requests")?;
     #[cfg(feature = "otlp")]
     if !config.otlp.endpoint.is_empty() {
-        return run_traced(&runtime, config, clock);
+        return run_traced(&runtime, options, config, clock);
     }
-    start_logging(&config.log)?;
-    runtime.block_on(serve(config, clock))
+    let set_level = logging::start(&config.log)?;
+    runtime.block_on(with_reloads(options, &set_level, serve(config, clock)))
+}
+
+/// Reads the configuration again at each SIGHUP while `serving` runs, and applies its log level.
+async fn with_reloads(
+    options: &Run,
+    set_level: &SetLevel,
+    serving: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<()> {
+    let mut hangups = signal(SignalKind::hangup())?;
+    let reload = || -> anyhow::Result<String> {
+        let config = options.load()?.into_config();
+        set_level(&config.log)?;
+        Ok(config.log.level)
+    };
+    let mut serving = std::pin::pin!(serving);
+    loop {
+        tokio::select! {
+            served = &mut serving => return served,
+            Some(()) = hangups.recv() => match reload() {
+                Ok(level) => info!(level, "log.level is read again; other keys need a restart"),
+                Err(error) => warn!(%error, "the configuration is not read again: nothing changes"),
+            },
+        }
+    }
 }
 
 /// Serves, and exports the spans of calls meanwhile.
 #[cfg(feature = "otlp")]
 fn run_traced(
     runtime: &tokio::runtime::Runtime,
+    options: &Run,
     config: Config,
     clock: Clock,
 ) -> anyhow::Result<()> {
+    use tracing_subscriber::layer::SubscriberExt as _;
+    use tracing_subscriber::util::SubscriberInitExt as _;
+
     let exporter = {
         let _entered = runtime.enter();
         super::otlp::Exporter::start(&config)?
     };
+    let (lines, set_level) = logging::lines(&config.log)?;
     tracing_subscriber::registry()
         .with(exporter.layer())
-        .with(lines(&config.log)?)
+        .with(lines)
         .init();
-    let served = runtime.block_on(serve(config, clock));
+    let served = runtime.block_on(with_reloads(options, &set_level, serve(config, clock)));
     exporter.stop();
     served
 }
@@ -408,30 +442,4 @@ fn print(text: &str) -> anyhow::Result<()> {
         }
         _ => Ok(()),
     }
-}
-
-fn start_logging(config: &LogConfig) -> anyhow::Result<()> {
-    // A process that runs several commands keeps the log of the first.
-    drop(
-        tracing_subscriber::registry()
-            .with(lines(config)?)
-            .try_init(),
-    );
-    Ok(())
-}
-
-/// What writes the log.
-fn lines<S>(config: &LogConfig) -> anyhow::Result<impl Layer<S> + use<S>>
-where
-    S: Subscriber + for<'a> LookupSpan<'a>,
-{
-    let filter = config.filter()?;
-    let lines = tracing_subscriber::fmt::layer()
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(std::io::stderr);
-    let lines = match config.format {
-        LogFormat::Text => lines.boxed(),
-        LogFormat::Json => lines.json().flatten_event(true).boxed(),
-    };
-    Ok(lines.with_filter(filter))
 }

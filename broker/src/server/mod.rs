@@ -7,11 +7,13 @@ mod builder;
 pub mod command_line;
 mod connector;
 mod listeners;
+mod logging;
 mod offline;
 #[cfg(feature = "otlp")]
 mod otlp;
 #[cfg(test)]
 mod peer_authorization;
+mod probe;
 #[cfg(test)]
 mod rights;
 #[cfg(test)]
