@@ -20,8 +20,7 @@ x-broker: &broker
   depends_on:
     init:
       condition: service_completed_successfully
-  # A decommissioned broker ends with status 3 at each start. Docker cannot exempt one status.
-  restart: on-failure:10
+  restart: unless-stopped
   stop_grace_period: 30s
   healthcheck:
     test: ["CMD", "highwater-broker", "probe", "--config", "broker.toml"]

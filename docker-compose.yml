@@ -13,8 +13,7 @@
 x-broker: &broker
   build: .
   image: ${HIGHWATER_IMAGE:-highwater:local}
-  # A decommissioned broker ends with status 3 at each start. Docker cannot exempt one status.
-  restart: on-failure:10
+  restart: unless-stopped
   stop_grace_period: 30s
   healthcheck:
     test: ["CMD", "highwater-broker", "probe"]

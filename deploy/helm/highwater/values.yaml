@@ -102,8 +102,8 @@ podSecurityContext:
   seccompProfile:
     type: RuntimeDefault
 
-# A broker is ready before its replicas have caught up. A rolling update gives it minReadySeconds
-# for that; with OnDelete you delete each pod yourself, when `highwater cluster health` says ok.
+# A rolling update goes on minReadySeconds after a broker has caught up, so that its leaderships
+# return first. With OnDelete you delete each pod yourself, after `highwater cluster may-stop`.
 updateStrategy: RollingUpdate
 minReadySeconds: 60
 # More than server.shutdown_grace_ms.
