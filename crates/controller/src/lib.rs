@@ -9,6 +9,7 @@
 //! Everything random (topic ids) and every time comes in with the command. Ids of groups, replicas
 //! and producers are counted and never reused, even after a deletion.
 
+mod balance;
 mod codec;
 mod command;
 mod coordinators;
@@ -23,6 +24,7 @@ mod machine;
 mod name;
 mod partition;
 mod placement;
+mod racks;
 pub mod reconcile;
 mod registrations;
 mod replica;
@@ -37,17 +39,19 @@ pub use command::{
 pub use delta::Delta;
 pub use error::Error;
 pub use feature::{FIRST_FEATURE_LEVEL, Feature, LATEST_FEATURE_LEVEL};
-pub use highwater_proto::is_topic_name;
+pub use highwater_proto::{BrokerId, is_topic_name};
 pub use image::{
     Broker, BrokerState, CONTROLLER_GROUP, ClusterImage, DeletedTopic, FIRST_PARTITION_GROUP,
     FOUNDING_REPLICA, Listener, Start, Topic,
 };
 pub use logs::{ControllerLogs, DIRECTORY, is_controller_log};
 pub use machine::{
-    AWAY_AFTER, ControllerMachine, Limits, PRODUCER_ID_BLOCK, default_replication_factor,
+    AWAY_AFTER, ControllerMachine, Limits, MOVES_UNDER_WAY, PRODUCER_ID_BLOCK,
+    default_replication_factor,
 };
 pub use name::OFFSETS_TOPIC;
 pub use partition::{Partition, Reassignment, Recovery, RemovedReplica, ReplicaAssignment};
+pub use racks::Racks;
 pub use registrations::Registrations;
 pub use replica::{ClusterView, ControllerReplica};
 pub use snapshot::BadSnapshot;

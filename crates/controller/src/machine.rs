@@ -29,6 +29,7 @@ use super::snapshot::{self, BadSnapshot};
 
 pub(super) use assignment::new_partitions;
 pub use limits::{Limits, default_replication_factor};
+pub use moves::MOVES_UNDER_WAY;
 pub use recovery::AWAY_AFTER;
 
 /// Producer ids granted to a broker at a time. Those unused when it stops are lost, which is

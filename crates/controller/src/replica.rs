@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use highwater_access::Policy;
+use highwater_consensus::ReplicaId;
 use highwater_consensus::machine::{
     CommittedEntry, Decision, InvalidEntry, Machine, NewEntry, Role, Timestamp,
 };
@@ -16,6 +17,7 @@ use super::command::{Command, Response};
 use super::error::Error;
 use super::image::ClusterImage;
 use super::machine::{ControllerMachine, Limits};
+use super::partition::ReplicaAssignment;
 use super::snapshot::BadSnapshot;
 
 /// The cluster as this broker knows it. Reading it takes no lock.
@@ -26,6 +28,7 @@ pub struct ClusterView {
     /// How often the role was set. Grows while the role cannot be looked at.
     role_changes: AtomicU64,
     changed: watch::Sender<Arc<ClusterImage>>,
+    voters: ArcSwap<Vec<ReplicaId>>,
 }
 
 impl Default for ClusterView {
@@ -36,6 +39,7 @@ impl Default for ClusterView {
             role: watch::Sender::new(None),
             role_changes: AtomicU64::new(0),
             changed: watch::Sender::new(image),
+            voters: ArcSwap::default(),
         }
     }
 }
@@ -70,6 +74,18 @@ impl ClusterView {
     /// The roles from now on.
     pub fn watch_role(&self) -> watch::Receiver<Option<Role>> {
         self.role.subscribe()
+    }
+
+    /// The controller's voters, as they were last seen.
+    pub fn voters(&self) -> Vec<ReplicaAssignment> {
+        let (image, voters) = (self.image(), self.voters.load());
+        let replicas = image.controller_replicas();
+        replicas.filter(|at| voters.contains(&at.id)).collect()
+    }
+
+    /// Notes the voters that this broker's controller replica knows.
+    pub fn set_voters(&self, voters: Vec<ReplicaId>) {
+        self.voters.store(Arc::new(voters));
     }
 
     fn set_role(&self, role: Role) {

@@ -24,9 +24,9 @@ use crate::image::{ClusterImage, Topic, is_to_begin_anew};
 use crate::partition::{Partition, ReplicaAssignment};
 use crate::placement::Placement;
 
-/// Maximum concurrent automatic reassignments, for draining brokers and lost replicas. More start
+/// Maximum concurrent reassignments for draining brokers, lost replicas and balancing. More start
 /// as these finish, based on which brokers are up then.
-const UNDER_WAY: usize = 256;
+pub const MOVES_UNDER_WAY: usize = 256;
 
 /// A reassignment that is needed.
 pub(super) struct Due {
@@ -180,7 +180,7 @@ impl ControllerMachine {
     pub(super) fn continue_moves(&self, avoid: &BTreeSet<BrokerId>) -> Decision<Response> {
         let view = self.view();
         let draining = view.draining();
-        let room = UNDER_WAY.saturating_sub(view.reassigned().len());
+        let room = MOVES_UNDER_WAY.saturating_sub(view.reassigned().len());
         let mut ids = NewIds::of(view);
         let mut events = Vec::new();
         let mut planned = Vec::new();
@@ -292,7 +292,7 @@ impl ControllerMachine {
     }
 
     fn find_partition(&self, wanted: &PartitionMove) -> Result<(&Arc<Topic>, &Partition), Error> {
-        let topic = self.find(&wanted.topic, wanted.topic_id)?;
+        let topic = self.find_any(&wanted.topic, wanted.topic_id)?;
         let partition = topic.partition(wanted.partition);
         let partition = partition.ok_or_else(|| Error::UnknownPartition {
             topic: topic.name.clone(),
@@ -317,7 +317,7 @@ fn check_move(
             partition: wanted.partition,
         });
     }
-    if allow_resize {
+    if allow_resize && !topic.is_internal() {
         check_brokers(view, brokers).map_err(|problem| invalid(wanted, problem))?;
         let count = u32::try_from(brokers.len()).unwrap_or(u32::MAX);
         return check_min_insync_replicas(&topic.config, count);

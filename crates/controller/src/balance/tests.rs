@@ -1,0 +1,118 @@
+use proptest::prelude::*;
+
+use super::*;
+
+fn brokers(count: usize) -> BTreeSet<BrokerId> {
+    (1..).map(BrokerId).take(count).collect()
+}
+
+fn placed(ids: impl IntoIterator<Item = u32>) -> Placed {
+    Placed {
+        brokers: ids.into_iter().map(BrokerId).collect(),
+        is_fixed: false,
+    }
+}
+
+/// Partitions with three replicas each, dealt in turn to the first brokers.
+fn dealt(partitions: u32, brokers: u32) -> Vec<Placed> {
+    let one = |number| placed((0..3).map(|rank| (number + rank) % brokers + 1));
+    (0..partitions).map(one).collect()
+}
+
+fn copies(before: &[Placed], after: &[Placed]) -> usize {
+    let new = |(before, after): (&Placed, &Placed)| {
+        let is_new = |id: &&BrokerId| !before.brokers.contains(id);
+        after.brokers.iter().filter(is_new).count()
+    };
+    before.iter().zip(after).map(new).sum()
+}
+
+/// The fewest copies that lead to these numbers of replicas on each broker.
+fn fewest_copies(before: &[Placed], after: &[Placed], brokers: &BTreeSet<BrokerId>) -> usize {
+    let [before, after] = [before, after].map(|it| count(it, brokers, Load::Replicas));
+    let gain = |id| after[id].saturating_sub(before[id]);
+    brokers.iter().map(gain).sum()
+}
+
+fn spread(partitions: &[Placed], brokers: &BTreeSet<BrokerId>, load: Load) -> usize {
+    let loads = count(partitions, brokers, load);
+    loads.values().max().unwrap() - loads.values().min().unwrap()
+}
+
+/// Any partitions on brokers in any racks, of which some are fixed.
+fn any_cluster() -> impl Strategy<Value = (String, Vec<Placed>)> {
+    "[a-d]{1,8}".prop_flat_map(|racks| {
+        let ids = Vec::from_iter((1..).take(racks.len()));
+        let on = prop::sample::subsequence(ids, 1..=racks.len().min(5)).prop_shuffle();
+        let partition = (on, prop::bool::weighted(0.1)).prop_map(|(on, is_fixed)| Placed {
+            is_fixed,
+            ..placed(on)
+        });
+        (Just(racks), prop::collection::vec(partition, 0..60))
+    })
+}
+
+proptest! {
+    #[test]
+    fn a_plan_is_safe_and_final((letters, before) in any_cluster()) {
+        let (all, racks) = (brokers(letters.len()), Racks::lettered(&letters));
+        let after = plan(before.clone(), &all, &racks);
+        for (before, after) in before.iter().zip(&after) {
+            let distinct = BTreeSet::from_iter(&after.brokers);
+            prop_assert_eq!(distinct.len(), before.brokers.len());
+            match before.is_fixed {
+                true => prop_assert_eq!(before, after),
+                false => prop_assert!(!racks.is_exposed(&after.brokers), "{after:?}"),
+            }
+        }
+        prop_assert_eq!(&plan(after.clone(), &all, &racks), &after);
+    }
+
+    #[test]
+    fn new_brokers_fill_with_the_fewest_copies(
+        partitions in 1..200_u32,
+        old in 3..6_u32,
+        new in 1..5_usize,
+    ) {
+        let all = brokers(old as usize + new);
+        let before = dealt(partitions, old);
+        let after = plan(before.clone(), &all, &Racks::default());
+        prop_assert!(spread(&after, &all, Load::Replicas) <= 1);
+        prop_assert!(spread(&after, &all, Load::Leaders) <= 2);
+        prop_assert_eq!(copies(&before, &after), fewest_copies(&before, &after, &all));
+    }
+
+    /// The cluster starts some moves of a plan, and plans again when they are over.
+    #[test]
+    fn plans_that_are_carried_out_in_parts_come_to_an_end(
+        (letters, mut now) in any_cluster(),
+        at_once in 1..8_usize,
+    ) {
+        let (all, racks) = (brokers(letters.len()), Racks::lettered(&letters));
+        for _ in 0..4 * now.len() {
+            let planned = plan(now.clone(), &all, &racks).into_iter();
+            let changes = now.iter_mut().zip(planned).filter(|(now, then)| *now != then);
+            changes.take(at_once).for_each(|(now, then)| *now = then);
+        }
+        prop_assert_eq!(&plan(now.clone(), &all, &racks), &now);
+    }
+}
+
+#[test]
+fn racks_go_before_counts() {
+    let (all, racks) = (brokers(5), Racks::lettered("aabbc"));
+    let before = dealt(12, 4);
+    let after = plan(before.clone(), &all, &racks);
+    let loads = count(&after, &all, Load::Replicas);
+    assert_eq!(Vec::from_iter(loads.into_values()), [6, 6, 6, 6, 12]);
+    assert_eq!(copies(&before, &after), 12);
+    assert!(spread(&after, &all, Load::Leaders) <= 1);
+}
+
+#[test]
+fn a_broker_that_leads_everything_gives_up_leaderships_without_a_copy() {
+    let (all, before) = (brokers(3), vec![placed([1, 2, 3]); 9]);
+    let after = plan(before.clone(), &all, &Racks::default());
+    assert_eq!(copies(&before, &after), 0);
+    assert_eq!(spread(&after, &all, Load::Leaders), 0);
+}
