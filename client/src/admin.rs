@@ -101,6 +101,7 @@ mod topic;
 mod topic_changes;
 mod topology;
 mod transactions;
+mod upkeep;
 
 pub use access::NewUser;
 pub use cluster::{
@@ -126,6 +127,7 @@ pub use topic::{
 pub use topic_changes::{ConfigChanges, CreatedTopic, NewTopic};
 pub use topology::{PartitionPlacement, TopicPlacement, Topology};
 pub use transactions::{TransactionDescription, TransactionState};
+pub use upkeep::{Balancing, StopCheck};
 
 impl Admin {
     pub(crate) fn new(cluster: Arc<Cluster>) -> Self {

@@ -68,6 +68,7 @@ finding_reasons! {
     SecretExposed "SECRET_EXPOSED"
     UnknownDirectory "UNKNOWN_DIRECTORY"
     UnknownReplica "UNKNOWN_REPLICA"
+    RackExposed "RACK_EXPOSED"
 }
 
 impl FindingReason {

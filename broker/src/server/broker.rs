@@ -254,9 +254,7 @@ impl Broker {
     pub async fn shutdown(mut self) {
         info!("broker is stopping");
         self.readiness.set(false);
-        self.health
-            .set_service_status("", ServingStatus::NotServing)
-            .await;
+        highwater_grpc::report_health(&self.health, ServingStatus::NotServing).await;
         self.node.hand_over().await;
         self.stop.token().cancel();
         let watching = self.servers.pop();
@@ -413,6 +411,8 @@ impl Opening<'_> {
             partitions,
             health: Arc::clone(&node.health),
             shards: node.shards.clone(),
+            peers: node.peers.clone(),
+            has_caught_up: false.into(),
             connections,
             tls,
         };
@@ -436,6 +436,7 @@ impl Opening<'_> {
             routes,
             self.stop,
         );
+        highwater_grpc::report_health(&health, ServingStatus::Serving).await;
         let serving = tokio::spawn(unless_aborted(self.abort.clone(), serving));
         Open {
             health,

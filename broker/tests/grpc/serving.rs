@@ -585,11 +585,16 @@ async fn a_stop_ends_streams_and_waiting_fetches() {
 async fn health_and_reflection_answer() {
     let broker = TestBroker::start().await;
     let mut health = tonic_health::pb::health_client::HealthClient::new(broker.channel.clone());
-    let request = tonic_health::pb::HealthCheckRequest {
-        service: String::new(),
-    };
-    let status = health.check(request).await.unwrap().into_inner();
-    assert_eq!(status.status, 1);
+    for (service, expected) in [
+        ("", Ok(1)),
+        ("highwater.v1.ProduceService", Ok(1)),
+        ("other", Err(tonic::Code::NotFound)),
+    ] {
+        let service = service.to_owned();
+        let answer = health.check(tonic_health::pb::HealthCheckRequest { service });
+        let answer = answer.await.map_err(|status| status.code());
+        assert_eq!(answer.map(|it| it.into_inner().status), expected);
+    }
     let request = tonic_reflection::pb::v1::ServerReflectionRequest {
         host: String::new(),
         message_request: Some(

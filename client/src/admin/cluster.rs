@@ -16,6 +16,8 @@ pub struct ClusterDescription {
     /// Id of the broker that leads the controller. `None` during an election, and while too few
     /// brokers are up.
     pub controller: Option<u32>,
+    /// Ids of the brokers that vote in the controller. Older brokers leave it empty.
+    pub controller_voters: Vec<u32>,
     /// Version of the broker that answered.
     pub version: String,
     /// Feature level of the cluster, which decides what brokers of different versions use.
@@ -228,6 +230,7 @@ impl From<v1::DescribeClusterResponse> for ClusterDescription {
         Self {
             brokers: cluster.brokers.into_iter().map(Into::into).collect(),
             controller: cluster.controller_broker_id,
+            controller_voters: cluster.controller_voter_broker_ids,
             version: cluster.version,
             feature_level: cluster.feature_level,
             findings: findings.collect(),

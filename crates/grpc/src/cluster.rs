@@ -8,7 +8,7 @@ use v1::cluster_service_server::ClusterService;
 
 use super::decode::caller;
 use super::encode::{
-    broker_metadata, cluster_id, cluster_metadata, count, health_finding, health_state,
+    broker_ids, broker_metadata, cluster_id, cluster_metadata, count, health_finding, health_state,
 };
 
 /// The cluster service.
@@ -93,5 +93,6 @@ fn cluster_description(cluster: ClusterDescription) -> v1::DescribeClusterRespon
         request_memory_bytes: cluster.request_memory_bytes,
         request_memory_limit_bytes: cluster.request_memory_limit_bytes,
         missing: missing.collect(),
+        controller_voter_broker_ids: broker_ids(&cluster.controller_voters),
     }
 }

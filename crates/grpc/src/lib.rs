@@ -27,6 +27,7 @@ mod slow_log;
 mod subscribe;
 mod transactions;
 mod unary;
+mod upkeep;
 
 pub use routes::routes;
-pub use server::serve;
+pub use server::{report_health, serve};

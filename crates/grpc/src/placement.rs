@@ -27,7 +27,7 @@ fn wanted_move(wanted: v1::PartitionMove) -> Result<PartitionMove, ApiError> {
     })
 }
 
-fn planned(moves: Vec<PlannedMove>) -> Vec<v1::PlannedMove> {
+pub(crate) fn planned(moves: Vec<PlannedMove>) -> Vec<v1::PlannedMove> {
     let encode = |planned: PlannedMove| v1::PlannedMove {
         topic: planned.topic,
         partition: planned.partition.0,

@@ -21,6 +21,7 @@ use v1::recovery_service_server::RecoveryService;
 use v1::scrub_service_server::ScrubService;
 use v1::slow_log_service_server::SlowLogService;
 use v1::transactions_service_server::TransactionsService;
+use v1::upkeep_service_server::UpkeepService;
 
 use crate::access::Access;
 use crate::admin::Admin;
@@ -38,6 +39,7 @@ use crate::scrub::Scrub;
 use crate::slow_log::SlowLog;
 use crate::transactions::Transactions;
 use crate::unary::{ANY_SIZE, Method};
+use crate::upkeep::Upkeep;
 
 /// Adds methods to routes. The traits of the protos hold the types of each to its `.proto` file.
 macro_rules! table {
@@ -116,6 +118,10 @@ pub fn routes(operations: &Operations, stop: &CancellationToken) -> Routes {
         RecoveryService for Recovery(operations.recovery.clone()) => {
             DescribeLeaderless: describe_leaderless,
             RecoverPartition: recover_partition,
+        }
+        UpkeepService for Upkeep(cluster(), operations.placement.clone()) => {
+            Balance: balance,
+            CheckStop: check_stop,
         }
         ScrubService for Scrub(operations.scrubbing.clone()) => { Scrub: scrub }
         SlowLogService for SlowLog(cluster()) => { ListSlowOperations: list_slow_operations }

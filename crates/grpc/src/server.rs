@@ -10,6 +10,7 @@ use highwater_net::schema::client_files;
 use highwater_net::{Authentication, GateLayer, Listener};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
+use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use tracing::warn;
 
@@ -74,4 +75,15 @@ pub fn serve(
         }
     });
     (reporter, serving)
+}
+
+/// Gives this answer to health checks of the broker as a whole, and of each service by its name.
+pub async fn report_health(reporter: &HealthReporter, status: ServingStatus) {
+    reporter.set_service_status("", status).await;
+    for file in client_files() {
+        for service in &file.service {
+            let name = format!("{}.{}", file.package(), service.name());
+            reporter.set_service_status(name, status).await;
+        }
+    }
 }

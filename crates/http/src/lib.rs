@@ -1,7 +1,8 @@
 //! Health probes and metrics pages.
 //!
 //! `/livez` answers while the process runs, `/readyz` says whether it serves clients and what is
-//! wrong, `/metrics` and `/metrics/topics` are for Prometheus.
+//! wrong, `/may-stop` whether the cluster can do without it. `/metrics` and `/metrics/topics` are
+//! for Prometheus.
 
 #![expect(missing_docs, reason = "only the broker's own crates use it")]
 
@@ -31,7 +32,7 @@ use tracing::{debug, warn};
 
 /// The available paths.
 const PATHS: &str =
-    "/livez, /readyz, /metrics, /metrics/topics, /metrics/groups and /metrics/users";
+    "/livez, /readyz, /may-stop, /metrics, /metrics/topics, /metrics/groups and /metrics/users";
 /// A client that has not sent its request line and headers by then is cut off.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of request line and headers.
@@ -103,6 +104,7 @@ async fn answer(
         "/livez" => return page(StatusCode::OK, TEXT, "live\n".to_owned()),
         "/readyz" if is_trusted => Pages::ready,
         "/readyz" => Pages::ready_briefly,
+        "/may-stop" => return pages.may_stop(is_trusted).await,
         _ if !is_trusted => return unauthorized(),
         "/metrics" => Pages::metrics,
         "/metrics/topics" => Pages::topics,

@@ -96,7 +96,34 @@ impl Pages {
                 format!("not ready: nothing can be written\n{text}"),
             );
         }
-        page(StatusCode::OK, TEXT, format!("ready\n{text}"))
+        match sources.catching_up() {
+            0 => page(StatusCode::OK, TEXT, format!("ready\n{text}")),
+            behind => {
+                not_ready(format!("{behind} of its replicas are catching up\n{text}").trim_end())
+            }
+        }
+    }
+
+    /// Whether this broker may stop now, and for those who are trusted, why.
+    pub(super) async fn may_stop(&self, is_trusted: bool) -> Response<Full<Bytes>> {
+        let Some(Sources {
+            partitions, peers, ..
+        }) = self.sources.get()
+        else {
+            let text = "may not stop: it starts, and cannot judge yet\n".to_owned();
+            return page(StatusCode::SERVICE_UNAVAILABLE, TEXT, text);
+        };
+        let check = partitions
+            .check_stop(&[partitions.me()].into(), peers)
+            .await;
+        let (status, verdict) = match check.obstacles.is_empty() {
+            true => (StatusCode::OK, "may stop"),
+            false => (StatusCode::SERVICE_UNAVAILABLE, "may not stop"),
+        };
+        let reasons = check.obstacles.iter().chain(&check.warnings);
+        let reasons = reasons.map(String::as_str).filter(|_| is_trusted);
+        let lines = Vec::from_iter(std::iter::once(verdict).chain(reasons));
+        page(status, TEXT, lines.join("\n") + "\n")
     }
 
     /// The main page for Prometheus.

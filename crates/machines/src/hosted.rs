@@ -1,7 +1,8 @@
 //! Lock-free lookup of this broker's partitions by name or id, for request handlers.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use highwater_consensus::{
@@ -14,6 +15,7 @@ use highwater_partition::{
 use highwater_proto::is_topic_name;
 use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId, TopicIdPartition};
 use highwater_storage::LogReader;
+use highwater_storage::mutex::lock;
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -169,6 +171,7 @@ pub struct Hosted {
     leaderships: Arc<Leaderships>,
     producer_budget: Arc<ProducerBudget>,
     verifications: Verifications,
+    led_records: Mutex<HashMap<TopicId, Arc<AtomicU64>>>,
 }
 
 /// A snapshot of the local partitions.
@@ -197,7 +200,13 @@ impl Hosted {
             leaderships,
             producer_budget: Arc::new(producer_budget),
             verifications: Verifications::new(),
+            led_records: Mutex::default(),
         }
+    }
+
+    /// The count of a topic's records that were committed while this broker led their partition.
+    pub fn led_records(&self, topic: TopicId) -> Arc<AtomicU64> {
+        Arc::clone(lock(&self.led_records).entry(topic).or_default())
     }
 
     /// The idempotent producers that the partitions hold, and their limits.
@@ -229,6 +238,8 @@ impl Hosted {
     /// Replaces the snapshot. A topic that the new one lacks was deleted.
     pub fn store(&self, partitions: HostedPartitions) {
         let new = Arc::new(partitions);
+        lock(&self.led_records)
+            .retain(|id, count| new.topics.contains_key(id) || Arc::strong_count(count) > 1);
         let old = self.current.swap(Arc::clone(&new));
         let deleted = old
             .topics

@@ -4,7 +4,8 @@
 //! a learner at first. One, three or five of them are voters: as many as configured, or the largest
 //! odd number that brokers can fill. Learners are promoted when they have caught up, and two at a
 //! time, so that the number of voters is never even: a group of two loses its majority if either
-//! fails. A voter that has been silent for long swaps places with a responsive learner.
+//! fails. A voter that has been silent for long swaps places with a responsive learner, and so does
+//! one whose rack has more voters than it needs.
 //!
 //! A replica whose broker is gone or fully drained hands over its vote and is then removed. If no
 //! replica can take the vote, the voter count shrinks to the next odd number. This task also
@@ -19,14 +20,17 @@ use highwater_consensus::machine::Role;
 use highwater_consensus::{
     FollowerStatus, MemberChange, Members, ReplicaId, ShardOperation, Shards,
 };
-use highwater_controller::{CONTROLLER_GROUP, ClusterView, Command};
+use highwater_controller::{CONTROLLER_GROUP, ClusterView, Command, Racks};
 use highwater_machines::GroupMachine;
+use highwater_proto::BrokerId;
 use highwater_storage::RaftIndex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 /// Interval between checks while this broker leads the group.
 const INTERVAL: Duration = Duration::from_millis(250);
+/// Interval at which other brokers note who votes.
+const FOLLOWING_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for a membership change before checking the group again.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum lag behind the commit index for promoting a learner, so that it catches up quickly.
@@ -48,6 +52,23 @@ struct ControllerView<'a> {
     /// The local replica, which is the leader.
     me: ReplicaId,
     wanted_voters: usize,
+    spread: &'a Spread,
+}
+
+/// The racks of the replicas.
+#[derive(Default)]
+struct Spread {
+    brokers: BTreeMap<ReplicaId, BrokerId>,
+    racks: Racks,
+}
+
+impl Spread {
+    /// How many of the `voters` share a rack with `replica`.
+    fn neighbours(&self, replica: ReplicaId, voters: &[ReplicaId]) -> usize {
+        let broker = |id: &ReplicaId| self.brokers.get(id).copied();
+        let voters = Vec::from_iter(voters.iter().filter_map(broker));
+        broker(&replica).map_or(0, |broker| self.racks.neighbours(broker, &voters))
+    }
 }
 
 /// What to change next; all of it goes through one joint configuration.
@@ -74,20 +95,19 @@ fn decide(view: &ControllerView<'_>) -> Option<Vec<MemberChange>> {
     let voters = members.voters.len();
     if voters < target {
         let missing = if voters.is_multiple_of(2) { 1 } else { 2 };
-        let promoted = fit.get(..missing)?;
-        return Some(
-            promoted
-                .iter()
-                .copied()
-                .map(MemberChange::AddVoter)
-                .collect(),
-        );
+        let mut voters = members.voters.clone();
+        let mut promote = |_| {
+            let best = view.best(&fit, &voters)?;
+            voters.push(best);
+            Some(MemberChange::AddVoter(best))
+        };
+        return (0..missing).map(&mut promote).collect();
     }
-    let lost = members.voters.iter().find(|id| view.lost.contains(id))?;
-    let replacement = fit.first()?;
+    let lost = members.voters.iter().find(|id| view.lost.contains(id));
+    let old = lost.copied().or_else(|| view.crowding(&fit))?;
     Some(vec![
-        MemberChange::AddVoter(*replacement),
-        MemberChange::AddLearner(*lost),
+        MemberChange::AddVoter(view.best(&fit, &view.voters_without(old))?),
+        MemberChange::AddLearner(old),
     ])
 }
 
@@ -105,6 +125,28 @@ impl ControllerView<'_> {
         };
         let fit = self.followers.iter().filter(is_fit);
         fit.map(|follower| follower.replica).collect()
+    }
+
+    /// The one of `fit` whose rack has the fewest of the `voters`.
+    fn best(&self, fit: &[ReplicaId], voters: &[ReplicaId]) -> Option<ReplicaId> {
+        let others = fit.iter().copied().filter(|id| !voters.contains(id));
+        others.min_by_key(|id| self.spread.neighbours(*id, voters))
+    }
+
+    fn voters_without(&self, voter: ReplicaId) -> Vec<ReplicaId> {
+        let voters = self.members.voters.iter().copied();
+        voters.filter(|id| *id != voter).collect()
+    }
+
+    /// A voter whose vote would be in a rack with fewer others on one of `fit`. A rack that is
+    /// crowded has another voter beside the leader, so the leader stays.
+    fn crowding(&self, fit: &[ReplicaId]) -> Option<ReplicaId> {
+        let voters = &self.members.voters;
+        let others = self.voters_without(self.me).into_iter();
+        let worst = others.max_by_key(|id| self.spread.neighbours(*id, voters))?;
+        let staying = self.voters_without(worst);
+        let company = |id| self.spread.neighbours(id, &staying);
+        (company(self.best(fit, &staying)?) < company(worst)).then_some(worst)
     }
 
     /// Whether no registered broker owns this replica. False while none is registered.
@@ -133,8 +175,8 @@ impl ControllerView<'_> {
             }
         };
         let mut changes = vec![demote(leaving)];
-        if let Some(replacement) = fit.first() {
-            changes.insert(0, MemberChange::AddVoter(*replacement));
+        if let Some(replacement) = self.best(fit, &self.voters_without(leaving)) {
+            changes.insert(0, MemberChange::AddVoter(replacement));
             return Some(changes);
         }
         let mut left = self.members.voters.len() - 1;
@@ -142,8 +184,7 @@ impl ControllerView<'_> {
             return None;
         }
         // Prefer other leaving voters, and pick the leader last.
-        let mut others = self.members.voters.clone();
-        others.retain(|id| *id != leaving);
+        let mut others = self.voters_without(leaving);
         others.sort_by_key(|id| (!self.leaves(id), *id == self.me, *id));
         for other in others {
             if left == largest_odd(left) {
@@ -185,16 +226,21 @@ pub(super) struct ControllerMembership {
 }
 
 impl ControllerMembership {
-    /// Works while the group is led here, until it is dropped.
+    /// Works until it is dropped.
     pub(super) async fn run(self) {
         let mut role = self.cluster.watch_role();
         let leads = |role: &Option<Role>| matches!(role, Some(Role::Leader { serving: true, .. }));
-        while role.wait_for(leads).await.is_ok() {
+        loop {
             let mut quiet = Quiet::default();
             while leads(&role.borrow()) {
                 self.look(&mut quiet).await;
                 tokio::time::sleep(INTERVAL).await;
             }
+            if let Ok(Some(status)) = self.shards.status(CONTROLLER_GROUP).await {
+                self.cluster.set_voters(status.members.voters);
+            }
+            // The view outlives this task, so the wait ends only by the role or the time.
+            drop(tokio::time::timeout(FOLLOWING_INTERVAL, role.wait_for(leads)).await);
         }
     }
 
@@ -203,8 +249,14 @@ impl ControllerMembership {
         let Ok(Some(status)) = self.shards.status(CONTROLLER_GROUP).await else {
             return;
         };
+        self.cluster.set_voters(status.members.voters.clone());
         quiet.observe(&status.followers, Instant::now());
         let image = self.cluster.image();
+        let brokers = image.controller_replicas().map(|at| (at.id, at.broker));
+        let spread = Spread {
+            brokers: brokers.collect(),
+            racks: image.racks(),
+        };
         let registered: Vec<_> = image.controller_replicas().map(|at| at.id).collect();
         let leaving: BTreeSet<_> = image.drained().map(|at| at.controller_replica).collect();
         let view = ControllerView {
@@ -216,6 +268,7 @@ impl ControllerMembership {
             lost: &quiet.lost(Instant::now()),
             me: status.replica,
             wanted_voters: self.wanted_voters,
+            spread: &spread,
         };
         if image.wants_moves() {
             let avoid = BTreeSet::new();
@@ -345,6 +398,7 @@ mod tests {
             me: ReplicaId(1),
             lost: &ids(silent).into_iter().collect(),
             wanted_voters,
+            spread: &Spread::default(),
         })
     }
 
@@ -399,6 +453,7 @@ mod tests {
             me: ReplicaId(1),
             lost: &BTreeSet::new(),
             wanted_voters: 3,
+            spread: &Spread::default(),
         };
         assert_eq!(decide(&view), None);
     }
@@ -424,6 +479,46 @@ mod tests {
         assert_eq!(decided(&four, all, &[], &[3], 3), Some(swap));
         assert_eq!(decided(&four, all, &[4], &[3], 3), None);
         assert_eq!(decided(&four, all, &[], &[3, 4], 3), None);
+    }
+
+    /// The voters at which the changes end, if replica N is on broker N in the Nth of these racks.
+    fn settled(mut group: Members, racks: &[&str], silent: &[u64]) -> Vec<u64> {
+        let numbers = || (1..=u32::try_from(racks.len()).unwrap()).map(BrokerId);
+        let spread = Spread {
+            brokers: numbers().map(|id| (ReplicaId(id.0.into()), id)).collect(),
+            racks: Racks::new(numbers().zip(racks).map(|(id, it)| (id, Some(*it), true))),
+        };
+        while let Some(changes) = decide(&ControllerView {
+            members: &group,
+            followers: &followers(&group, &[], silent),
+            commit: COMMIT,
+            registered: &Vec::from_iter(spread.brokers.keys().copied()),
+            leaving: &BTreeSet::new(),
+            lost: &BTreeSet::new(),
+            me: ReplicaId(1),
+            wanted_voters: 3,
+            spread: &spread,
+        }) {
+            group = changed_by(group, &changes);
+        }
+        group.voters.sort_unstable();
+        group.voters.iter().map(|id| id.0).collect()
+    }
+
+    #[test]
+    fn voters_spread_over_the_racks() {
+        let racks = ["a", "a", "b", "b", "c"];
+        let crowded = || members(&[1, 2, 3], &[4, 5]);
+        assert_eq!(
+            settled(members(&[1], &[2, 3, 4, 5]), &racks, &[]),
+            [1, 3, 5]
+        );
+        assert_eq!(settled(crowded(), &racks, &[]), [1, 3, 5]);
+        assert_eq!(settled(crowded(), &racks, &[5]), [1, 2, 3]);
+        assert_eq!(
+            settled(crowded(), &["a", "a", "b", "b", "b"], &[]),
+            [1, 2, 3]
+        );
     }
 
     #[test]
@@ -460,6 +555,7 @@ mod tests {
             me: ReplicaId(1),
             lost: &BTreeSet::new(),
             wanted_voters: 3,
+            spread: &Spread::default(),
         })
     }
 

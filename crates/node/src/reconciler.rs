@@ -402,14 +402,13 @@ impl Reconciler {
             is_coordinator,
             ..
         } = start;
-        let shared = Arc::new(PartitionShared::new(
-            config,
-            Arc::clone(self.parts.hosted.leaderships()),
-        ));
+        let hosted = &self.parts.hosted;
+        let shared = PartitionShared::new(config, Arc::clone(hosted.leaderships()));
+        let shared = Arc::new(shared.counting_in(hosted.led_records(location.topic_id)));
         let coordinator = is_coordinator.then(Arc::<CoordinatorView>::default);
         let build = self.build(&shared, coordinator.clone());
         let shards = self.parts.shards.clone();
-        // A new group has no leader, so its first founder can campaign immediately. A sole one waits
+        // A new group has no leader, so its first founder can campaign at once. A sole one waits
         // for a request, unless clients wait for a higher epoch before they send any.
         let leads_first = matches!(origin, LogSource::New { term, .. }
             if founders.len() > 1 || term > Term(0))

@@ -1,11 +1,12 @@
 //! The cluster as clients see it: topic placement and broker health.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cluster::api_error;
 use highwater_cluster::peer::{Missing, Peers};
-use highwater_cluster::{ControllerClient, Partitions};
+use highwater_cluster::{ControllerClient, Partitions, StopCheck};
 use highwater_config::Config;
 use highwater_consensus::Shards;
 use highwater_controller::ClusterImage;
@@ -52,6 +53,7 @@ pub struct ClusterDescription {
     pub feature_level: u32,
     pub brokers: Vec<BrokerMetadata>,
     pub controller: Option<BrokerId>,
+    pub controller_voters: Vec<BrokerId>,
     pub topic_count: usize,
     pub partition_count: usize,
     /// This broker's health findings.
@@ -130,7 +132,7 @@ impl Cluster {
         }
         let hosted = self.partitions.hosted.load();
         let log_bytes = hosted.iter().map(|here| here.log.size().bytes).sum();
-        let budget = &self.budget;
+        let (budget, voters) = (&self.budget, self.partitions.cluster.voters());
         Ok(with_sources(&self.partitions, |sources| {
             let image = sources.image;
             ClusterDescription {
@@ -138,6 +140,7 @@ impl Cluster {
                 feature_level: image.feature_level(),
                 brokers: sources.brokers(caller.listener()),
                 controller: sources.controller(),
+                controller_voters: voters.iter().map(|voter| voter.broker).collect(),
                 topic_count: image.client_topics().count(),
                 partition_count: image.client_partition_count(),
                 findings,
@@ -149,6 +152,26 @@ impl Cluster {
                 missing: self.peers.missing(),
             }
         }))
+    }
+
+    /// Whether these brokers may stop together now.
+    ///
+    /// # Errors
+    /// The caller lacks permission; `INVALID_REQUEST` unless they are brokers of the cluster.
+    pub async fn check_stop(
+        &self,
+        caller: &Caller,
+        brokers: &BTreeSet<BrokerId>,
+    ) -> Result<StopCheck, ApiError> {
+        caller.may(Permission::Describe, Resource::Cluster)?;
+        self.controller.catch_up().await;
+        let image = self.partitions.cluster.image();
+        let problem = match brokers.iter().find(|id| image.broker(**id).is_none()) {
+            Some(id) => format!("the cluster has no broker {id}"),
+            None if brokers.is_empty() => "the request names no broker".to_owned(),
+            None => return Ok(self.partitions.check_stop(brokers, &self.peers).await),
+        };
+        Err(ApiError::new(Reason::InvalidRequest, problem))
     }
 
     /// The clients that are connected to this broker.

@@ -9,7 +9,7 @@ use highwater_proto::FindingReason;
 use highwater_proto::election::PATIENCE;
 
 /// The health findings about partitions, other than those about their logs.
-pub(crate) fn partition_findings(partitions: &Partitions) -> Vec<HealthFinding> {
+pub fn partition_findings(partitions: &Partitions) -> Vec<HealthFinding> {
     let found = partitions.under_replicated();
     let findings = [
         not_enough_in_sync(&found),
@@ -17,6 +17,7 @@ pub(crate) fn partition_findings(partitions: &Partitions) -> Vec<HealthFinding> 
         under_replicated(&found),
         compaction_stuck(partitions),
         refusing_producers(partitions),
+        rack_exposed(partitions),
     ];
     findings.into_iter().flatten().collect()
 }
@@ -96,6 +97,27 @@ fn under_replicated(found: &[UnderReplicated]) -> Option<HealthFinding> {
             behind.join(", "),
         ),
     ))
+}
+
+/// The finding that the loss of one rack would stop something. The controller's leader reports it.
+fn rack_exposed(partitions: &Partitions) -> Option<HealthFinding> {
+    let leads = partitions.controller() == Some(partitions.me());
+    let exposure = leads.then(|| partitions.rack_exposure())?;
+    let of_partitions = exposure.example.map(|example| {
+        format!(
+            "{} of the partitions have most of their replicas in one rack and would stop with it, \
+             such as {example}. To spread them: highwater cluster balance",
+            exposure.partitions
+        )
+    });
+    let of_controller = exposure.has_controller.then(|| {
+        "most of the controller's voters are in one rack. The votes move by themselves once the \
+         brokers of the other racks are up"
+            .to_owned()
+    });
+    let parts = Vec::from_iter(of_partitions.into_iter().chain(of_controller));
+    let message = parts.join(". Also, ");
+    (!parts.is_empty()).then(|| finding(HealthState::Warning, FindingReason::RackExposed, message))
 }
 
 /// The finding that local logs are due for compaction and are not being compacted.

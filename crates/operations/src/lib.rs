@@ -45,7 +45,8 @@ pub use admission::{Admission, AdmittedBatch, BatchRules};
 pub use batch_intake::CheckedBatch;
 pub use cluster::{Cluster, ClusterDescription, MetadataWatch};
 pub use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
-pub(crate) use findings::{disk_stalled, partition_findings};
+pub(crate) use findings::disk_stalled;
+pub use findings::partition_findings;
 pub use groups::{
     Asker, FetchedOffsets, Groups, Heartbeat, OFFSETS_TOPIC, OffsetChange, OffsetToCommit,
     Stability, Stage, TaskReport, client_host, is_about_regex,
@@ -69,7 +70,7 @@ pub use named::Named;
 pub use offsets::{ElectionWait, FoundOffset, OffsetAt};
 pub use operations::Operations;
 pub use ownership::Ownership;
-pub use placement::{CopyProgress, Election, Move, Placement};
+pub use placement::{Balancing, CopyProgress, Election, Move, Placement};
 pub use produce::{
     Acks, AppendError, Appended, Appender, Outcome, OutcomeQueue, Pending, Writable, Written,
     not_in_time,

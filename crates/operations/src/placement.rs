@@ -1,12 +1,14 @@
 //! Replica placement and broker membership. The controller decides, and partition leaders execute.
 
 mod audit;
+mod balance;
 mod partition;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use audit::{audit_transfer, audits};
+pub use balance::Balancing;
 use highwater_cluster::api_error;
 use highwater_cluster::{ControllerClient, Partitions, unexpected};
 use highwater_config::Config;

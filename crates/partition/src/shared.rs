@@ -101,6 +101,7 @@ pub struct PartitionShared {
     config: ArcSwap<TopicConfig>,
     leaderships: Arc<Leaderships>,
     watchers: Arc<Watchers>,
+    led_records: Arc<AtomicU64>,
 }
 
 impl PartitionShared {
@@ -128,7 +129,22 @@ impl PartitionShared {
             config: ArcSwap::new(config),
             leaderships,
             watchers: Arc::default(),
+            led_records: Arc::default(),
         }
+    }
+
+    /// Adds the records that it commits as the leader to `count`, which outlives the replica.
+    #[must_use]
+    pub fn counting_in(self, count: Arc<AtomicU64>) -> Self {
+        Self {
+            led_records: count,
+            ..self
+        }
+    }
+
+    /// The value of that count.
+    pub fn led_records(&self) -> u64 {
+        self.led_records.load(Ordering::Relaxed)
     }
 
     /// The replica's role. The leader is only a hint: it may belong to a newer term.
@@ -356,6 +372,10 @@ impl PartitionShared {
     pub(super) fn publish(&self, log_start: Offset, stable: Offset, high_watermark: Offset) {
         let before = self.high_watermark.swap(high_watermark.0, Ordering::SeqCst);
         debug_assert!(before <= high_watermark.0, "the high watermark went back");
+        if before < high_watermark.0 && self.role().is_serving() {
+            let records = high_watermark.0 - before;
+            self.led_records.fetch_add(records, Ordering::Relaxed);
+        }
         let stable_before = self.last_stable_offset.swap(stable.0, Ordering::SeqCst);
         debug_assert!(
             stable_before <= stable.0,

@@ -25,7 +25,15 @@ def binary(name: str) -> Path:
 class Highwater:
     """Processes of `highwater-broker` with the ids 1 to `size`, which run inside of `with`."""
 
-    def __init__(self, folder: Path, size: int = 1, settings: dict[str, Any] | None = None) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        size: int = 1,
+        settings: dict[str, Any] | None = None,
+        seeds: int | None = None,
+    ) -> None:
+        """The first so many `seeds` found the cluster; by default all."""
+        self._seeds = seeds
         self._folder = folder
         self._settings = settings or {}
         self._ids = range(1, size + 1)
@@ -70,6 +78,9 @@ class Highwater:
         self._processes[broker].assert_running()
         self._processes[broker].kill()
 
+    def address(self, listener: str, broker: int) -> str:
+        return self._addresses[listener][broker]
+
     def process(self, broker: int) -> Process:
         return self._processes[broker]
 
@@ -86,7 +97,7 @@ class Highwater:
             "broker_id": broker,
             "rack": f"rack-{broker}",
             "data_dir": self._folder / f"data-{broker}",
-            "cluster.seeds": ",".join(seeds),
+            "cluster.seeds": ",".join(seeds[: self._seeds]),
             # A busy machine must not cause elections or cut clients off.
             "cluster.missed_heartbeats": 20,
             "cluster.stall_timeout_ms": 60_000,

@@ -70,12 +70,12 @@ impl Partitions {
         self.leaders.of(partition, here.map(AsRef::as_ref)).0
     }
 
-    /// The partitions that are led here and have out-of-sync replicas.
+    /// The partitions and coordinators that are led here and have out-of-sync replicas.
     pub fn under_replicated(&self) -> Vec<UnderReplicated> {
         let image = self.cluster.image();
         let hosted = self.hosted.load();
         let led = hosted
-            .iter()
+            .replicas()
             .filter(|partition| partition.shared.role().is_serving());
         let under_replicated = led.filter_map(|partition| {
             let topic = image.topic(partition.topic.id)?;

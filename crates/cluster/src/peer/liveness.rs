@@ -163,6 +163,12 @@ impl Liveness {
         missing.collect()
     }
 
+    /// Whether a heartbeat of a broker has arrived after this time.
+    pub(super) fn is_heard_after(&self, broker: BrokerId, time_ms: u64) -> bool {
+        let heard = self.others.get(&broker).and_then(|it| it.heard.as_ref());
+        heard.is_some_and(|heard| heard.at_ms > time_ms)
+    }
+
     /// Whether a broker last reported that it should get no leadership.
     pub(super) fn is_leaving(&self, broker: BrokerId) -> bool {
         let heard = self

@@ -338,6 +338,24 @@ impl Peers {
         Duration::from_millis(self.shared.liveness().silence_ms(broker))
     }
 
+    /// The other brokers that are up and are heard after this call. One that has just stopped still
+    /// counts as up, and is waited for during some heartbeats.
+    pub async fn confirmed_up(&self) -> BTreeSet<BrokerId> {
+        const HEARTBEATS: usize = 10;
+        let (since_ms, mut heard) = (self.shared.now_ms(), BTreeSet::new());
+        let interval = Duration::from_millis(self.shared.liveness().interval_ms());
+        for _ in 0..HEARTBEATS {
+            tokio::time::sleep(interval).await;
+            let liveness = self.shared.liveness();
+            let is_heard = |id: &BrokerId| liveness.is_heard_after(*id, since_ms);
+            heard = liveness.up().filter(is_heard).collect();
+            if heard.len() == liveness.up().count() {
+                break;
+            }
+        }
+        heard
+    }
+
     /// Watches the set of peers that are up.
     pub fn liveness(&self) -> watch::Receiver<Arc<BTreeSet<BrokerId>>> {
         self.shared.up.subscribe()

@@ -111,6 +111,8 @@ impl Supervisor {
     /// Stops the links to removed or changed addresses, and starts the missing ones.
     fn keep_links(&mut self) {
         let others = self.shared.routes.others();
+        let removed = self.links.keys().filter(|id| !others.contains_key(id));
+        let removed = Vec::from_iter(removed.map(ToString::to_string));
         self.links
             .retain(|broker, link| others.get(broker) == Some(&link.address));
         let mut new = Vec::new();
@@ -118,6 +120,8 @@ impl Supervisor {
             if !self.links.contains_key(broker) {
                 let (running, link, stop) = self.prepare(*broker, address.clone());
                 self.links.insert(*broker, running);
+                // A broker that is never up has a series too.
+                (self.shared.metrics.up).with_label_values(&[broker.to_string()]);
                 new.push(link.run(stop));
             }
         }
@@ -135,6 +139,10 @@ impl Supervisor {
         self.shared.clock.set_others(&others);
         let changes = self.shared.liveness().set_others(&others);
         self.shared.tell(changes, &*self.groups);
+        for broker in &removed {
+            let lanes = Lane::ALL.map(Lane::label);
+            self.shared.metrics.forget(broker, &lanes);
+        }
     }
 
     fn prepare(

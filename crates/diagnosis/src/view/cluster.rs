@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_client::{BrokerReport, ClusterHealth, HealthState};
+use highwater_client::{BrokerReport, BrokerStatus, ClusterHealth, HealthState};
 use serde::Serialize;
 
 /// The cluster.
@@ -35,6 +35,8 @@ pub struct Broker {
     /// Its lifecycle state.
     pub state: &'static str,
     pub controller: bool,
+    /// Whether it votes in the controller; `None` if no broker tells.
+    pub voter: Option<bool>,
     /// The broker itself reports the remaining fields.
     pub version: Option<String>,
     pub health: Option<&'static str>,
@@ -105,6 +107,14 @@ impl From<&ClusterHealth> for Health {
 /// The brokers by id.
 #[must_use]
 pub fn brokers(cluster: ClusterHealth) -> Vec<Broker> {
+    // The controller's leader is the first to know of a change.
+    let leads = |answer: &&BrokerStatus| cluster.topology.controller == Some(answer.id);
+    let telling = cluster
+        .answers()
+        .filter(|it| !it.cluster.controller_voters.is_empty());
+    let voters = telling
+        .max_by_key(leads)
+        .map(|it| it.cluster.controller_voters.clone());
     let view = |BrokerReport { broker, status, .. }| {
         let status = status.as_ref().ok();
         Broker {
@@ -116,6 +126,7 @@ pub fn brokers(cluster: ClusterHealth) -> Vec<Broker> {
             alive: broker.is_up,
             state: broker.state.name(),
             controller: cluster.topology.controller == Some(broker.id),
+            voter: voters.as_ref().map(|voters| voters.contains(&broker.id)),
             version: status.map(|status| status.cluster.version.clone()),
             health: status.map(|status| HealthState::of(&status.cluster.findings).name()),
             log_bytes: status.map(|status| status.log_bytes),

@@ -23,8 +23,10 @@ A broker shows its metrics on its HTTP listener (`server.http.address`, `127.0.0
 | `/metrics/users` | series per user, with `auth.methods`: the first 1,000 users since the \
         broker started, and all further ones as `other` |
 | `/livez` | 200 while the process runs |
-| `/readyz` | 200 while the broker serves clients, 503 while it starts, stops, or can write \
-        nothing; the body says what is wrong |
+| `/readyz` | 200 while the broker serves clients, 503 while it starts, catches up after its \
+        start, stops, or can write nothing; the body says what is wrong |
+| `/may-stop` | 200 if the cluster can [do without this broker](../run/upgrade.md) now, 503 if \
+        not; the body says why |
 
 ```yaml
 scrape_configs:

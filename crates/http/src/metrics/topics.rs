@@ -36,8 +36,8 @@ impl Topics {
             ),
             records: catalog.counters(
                 "highwater_topic_records_total",
-                "Records that were ever committed to the topic's partitions on this broker: the \
-                 sum of their high watermarks",
+                "Records that were committed to the topic's partitions while this broker led \
+                 them. The sum over all brokers counts each record once",
                 &["topic"],
             ),
             held: catalog.gauges(
@@ -70,7 +70,8 @@ pub(crate) fn render(partitions: &HostedPartitions) -> String {
         if let Some(status) = partition.shared.compaction() {
             *sum.dirty_bytes.get_or_insert(0) += status.dirty_bytes;
         }
-        sum.records += committed.end.0;
+        // The partitions of a topic share this count.
+        sum.records = partition.shared.led_records();
         sum.held += committed.end.0 - committed.start.0;
     }
     let mut catalog = Catalog::default();

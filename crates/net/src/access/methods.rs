@@ -165,6 +165,8 @@ pub const METHODS: &[(&str, Access)] = &[
         "/highwater.v1.TransactionsService/ListTransactions",
         Filtered,
     ),
+    ("/highwater.v1.UpkeepService/Balance", Cluster(Alter)),
+    ("/highwater.v1.UpkeepService/CheckStop", Cluster(Describe)),
 ];
 
 /// The name of the method at a path; `None` if it has no row.

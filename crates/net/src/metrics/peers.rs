@@ -30,6 +30,19 @@ pub struct Peers {
 }
 
 impl Peers {
+    /// Removes the gauges of a broker that has left the cluster.
+    pub fn forget(&self, broker: &str, lanes: &[&str]) {
+        // A gauge that was never set is not there.
+        for gauges in [&self.up, &self.clock_differences] {
+            drop(gauges.remove_label_values(&[broker]));
+        }
+        for gauges in [&self.queue_messages, &self.queue_bytes] {
+            for lane in lanes {
+                drop(gauges.remove_label_values(&[broker, lane]));
+            }
+        }
+    }
+
     pub(super) fn new(catalog: &mut Catalog) -> Self {
         catalog.section("Other brokers");
         Self {

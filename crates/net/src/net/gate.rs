@@ -367,8 +367,9 @@ fn refuse(error: ApiError) -> Response<Body> {
 /// Finalizes the response: adds a reason to statuses from the gRPC layer, and holds the response's
 /// memory charge until it is sent.
 fn finish(response: Response<Body>) -> Response<Body> {
+    // gRPC's health service answers NOT_FOUND for an unknown name, as its specification demands.
     if let Some(status) = Status::from_header_map(response.headers())
-        && status.code() != Code::Ok
+        && !matches!(status.code(), Code::Ok | Code::NotFound)
         && status.details().is_empty()
     {
         return refuse(explain(&status));

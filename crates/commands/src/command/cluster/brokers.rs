@@ -44,7 +44,11 @@ fn text(brokers: &[Broker]) -> String {
             &broker.health.unwrap_or("no answer"),
             &bytes(broker.log_bytes),
             &bytes(broker.free_bytes),
-            &if broker.controller { "yes" } else { "" },
+            &match broker.voter {
+                _ if broker.controller => "leader",
+                Some(true) => "voter",
+                _ => "",
+            },
         ]);
     }
     table.to_string()

@@ -6,7 +6,7 @@ use clap::Args;
 use highwater_client::{Admin, Reassignment};
 use highwater_terminal::{Progress, counted};
 
-use super::moves::{Planned, planned_table, summary};
+use super::moves::{Planned, note_rack_risks, planned_table, summary};
 use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -51,6 +51,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         .await;
     let planned = planned.map_err(|error| explain(&what, &error))?;
     let mut planned: Vec<_> = planned.into_iter().map(Planned::from).collect();
+    note_rack_risks(&admin, context, &planned).await;
     if options.dry_run {
         context.note("dry run: nothing was changed");
         return context.answer(|| planned_table(&planned), || &planned);

@@ -1,19 +1,32 @@
 //! `highwater cluster health`
 
-use highwater_client::HealthState;
+use std::collections::BTreeSet;
+
+use highwater_client::{ClusterHealth, HealthState};
 use highwater_diagnosis::view::cluster::Health;
 use highwater_terminal::Table;
 
 use super::survey;
+use super::waiting::Waiting;
 use crate::context::CommandContext;
 use crate::failure::Failure;
 
-/// Shows the health findings. The command fails if something does not work.
-pub(crate) async fn run(context: &CommandContext) -> Result<(), Failure> {
-    let cluster = survey::health(context, "cannot ask for the cluster's health").await?;
+/// Shows the health findings. The command fails if something does not work, or if it has waited
+/// in vain for `ok`.
+pub(crate) async fn run(waiting: &Waiting, context: &CommandContext) -> Result<(), Failure> {
+    let ask = async || survey::health(context, "cannot ask for the cluster's health").await;
+    let lack = |cluster: &ClusterHealth| {
+        let reasons = BTreeSet::from_iter(cluster.findings.iter().map(|it| it.reason.as_str()));
+        (!reasons.is_empty()).then(|| Vec::from_iter(reasons).join(", "))
+    };
+    let cluster = waiting.until(context, ask, lack).await?;
     let health = Health::from(&cluster);
     context.answer(|| text(&health), || &health)?;
-    if cluster.state() < HealthState::Critical {
+    let tolerated = match waiting.wait {
+        true => HealthState::Ok,
+        false => HealthState::Warning,
+    };
+    if cluster.state() <= tolerated {
         return Ok(());
     }
     let why = format!("its state is {}", health.health);

@@ -1,7 +1,7 @@
-//! `highwater cluster`: init, info, health, brokers, clients, slowlog, move, moves, cancel,
-//! transfer-leader, decommission, replace, recover, scrub, trust-clock.
+//! `highwater cluster` and its commands.
 
 mod answers;
+mod balance;
 mod brokers;
 mod cancel;
 mod clients;
@@ -9,6 +9,7 @@ mod decommission;
 mod health;
 mod info;
 mod init;
+mod may_stop;
 pub(crate) mod moves;
 mod recover;
 mod replace;
@@ -17,6 +18,7 @@ pub(crate) mod slowlog;
 mod survey;
 mod transfer_leader;
 mod trust_clock;
+mod waiting;
 
 use clap::Subcommand;
 
@@ -31,13 +33,17 @@ pub(crate) enum Command {
     /// Show a summary of the cluster
     Info,
     /// Show what needs attention; the exit status is 1 when something does not work
-    Health,
+    Health(waiting::Waiting),
+    /// Say whether the cluster can do without a broker now; the exit status is 1 if it cannot
+    MayStop(may_stop::Options),
     /// List the brokers
     Brokers,
     /// List the connected clients with their traffic during one second, busiest first
     Clients,
     /// List the slowest recent syncs, writes and waits of the brokers
     Slowlog(slowlog::Options),
+    /// Spread replicas over racks, and replicas and leaders evenly over brokers
+    Balance(balance::Options),
     /// Move a partition's replicas to other brokers
     Move(moves::Options),
     /// Show the changes of replicas that are under way
@@ -63,7 +69,9 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
     match command {
         Command::Init(options) => init::run(&options, context),
         Command::Info => info::run(context).await,
-        Command::Health => health::run(context).await,
+        Command::Health(waiting) => health::run(&waiting, context).await,
+        Command::MayStop(options) => may_stop::run(options, context).await,
+        Command::Balance(options) => balance::run(options, context).await,
         Command::Brokers => brokers::run(context).await,
         Command::Clients => clients::run(context).await,
         Command::Slowlog(options) => slowlog::run(options, context).await,

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 use highwater_client::{Admin, Moves, OngoingMove, PlannedMove};
+use highwater_controller::{BrokerId, Racks};
 use highwater_diagnosis::view::topic::Moving;
-use highwater_terminal::{Progress, Table, parse_partition};
+use highwater_terminal::{Progress, Table, counted, parse_partition};
 use serde::Serialize;
 
 use crate::context::{CommandContext, explain_topic};
@@ -88,6 +89,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         Err(error) => return Err(explain_topic(&admin, what, &topic, &error).await),
     };
     let planned: Vec<_> = planned.into_iter().map(Planned::from).collect();
+    note_rack_risks(&admin, context, &planned).await;
     if dry_run {
         context.note("dry run: nothing was changed");
     } else if planned.is_empty() {
@@ -102,6 +104,30 @@ impl Planned {
     /// Whether a move that is under way is this one.
     pub(super) fn is(&self, moving: &OngoingMove) -> bool {
         (&self.topic, self.partition) == (&moving.plan.topic, moving.plan.partition)
+    }
+}
+
+/// Warns of moves after which a partition no longer survives the loss of any one rack.
+pub(super) async fn note_rack_risks(admin: &Admin, context: &CommandContext, moves: &[Planned]) {
+    let brokers = admin.topology(&[]).await.unwrap_or_default().brokers;
+    let racks = Racks::new(
+        brokers
+            .iter()
+            .map(|it| (BrokerId(it.id), it.rack.as_deref(), true)),
+    );
+    let survives =
+        |on: &[u32]| racks.survives_any_loss(&Vec::from_iter(on.iter().copied().map(BrokerId)));
+    let mut worse = moves
+        .iter()
+        .filter(|it| it.to.len() >= it.from.len() && survives(&it.from) && !survives(&it.to));
+    if let Some(first) = worse.next() {
+        context.note(&format!(
+            "warning: this leaves {} with most replicas in one rack, such as {}-{}: the loss of \
+             that rack stops them",
+            counted(1 + worse.count() as u64, "partition"),
+            first.topic,
+            first.partition
+        ));
     }
 }
 

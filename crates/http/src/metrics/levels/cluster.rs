@@ -16,6 +16,9 @@ pub(super) struct ClusterLevels {
     under_replicated: IntGauge,
     leaderless: IntGauge,
     below_min_in_sync: IntGauge,
+    moving: IntGauge,
+    rack_exposed: IntGauge,
+    rack_exposed_controller: IntGauge,
     producers: IntGaugeVec,
     controller: IntGauge,
     leads_controller: IntGauge,
@@ -29,13 +32,15 @@ impl ClusterLevels {
             topics: catalog.gauge("highwater_topics", "Topics of the cluster"),
             partitions: catalog.gauges(
                 "highwater_partitions",
-                "Partitions on this broker, by state: led here; electing a leader; led elsewhere; \
-                 idle (unused since startup, led here on first use); failed (writes are refused)",
+                "Partitions on this broker, by state: leading; electing (it has won, and does not \
+                 serve yet); following; idle (it knows no leader, as a sole replica until its \
+                 first use); failed (writes are refused)",
                 &["state"],
             ),
             under_replicated: catalog.gauge(
                 "highwater_under_replicated_partitions",
-                "Partitions that are led here and have replicas that are not in sync",
+                "Partitions that are led here and have replicas that are not in sync. Includes the \
+                 partitions of group coordinators",
             ),
             leaderless: catalog.gauge(
                 "highwater_partitions_without_leader",
@@ -48,6 +53,19 @@ impl ClusterLevels {
                 "highwater_partitions_below_min_insync",
                 "Partitions that are led here and refuse records, because fewer than \
                  min.insync.replicas are in sync",
+            ),
+            moving: catalog.gauge(
+                "highwater_partitions_moving",
+                "Partitions of the whole cluster whose replicas are being changed",
+            ),
+            rack_exposed: catalog.gauge(
+                "highwater_rack_exposed_partitions",
+                "Partitions of the whole cluster that would lose their majority with one rack, \
+                 although the racks allow better. Includes the partitions of group coordinators",
+            ),
+            rack_exposed_controller: catalog.gauge(
+                "highwater_rack_exposed_controller",
+                "1 if the same holds for the controller's voters",
             ),
             producers: catalog.gauges(
                 "highwater_idempotent_producers",
@@ -82,6 +100,10 @@ impl ClusterLevels {
         self.leaderless.set(level(unwritable.leaderless));
         self.below_min_in_sync
             .set(level(unwritable.below_min_in_sync));
+        let exposure = partitions.rack_exposure();
+        self.rack_exposed.set(level(exposure.partitions));
+        self.rack_exposed_controller
+            .set(i64::from(exposure.has_controller));
         let held = partitions.hosted.producer_budget().held();
         for (state, count) in [("remembered", held.remembered), ("evicted", held.evicted)] {
             self.producers.with_label_values(&[state]).set(level(count));
@@ -91,6 +113,7 @@ impl ClusterLevels {
             .set(i64::from(controller.map_or(0, |broker| broker.0)));
         let image = partitions.cluster.image();
         self.topics.set(level(image.client_topics().count()));
+        self.moving.set(level(image.reassigned().len()));
         self.rules_index.set(level(image.policy_index().0));
         let leads = matches!(partitions.cluster.role(), Some(Role::Leader { .. }));
         self.leads_controller.set(i64::from(leads));

@@ -1,7 +1,9 @@
 //! Readiness, findings, and failed or damaged logs.
 
+use highwater_cluster::Partitions;
 use highwater_net::health::{Health, HealthState};
 use highwater_net::metrics::Catalog;
+use highwater_operations::partition_findings;
 use prometheus::{IntGauge, IntGaugeVec};
 
 use super::level;
@@ -25,8 +27,7 @@ impl HealthLevels {
             ),
             findings: catalog.gauges(
                 "highwater_health_findings",
-                "Open health findings of this broker; `highwater cluster health` and /readyz say \
-                 what it is",
+                "Open health findings of this broker; `highwater cluster health` lists them",
                 &["state"],
             ),
             directory_failed: catalog.gauge(
@@ -50,8 +51,9 @@ impl HealthLevels {
         self.ready.set(i64::from(ready));
     }
 
-    pub(super) fn read(&self, health: &Health) {
-        let findings = health.findings();
+    pub(super) fn read(&self, health: &Health, partitions: &Partitions) {
+        let mut findings = health.findings();
+        findings.extend(partition_findings(partitions));
         for (label, state) in [
             ("warning", HealthState::Warning),
             ("critical", HealthState::Critical),

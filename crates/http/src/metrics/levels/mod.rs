@@ -8,8 +8,10 @@ mod health;
 mod queues;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_cluster::Partitions;
+use highwater_cluster::peer::Peers;
 use highwater_consensus::Shards;
 use highwater_machines::GroupMachine;
 use highwater_net::budget::Budget;
@@ -34,6 +36,9 @@ pub struct Sources {
     pub partitions: Partitions,
     pub health: Arc<Health>,
     pub shards: Shards<GroupMachine>,
+    pub peers: Peers,
+    /// Whether the replicas here have been in sync since the start. Begins as false.
+    pub has_caught_up: AtomicBool,
     /// By the listener's name.
     pub connections: Vec<(ListenerName, Connections)>,
     pub tls: Option<Tls>,
@@ -41,7 +46,18 @@ pub struct Sources {
 
 impl Sources {
     pub(super) fn is_ready(&self) -> bool {
-        self.readiness.is_ready()
+        self.readiness.is_ready() && self.catching_up() == 0
+    }
+
+    /// The number of replicas that have yet to catch up after the start. Once it was 0 it stays
+    /// so: a broker that falls behind later still serves what it leads.
+    pub(crate) fn catching_up(&self) -> usize {
+        if self.has_caught_up.load(Ordering::Relaxed) {
+            return 0;
+        }
+        let behind = self.partitions.catching_up();
+        self.has_caught_up.fetch_or(behind == 0, Ordering::Relaxed);
+        behind
     }
 }
 
@@ -74,7 +90,7 @@ impl Levels {
 
     pub(super) fn read(&self, sources: &Sources) {
         let hosted = sources.partitions.hosted.load();
-        self.health.read(&sources.health);
+        self.health.read(&sources.health, &sources.partitions);
         self.disk.read(sources, &hosted);
         self.cluster.read(&sources.partitions);
         self.groups.read(&hosted);

@@ -1,0 +1,74 @@
+//! Balancing the cluster, and asking whether brokers may stop.
+
+use highwater_proto::v1;
+use v1::upkeep_service_client::UpkeepServiceClient;
+
+use super::{Admin, PlannedMove};
+use crate::Error;
+use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
+
+/// The moves that [`Admin::balance`] has started.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Balancing {
+    /// Those that copy records come first.
+    pub moves: Vec<PlannedMove>,
+    /// How many more are planned. A later call starts them, when there is room.
+    pub postponed: u32,
+}
+
+/// Whether brokers may stop, from [`Admin::check_stop`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StopCheck {
+    /// True if there are no obstacles.
+    pub may_stop: bool,
+    /// What would stop working with them, for people.
+    pub obstacles: Vec<String>,
+    /// What has too few replicas to work without one, so that waiting does not help, for people.
+    pub warnings: Vec<String>,
+}
+
+impl Admin {
+    /// Starts moves that spread replicas over racks, and replicas and preferred leaders evenly over
+    /// brokers. The moves continue after the call; a balanced cluster has none.
+    ///
+    /// # Errors
+    /// `POLICY_VIOLATION` while a broker is down; `UNSUPPORTED` from a broker of 0.1.1 or earlier.
+    pub async fn balance(&self) -> Result<Balancing, Error> {
+        self.ask_to_balance(false).await
+    }
+
+    /// All moves that [`Admin::balance`] would make. It changes nothing.
+    ///
+    /// # Errors
+    /// As [`Admin::balance`].
+    pub async fn plan_balance(&self) -> Result<Vec<PlannedMove>, Error> {
+        Ok(self.ask_to_balance(true).await?.moves)
+    }
+
+    /// Asks whether partitions, coordinators and the controller go on if these brokers stop now.
+    ///
+    /// # Errors
+    /// `INVALID_REQUEST` unless they are brokers of the cluster; `UNSUPPORTED` from a broker of
+    /// 0.1.1 or earlier.
+    pub async fn check_stop(&self, brokers: &[u32]) -> Result<StopCheck, Error> {
+        let broker_ids = brokers.to_vec();
+        let request = v1::CheckStopRequest { broker_ids };
+        let answer = ask!(self, UpkeepServiceClient.check_stop, request, Repeat::Safe)?;
+        Ok(StopCheck {
+            may_stop: answer.may_stop,
+            obstacles: answer.obstacles,
+            warnings: answer.warnings,
+        })
+    }
+
+    async fn ask_to_balance(&self, validate_only: bool) -> Result<Balancing, Error> {
+        let request = v1::BalanceRequest { validate_only };
+        let answer = ask!(self, UpkeepServiceClient.balance, request, Repeat::Safe)?;
+        Ok(Balancing {
+            moves: answer.moves.into_iter().map(Into::into).collect(),
+            postponed: answer.postponed,
+        })
+    }
+}

@@ -1,0 +1,77 @@
+//! Starts the moves that balance the cluster.
+
+use highwater_controller::{
+    BrokerState, ClusterImage, Command, MOVES_UNDER_WAY, MoveReplicas, PartitionMove, PlannedMove,
+};
+use highwater_net::access::Caller;
+use highwater_proto::{ApiError, Reason};
+
+use super::{Placement, may_alter};
+use crate::metadata::replica_brokers;
+
+/// The outcome of a call to balance the cluster.
+pub struct Balancing {
+    /// The moves that began, or the whole plan in a dry run.
+    pub moves: Vec<PlannedMove>,
+    /// The number of planned moves that wait for a later call.
+    pub postponed: usize,
+}
+
+impl Placement {
+    /// Plans the moves that balance the cluster, and starts as many as may be under way.
+    ///
+    /// # Errors
+    /// `POLICY_VIOLATION` while a broker is down; what the controller refuses.
+    pub async fn balance(&self, caller: &Caller, dry_run: bool) -> Result<Balancing, ApiError> {
+        may_alter(caller)?;
+        let image = self.controller.newest_image(caller.deadline()).await?;
+        self.check_all_up(&image)?;
+        let planning = tokio::task::spawn_blocking(move || (image.balancing_moves(), image));
+        let planned = planning.await;
+        let (mut moves, image) = planned.map_err(|error| {
+            let problem = format!("the moves could not be planned: {error}");
+            ApiError::new(Reason::UnknownServerError, problem)
+        })?;
+        if dry_run {
+            let moves = moves.into_iter().filter_map(|one| described(&image, one));
+            return Ok(Balancing {
+                moves: moves.collect(),
+                postponed: 0,
+            });
+        }
+        let room = MOVES_UNDER_WAY.saturating_sub(image.reassigned().len());
+        let postponed = moves.len().saturating_sub(room);
+        moves.truncate(room);
+        let command = Command::MoveReplicas(MoveReplicas {
+            moves,
+            allow_resize: false,
+            validate_only: false,
+        });
+        let moves = self.change(caller, command).await?;
+        Ok(Balancing { moves, postponed })
+    }
+
+    /// A plan for the others would have to be undone when the broker is back.
+    fn check_all_up(&self, image: &ClusterImage) -> Result<(), ApiError> {
+        let mut staying = image
+            .brokers()
+            .filter(|it| it.state != BrokerState::Draining);
+        let Some(down) = staying.find(|it| !self.partitions.leaders.is_up(it.id)) else {
+            return Ok(());
+        };
+        let problem = format!(
+            "broker {} is down: start it or decommission it first",
+            down.id
+        );
+        Err(ApiError::new(Reason::PolicyViolation, problem))
+    }
+}
+
+fn described(image: &ClusterImage, wanted: PartitionMove) -> Option<PlannedMove> {
+    Some(PlannedMove {
+        from: replica_brokers(image.partition(wanted.topic_id?, wanted.partition)?),
+        topic: wanted.topic,
+        partition: wanted.partition,
+        to: wanted.brokers,
+    })
+}

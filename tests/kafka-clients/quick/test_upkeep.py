@@ -1,0 +1,214 @@
+"""The jobs of an operator: growing a cluster, racks, rolling restarts, and what probes say."""
+
+import json
+import os
+import signal
+import subprocess
+import threading
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from http.client import HTTPConnection
+from pathlib import Path
+
+from confluent_kafka import Message, Producer
+
+from harness.brokers import Highwater, binary
+from harness.processes import ENVIRONMENT, TIMEOUT_S, Process, run, wait_for
+from harness.rdkafka import Client, values
+
+
+def get(cluster: Highwater, broker: int, path: str) -> tuple[int, str]:
+    connection = HTTPConnection(cluster.address("http", broker), timeout=TIMEOUT_S)
+    try:
+        connection.request("GET", path)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+    finally:
+        connection.close()
+
+
+def metric(cluster: Highwater, broker: int, name: str, path: str = "/metrics") -> int | None:
+    lines = (line.rpartition(" ") for line in get(cluster, broker, path)[1].splitlines())
+    return next((int(value) for series, _, value in lines if series == name), None)
+
+
+def attempt(*command: object) -> subprocess.CompletedProcess[str]:
+    arguments = [str(part) for part in command]
+    return subprocess.run(
+        arguments, capture_output=True, text=True, timeout=TIMEOUT_S, env=ENVIRONMENT, check=False
+    )
+
+
+def ask(cluster: Highwater, arguments: str) -> subprocess.CompletedProcess[str]:
+    return attempt(binary("highwater"), "--brokers", cluster.grpc, *arguments.split())
+
+
+def reasons(cluster: Highwater) -> set[str]:
+    return {finding["reason"] for finding in cluster.cli_json("cluster health")["findings"]}
+
+
+@contextmanager
+def checked_load(client: Client, topic: str) -> Iterator[None]:
+    """Produces meanwhile. No record may fail, be lost or be stored twice."""
+    producer = Producer({**client.settings, "enable.idempotence": True})
+    reports: list[Message] = []
+    is_over = threading.Event()
+
+    def produce() -> int:
+        count = 0
+        while not is_over.wait(0.02):
+            text = str(count)
+            producer.produce(topic, text, text, on_delivery=lambda _, it: reports.append(it))
+            count += 1
+        return count
+
+    with ThreadPoolExecutor(1) as pool:
+        producing = pool.submit(produce)
+        try:
+            yield
+        finally:
+            is_over.set()
+    assert producer.flush(TIMEOUT_S) == 0
+    assert [report.error() for report in reports] == [None] * producing.result()
+    assert sorted(map(int, values(client.read(topic)))) == list(range(producing.result()))
+
+
+@contextmanager
+def growing(folder: Path, racks: str, running: int) -> Iterator[tuple[Highwater, Client]]:
+    """A broker for each letter of `racks`. Three are seeds, and the first so many run."""
+    cluster = Highwater(folder, len(racks), seeds=3)
+    for broker, rack in enumerate(racks, 1):
+        cluster.configure(broker, {"rack": rack})
+    with ExitStack() as stack:
+        stack.push(cluster)
+        cluster.start(*range(1, running + 1))
+        client = Client(cluster.bootstrap)
+        client.wait_for_brokers(running)
+        yield cluster, client
+
+
+def test_three_brokers_grow_to_five(tmp_path: Path, group: str) -> None:
+    with growing(tmp_path, "abcde", 3) as (cluster, client):
+        topic = client.create_topic(10)
+        client.commit(group, topic, 0)
+        with checked_load(client, topic):
+            cluster.start(4, 5)
+            cluster.cli("cluster health --wait")
+            planned = cluster.cli_json("cluster balance --dry-run")
+            assert cluster.cli_json("cluster balance") == planned
+        assert cluster.cli_json("cluster balance") == []
+        moves = [move for move in planned if move["topic"] == topic]
+        assert sum(len(set(move["to"]) - set(move["from"])) for move in moves) == 12
+        assert "__consumer_groups" in {move["topic"] for move in planned}
+        assert client.committed(group) == 0
+        placed = [partition.replicas for partition in client.partitions(topic).values()]
+        assert list(Counter(broker for on in placed for broker in on).values()) == [6] * 5
+        assert list(Counter(on[0] for on in placed).values()) == [2] * 5
+
+        def counted() -> int:
+            name = f'highwater_topic_records_total{{topic="{topic}"}}'
+            return sum(metric(cluster, it, name, "/metrics/topics") or 0 for it in range(1, 6))
+
+        before = counted()
+        assert before <= len(client.read(topic))
+        client.produce(topic, "abc")
+        assert counted() == before + 3
+
+        cluster.cli("cluster decommission 5 --wait")
+        wait_for("no gauge", lambda: metric(cluster, 1, 'highwater_peer_up{broker="5"}') is None)
+
+
+def test_what_was_made_without_a_rack_is_found_and_spread(tmp_path: Path, group: str) -> None:
+    with growing(tmp_path, "aabbc", 4) as (cluster, client):
+        topic = client.create_topic(4)
+        client.commit(group, topic, 0)
+        cluster.start(5)
+        wait_for("the finding alone", lambda: reasons(cluster) == {"RACK_EXPOSED"})
+        assert (metric(cluster, 1, "highwater_rack_exposed_partitions") or 0) > 4
+        assert ask(cluster, "cluster may-stop 1 2").returncode == 1
+        cluster.cli("cluster balance")
+        cluster.cli("cluster health --wait")
+        brokers = cluster.cli_json("cluster brokers")
+        assert sorted(broker["rack"] for broker in brokers if broker["voter"]) == ["a", "b", "c"]
+        crowding = ask(cluster, f"cluster move {topic} 0 --to 1,2,3 --dry-run")
+        assert "most replicas in one rack" in crowding.stderr
+        for rack in [(1, 2), (3, 4), (5,)]:
+            cluster.cli(f"cluster may-stop {' '.join(map(str, rack))} --wait")
+            for broker in rack:
+                cluster.kill(broker)
+            client.produce(topic, map(str, range(20)))
+            cluster.cli(f"topic create without-{rack[0]} -r 1")
+            cluster.start(*rack)
+
+
+def test_a_rolling_restart_waits_for_redundancy(tmp_path: Path) -> None:
+    with growing(tmp_path, "abc", 3) as (cluster, client):
+        topic = client.create_topic(3)
+        with checked_load(client, topic):
+            for broker in (1, 2, 3):
+                assert cluster.cli(f"cluster may-stop {broker} --wait") == "yes\n"
+                cluster.stop(broker)
+                other = broker % 3 + 1
+                refused = ask(cluster, f"cluster may-stop {other}")
+                assert (refused.returncode, refused.stdout) == (1, "no\n")
+                assert f"on broker {broker} is down" in refused.stderr
+                assert get(cluster, other, "/may-stop")[0] == 503
+                cluster.start(broker)
+        wait_for("readiness", lambda: get(cluster, 3, "/readyz")[0] == 200)
+        wait_for("permission", lambda: get(cluster, 1, "/may-stop") == (200, "may stop\n"))
+        cluster.stop(1)
+        wait_for("a refusal", lambda: "broker 1 is down" in ask(cluster, "cluster balance").stderr)
+        assert ask(cluster, "cluster health --wait --timeout 1s").returncode == 1
+
+
+def test_a_broker_is_not_ready_before_it_has_caught_up(tmp_path: Path) -> None:
+    with growing(tmp_path, "abc", 3) as (cluster, client):
+        topic = client.create_topic()
+        cluster.stop(3)
+        client.produce(topic, "abc")
+        cluster.configure(3, {"storage.min_free_bytes": 1 << 50})
+
+        def stays_behind() -> bool:
+            # For its first seconds a record is not missed.
+            cluster.start(3)
+            status, text = get(cluster, 3, "/readyz")
+            cluster.stop(3)
+            return status == 503 and "catching up" in text
+
+        wait_for("a start that is not ready", stays_behind)
+        cluster.configure(3, {})
+        cluster.start(3)
+        wait_for("readiness", lambda: get(cluster, 3, "/readyz")[0] == 200)
+
+
+def test_the_probe_asks_its_own_broker(tmp_path: Path) -> None:
+    made = run(binary("highwater"), "tls", "dev-ca", tmp_path / "tls", "--format=json")
+    files = json.loads(made)["brokers"][0]
+    tls = {f"server.tls.{key}": files[key] for key in ("certificate", "key")}
+    for number, settings in enumerate([{}, {**tls, "server.http.tls": "true"}]):
+        (folder := tmp_path / str(number)).mkdir()
+        broker = Highwater(folder, settings=settings)
+        flags = [f"--set={key}={value}" for key, value in settings.items()]
+        probe = binary("highwater-broker"), "probe", "--http-listen", broker.address("http", 1)
+        with broker:
+            assert run(*probe, *flags).startswith("ready\n")
+        absent = attempt(*probe, *flags)
+        assert (absent.returncode, "no broker answers" in absent.stderr) == (1, True)
+
+
+def test_a_hangup_reads_the_log_level_again(tmp_path: Path) -> None:
+    config = tmp_path / "broker.toml"
+    config.write_text('log.level = "warn"\n')
+    flags = ["--data-dir", tmp_path / "data", "--config", config]
+    flags += [f"--{name}=127.0.0.1:0" for name in ("listen", "peer-listen", "http-listen")]
+    with Process(tmp_path / "broker.log", binary("highwater-broker"), *flags) as broker:
+        broker.wait_for_output("ready 127.0.0.1:")
+        config.write_text("log.level = \n")
+        os.kill(broker.pid, signal.SIGHUP)
+        broker.wait_for_output("the configuration is not read again")
+        assert " INFO highwater" not in broker.output()
+        config.write_text('log.level = "info"\n')
+        os.kill(broker.pid, signal.SIGHUP)
+        broker.wait_for_output("log.level is read again")
