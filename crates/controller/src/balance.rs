@@ -72,9 +72,11 @@ fn plan_topics(
     partitions.sort_by_cached_key(|(topic, index, _)| {
         ((2 * u64::from(index.0) + 1) << 20) / topic.partitions.len() as u64
     });
-    let placed = partitions.iter().map(|(_, _, partition)| {
+    let placed = partitions.iter().map(|(topic, _, partition)| {
         let on = Vec::from_iter(partition.coming().iter().map(|replica| replica.broker));
-        let is_whole = partition.lost.is_empty() && on.iter().all(|id| brokers.contains(id));
+        let is_whole = partition.lost.is_empty()
+            && on.len() == topic.replication_factor as usize
+            && on.iter().all(|id| brokers.contains(id));
         Placed {
             is_fixed: partition.is_changing() || !is_whole,
             brokers: on,
@@ -103,7 +105,7 @@ fn plan(mut partitions: Vec<Placed>, brokers: &BTreeSet<BrokerId>, racks: &Racks
         while spread_once(&mut partition.brokers, &mut loads, racks) {}
     }
     let replace = |on: &mut [BrokerId], from, to| {
-        let fits = !on.contains(&to) && crowding(racks, on, from, to).is_le();
+        let fits = on.contains(&from) && !on.contains(&to) && crowding(racks, on, from, to).is_le();
         let place = on.iter_mut().find(|id| fits && **id == from);
         place.map(|place| *place = to).is_some()
     };

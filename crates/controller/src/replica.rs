@@ -76,11 +76,16 @@ impl ClusterView {
         self.role.subscribe()
     }
 
-    /// The controller's voters, as they were last seen.
+    /// The controller's voters, as they were last seen. Empty while one of them belongs to no
+    /// broker: the others alone would look like a smaller group.
     pub fn voters(&self) -> Vec<ReplicaAssignment> {
         let (image, voters) = (self.image(), self.voters.load());
         let replicas = image.controller_replicas();
-        replicas.filter(|at| voters.contains(&at.id)).collect()
+        let known = Vec::from_iter(replicas.filter(|at| voters.contains(&at.id)));
+        match known.len() == voters.len() {
+            true => known,
+            false => Vec::new(),
+        }
     }
 
     /// Notes the voters that this broker's controller replica knows.

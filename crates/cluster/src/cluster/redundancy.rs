@@ -62,6 +62,12 @@ impl Partitions {
                     .filter_map(|it| judge(partition.group, it, needed))
                     .next()
                 {
+                    // The voters may have changed already, so that a leaving replica looks behind.
+                    let down = partition.adding().find(|new| !there.contains(&new.broker));
+                    let risk = match (risk, down) {
+                        (Risk::Short(_), Some(new)) => Risk::Short(vec![new.broker]),
+                        (risk, _) => risk,
+                    };
                     risks.push((format!("{}-{index}", topic.name), risk));
                 }
             }
@@ -72,7 +78,7 @@ impl Partitions {
             _ if voters.is_empty() || self.controller().is_none() => {
                 check
                     .obstacles
-                    .push("the controller has no leader".to_owned());
+                    .push("the controller has no leader, or is changing its voters".to_owned());
             }
             Some(Risk::Short(behind)) => check.obstacles.push(format!(
                 "the controller would lose its majority: {}",

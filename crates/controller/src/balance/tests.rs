@@ -39,11 +39,12 @@ fn spread(partitions: &[Placed], brokers: &BTreeSet<BrokerId>, load: Load) -> us
     loads.values().max().unwrap() - loads.values().min().unwrap()
 }
 
-/// Any partitions on brokers in any racks, of which some are fixed.
+/// Any partitions, some of them fixed, on brokers in any racks. The last brokers may be empty.
 fn any_cluster() -> impl Strategy<Value = (String, Vec<Placed>)> {
-    "[a-d]{1,8}".prop_flat_map(|racks| {
-        let ids = Vec::from_iter((1..).take(racks.len()));
-        let on = prop::sample::subsequence(ids, 1..=racks.len().min(5)).prop_shuffle();
+    ("[a-d]{1,8}", 0..4_usize).prop_flat_map(|(racks, empty)| {
+        let used = racks.len().saturating_sub(empty).max(1);
+        let ids = Vec::from_iter((1..).take(used));
+        let on = prop::sample::subsequence(ids, 1..=used.min(5)).prop_shuffle();
         let partition = (on, prop::bool::weighted(0.1)).prop_map(|(on, is_fixed)| Placed {
             is_fixed,
             ..placed(on)
@@ -107,6 +108,13 @@ fn racks_go_before_counts() {
     assert_eq!(Vec::from_iter(loads.into_values()), [6, 6, 6, 6, 12]);
     assert_eq!(copies(&before, &after), 12);
     assert!(spread(&after, &all, Load::Leaders) <= 1);
+}
+
+#[test]
+fn sole_replicas_fill_two_new_brokers_in_the_same_racks() {
+    let (all, racks) = (brokers(5), Racks::lettered("abcab"));
+    let before = Vec::from_iter((0..15).map(|number| placed([number % 3 + 1])));
+    assert_eq!(spread(&plan(before, &all, &racks), &all, Load::Replicas), 0);
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! Starts the moves that balance the cluster.
 
 use highwater_controller::{
-    BrokerState, ClusterImage, Command, MOVES_UNDER_WAY, MoveReplicas, PartitionMove, PlannedMove,
+    ClusterImage, Command, MOVES_UNDER_WAY, MoveReplicas, PartitionMove, PlannedMove,
 };
 use highwater_net::access::Caller;
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, BrokerId, Reason};
 
 use super::{Placement, may_alter};
 use crate::metadata::replica_brokers;
@@ -21,11 +21,11 @@ impl Placement {
     /// Plans the moves that balance the cluster, and starts as many as may be under way.
     ///
     /// # Errors
-    /// `POLICY_VIOLATION` while a broker is down; what the controller refuses.
+    /// `POLICY_VIOLATION` while a broker is down or leaving; what the controller refuses.
     pub async fn balance(&self, caller: &Caller, dry_run: bool) -> Result<Balancing, ApiError> {
         may_alter(caller)?;
         let image = self.controller.newest_image(caller.deadline()).await?;
-        self.check_all_up(&image)?;
+        self.check_settled(&image)?;
         let planning = tokio::task::spawn_blocking(move || (image.balancing_moves(), image));
         let planned = planning.await;
         let (mut moves, image) = planned.map_err(|error| {
@@ -51,18 +51,15 @@ impl Placement {
         Ok(Balancing { moves, postponed })
     }
 
-    /// A plan for the others would have to be undone when the broker is back.
-    fn check_all_up(&self, image: &ClusterImage) -> Result<(), ApiError> {
-        let mut staying = image
-            .brokers()
-            .filter(|it| it.state != BrokerState::Draining);
-        let Some(down) = staying.find(|it| !self.partitions.leaders.is_up(it.id)) else {
-            return Ok(());
+    /// A plan would have to be undone when a broker is back, or made again when one has left.
+    fn check_settled(&self, image: &ClusterImage) -> Result<(), ApiError> {
+        let is_down = |id: &BrokerId| !self.partitions.leaders.is_up(*id);
+        let mut brokers = image.brokers().map(|broker| broker.id);
+        let problem = match (image.draining().first(), brokers.find(is_down)) {
+            (Some(id), _) => format!("broker {id} is being decommissioned: wait until it is gone"),
+            (None, Some(id)) => format!("broker {id} is down: start it or decommission it first"),
+            (None, None) => return Ok(()),
         };
-        let problem = format!(
-            "broker {} is down: start it or decommission it first",
-            down.id
-        );
         Err(ApiError::new(Reason::PolicyViolation, problem))
     }
 }

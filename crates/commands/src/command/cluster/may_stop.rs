@@ -17,7 +17,7 @@ Examples:
   highwater cluster may-stop 1 4        the brokers of a rack, together")]
 pub(crate) struct Options {
     /// The brokers that would be down together
-    #[arg(value_name = "BROKER", required = true)]
+    #[arg(value_name = "BROKER", value_delimiter = ',', required = true)]
     stopping: Vec<u32>,
 
     #[command(flatten)]
@@ -52,6 +52,6 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     })?;
     lack(&check).map_or(Ok(()), |why| {
         Err(Failure::new(format!("{named} may not stop now"), why)
-            .remedy("start the brokers that are down; to wait until they have caught up: --wait"))
+            .remedy("stop fewer at once, or start those that are down and use --wait"))
     })
 }

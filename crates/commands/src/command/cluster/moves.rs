@@ -1,5 +1,6 @@
 //! `highwater cluster move` and `highwater cluster moves`
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
@@ -9,7 +10,7 @@ use highwater_diagnosis::view::topic::Moving;
 use highwater_terminal::{Progress, Table, counted, parse_partition};
 use serde::Serialize;
 
-use crate::context::{CommandContext, explain_topic};
+use crate::context::{CommandContext, explain_topic, tell};
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::topic_names;
@@ -155,7 +156,7 @@ pub(crate) async fn wait<T>(
     awaited: &[T],
     is: impl Fn(&T, &OngoingMove) -> bool,
 ) -> Result<(), Failure> {
-    let progress = Progress::open_ended();
+    let (progress, mut named) = (Progress::open_ended(), BTreeSet::new());
     loop {
         let moves = admin.reassignments(None).await;
         let mut moves = moves.map_err(|error| explain(what, &error))?;
@@ -163,6 +164,15 @@ pub(crate) async fn wait<T>(
         if moves.is_empty() {
             progress.finish();
             return Ok(());
+        }
+        for broker in admin.topology(&[]).await.unwrap_or_default().brokers {
+            let is_needed = || moves.iter().any(|it| it.plan.to.contains(&broker.id));
+            if !broker.is_up && is_needed() && named.insert(broker.id) {
+                tell(&format!(
+                    "waiting for broker {}, which is down\n",
+                    broker.id
+                ));
+            }
         }
         progress.draw(summary(&moves));
         tokio::time::sleep(LOOK_INTERVAL).await;
