@@ -169,7 +169,13 @@ pub(crate) async fn until_up(client: &mut Connection, count: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_majority_a_request_that_has_no_timeout_is_answered_too() {
     let mut brokers = start_brokers(3, |builder| {
-        builder.configure(|config| config.requests.timeout_ms = 10_000)
+        builder.configure(|config| {
+            config.requests.timeout_ms = 10_000;
+            config.produce.max_timeout_ms = 10_000;
+            config.produce.default_timeout_ms = 10_000;
+            config.fetch.max_wait_ms = 5_000;
+            config.admin.leader_wait_ms = 10_000;
+        })
     })
     .await;
     let mut client = Connection::to(&brokers[0]).await;
