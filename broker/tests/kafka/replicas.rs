@@ -198,7 +198,7 @@ async fn without_a_majority_a_request_that_has_no_timeout_is_answered_too() {
     // Dropped brokers take a moment to stop.
     eventually(async || {
         let response = client.ask(1, request.clone()).await;
-        (response.responses[0].error_code == ErrorCode::RequestTimedOut).then_some(())
+        (response.responses[0].error_code == ErrorCode::NotController).then_some(())
     })
     .await;
 }

@@ -81,8 +81,10 @@ pub(super) async fn create(
         add: rules.iter().flatten().cloned().collect(),
         remove: Vec::new(),
     };
-    let storing = access.alter(&call.caller, Change::Rules(change), false);
-    let stored = call.without_timeout().in_time(storing).await.map(drop);
+    let stored = access
+        .alter(&call.caller, Change::Rules(change), false)
+        .await
+        .map(drop);
     let results = rules.into_iter().map(|rule| {
         let (error_code, error_message) = items::status(call, &stored.clone().and(rule));
         AclCreationResult {
@@ -107,8 +109,9 @@ pub(super) async fn delete(
         add: Vec::new(),
         remove: filters.iter().flatten().cloned().collect(),
     };
-    let storing = access.alter(&call.caller, Change::Rules(change), false);
-    let mut stored = call.without_timeout().in_time(storing).await;
+    let mut stored = access
+        .alter(&call.caller, Change::Rules(change), false)
+        .await;
     let results = filters.into_iter().map(|filter| {
         let matching = stored
             .as_mut()

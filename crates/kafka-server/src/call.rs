@@ -50,11 +50,6 @@ impl Call {
         call
     }
 
-    /// As [`within`](Self::within), for a request that has no `timeout_ms`.
-    pub(super) fn without_timeout(&self) -> Self {
-        self.within(0)
-    }
-
     /// Does the work for one item of the request, until the call's deadline.
     pub(super) async fn in_time<T>(
         &self,

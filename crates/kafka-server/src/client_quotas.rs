@@ -110,8 +110,6 @@ pub(super) async fn alter(
             )
             .await
     };
-    let timed = call.without_timeout();
-    let alter = |key, item| timed.in_time(alter(key, item));
     let outcomes = items::for_each(&access.config, wanted, alter).await;
     let entries = outcomes.into_iter().map(|(parts, outcome)| {
         let (error_code, error_message) = items::status(call, &outcome);

@@ -199,8 +199,6 @@ async fn apply(
             }
         }))
     };
-    let timed = call.without_timeout();
-    let apply = |key, change| timed.in_time(apply(key, change));
     let outcomes = items::for_each(&topics.config, wanted, apply).await;
     let results = outcomes
         .into_iter()

@@ -102,8 +102,6 @@ pub(super) async fn alter(
             Err(refusal) => Ok(Err(refusal)),
         }
     };
-    let timed = call.without_timeout();
-    let alter = |key, item| timed.in_time(alter(key, item));
     let outcomes = items::for_each(&access.config, users, alter).await;
     let results = outcomes.into_iter().map(|(user, outcome)| {
         let (error_code, error_message) = match outcome {
