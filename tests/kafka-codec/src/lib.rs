@@ -62,7 +62,8 @@ fn fields(message: &impl Debug) -> Vec<String> {
             let mut codes = ErrorCode::ALL.iter().filter(|_| is_code);
             let code = codes.find(|code| format!("{code:?}") == word);
             let value = code.map_or(word.to_owned(), |code| (*code as i16).to_string());
-            if !DEFAULTS.contains(&value.as_str()) {
+            // Only ListOffsets 0 has the second, and the other codec lacks that version.
+            if !DEFAULTS.contains(&value.as_str()) && name != "maxnumoffsets" {
                 fields.push(format!("{name}: {value}"));
             }
         }
