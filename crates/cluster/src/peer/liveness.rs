@@ -307,7 +307,9 @@ impl Other {
         }
         // The last heartbeat or its acknowledgement may still be in flight.
         if self.answered == 0 || self.sent - self.answered > missed {
-            return Err(Cause::Deaf);
+            // If its answers were slow, they run out before the patience for its heartbeats does.
+            let has_stopped = now_ms.saturating_sub(heard.at_ms) >= 2 * limits.interval_ms;
+            return Err(if has_stopped { Cause::Silent } else { Cause::Deaf });
         }
         if heard.sync_age_ms > limits.stall_ms {
             return Err(Cause::DiskStalled);
@@ -486,6 +488,15 @@ mod tests {
         assert_eq!(pair.intervals(2), [Change::Down(B, Cause::Deaf)]);
         pair.a_to_b = true;
         assert_eq!(pair.intervals(3), [Change::Up(B)]);
+    }
+
+    #[test]
+    fn a_broker_that_answered_late_and_then_died_is_silent_and_not_deaf() {
+        let mut pair = Pair::up();
+        pair.a_to_b = false;
+        assert_eq!(pair.intervals(2), []);
+        pair.b_to_a = false;
+        assert_eq!(pair.intervals(3), [Change::Down(B, Cause::Silent)]);
     }
 
     #[test]

@@ -97,9 +97,7 @@ async fn a_broker_that_restarts_is_down_then_up_and_is_sent_to_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_stays_away_is_down_and_its_leaders_are_lost() {
-    let mut spec = Spec::of(1);
-    spec.config.cluster.missed_heartbeats = 10;
-    let (a, b) = pair_of(spec, Spec::of(2)).await;
+    let (a, b) = pair().await;
     a.sees_up(&[2]).await;
     b.end().await;
     a.sees_up(&[]).await;

@@ -344,11 +344,8 @@ fn commands(brokers: &[&TestBroker]) -> Vec<Command> {
 
 /// Two brokers of one cluster.
 async fn pair() -> (TestBroker, TestBroker) {
-    pair_of(Spec::of(1), Spec::of(2)).await
-}
-
-async fn pair_of(a: Spec, b: Spec) -> (TestBroker, TestBroker) {
-    let (mut a, mut b) = (TestBroker::start(a).await, TestBroker::start(b).await);
+    let mut a = TestBroker::start(Spec::of(1)).await;
+    let mut b = TestBroker::start(Spec::of(2)).await;
     let commands = commands(&[&a, &b]);
     a.apply(commands.clone());
     b.apply(commands);
