@@ -22,7 +22,7 @@ pub use member_owners::MemberOwners;
 pub use partitions::{Partitions, UnderReplicated};
 pub use producer_ids::ProducerIds;
 pub use ranges::{Ranges, exported, fetch_range, is_verified_whole};
-pub use redundancy::{RackExposure, StopCheck};
+pub use redundancy::{RackExposure, Redundancy, StopCheck};
 pub use transaction_commands::{COMPLETION_WAIT, NumberHook, SentCommand, ask_about_transaction};
 pub use transaction_completion::settle_later;
 pub use transaction_remnants::{Traces, remnants_in};

@@ -93,20 +93,13 @@ impl Placement {
     /// The broker of `held` to drop first: one that is down or takes no replicas, then one whose
     /// rack holds several of the replicas, then the most loaded. On a tie, the last.
     pub(super) fn shrink(&mut self, held: &[BrokerId]) -> Option<BrokerId> {
-        let on_rack = |rack: &Option<String>| {
-            let same = |id: &&BrokerId| {
-                let place = self.places.get(*id);
-                rack.is_some() && place.is_some_and(|place| place.rack == *rack)
-            };
-            held.iter().filter(same).count()
-        };
         let ranked = held.iter().enumerate();
         let worst = ranked.max_by_key(|(rank, id)| match self.places.get(*id) {
             None => (true, 0, 0, *rank),
             // On a tie, keep the leader.
             Some(place) => (
                 place.is_down,
-                on_rack(&place.rack),
+                self.on_rack_of(place, held),
                 place.replicas.saturating_sub(usize::from(*rank == 0)),
                 *rank,
             ),
@@ -118,15 +111,15 @@ impl Placement {
         Some(id)
     }
 
+    /// How many of `brokers` are in the rack of `place`; 0 if it has none.
+    fn on_rack_of(&self, place: &BrokerLoad, brokers: &[BrokerId]) -> usize {
+        let places = brokers.iter().filter_map(|id| self.places.get(id));
+        let is_there = |other: &&BrokerLoad| place.rack.is_some() && other.rack == place.rack;
+        places.filter(is_there).count()
+    }
+
     /// The best broker beside those that were chosen for the same partition.
     fn best(&self, chosen: &[BrokerId]) -> Option<BrokerId> {
-        let on_rack = |rack: &Option<String>| {
-            let same = |id: &&BrokerId| {
-                let place = self.places.get(*id);
-                rack.is_some() && place.is_some_and(|place| place.rack == *rack)
-            };
-            chosen.iter().filter(same).count()
-        };
         let candidates = self.places.iter().filter(|(id, _)| !chosen.contains(id));
         let best = candidates.min_by_key(|(id, place)| {
             let leaders = if chosen.is_empty() {
@@ -134,7 +127,7 @@ impl Placement {
             } else {
                 usize::MAX - place.preferred_leaders
             };
-            let others = on_rack(&place.rack);
+            let others = self.on_rack_of(place, chosen);
             (place.is_down, others, place.replicas, leaders, **id)
         });
         best.map(|(id, _)| *id)

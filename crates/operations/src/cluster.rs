@@ -122,7 +122,8 @@ impl Cluster {
         let mut findings = self.health.findings();
         let patience = Duration::from_millis(self.config.cluster.stall_timeout_ms.into());
         findings.extend(disk_stalled(self.shards.sync_age(), patience));
-        findings.extend(partition_findings(&self.partitions));
+        let redundancy = self.partitions.redundancy();
+        findings.extend(partition_findings(&self.partitions, &redundancy));
         if let Err(error) = caller.authorizer().check_rule_age() {
             findings.push(finding(
                 HealthState::Critical,

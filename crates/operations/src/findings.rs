@@ -2,22 +2,23 @@
 
 use std::time::Duration;
 
-use highwater_cluster::{Partitions, UnderReplicated};
+use highwater_cluster::{Partitions, RackExposure, Redundancy, UnderReplicated};
 use highwater_net::health::{HealthFinding, HealthState, finding};
 use highwater_partition::NoRoom;
 use highwater_proto::FindingReason;
 use highwater_proto::election::PATIENCE;
 
 /// The health findings about partitions, other than those about their logs.
-pub fn partition_findings(partitions: &Partitions) -> Vec<HealthFinding> {
-    let found = partitions.under_replicated();
+pub fn partition_findings(partitions: &Partitions, redundancy: &Redundancy) -> Vec<HealthFinding> {
+    let found = &redundancy.under_replicated;
+    let leads_controller = partitions.controller() == Some(partitions.me());
     let findings = [
-        not_enough_in_sync(&found),
+        not_enough_in_sync(found),
         without_coordinator(partitions),
-        under_replicated(&found),
+        under_replicated(found),
         compaction_stuck(partitions),
         refusing_producers(partitions),
-        rack_exposed(partitions),
+        rack_exposed(&redundancy.exposure).filter(|_| leads_controller),
     ];
     findings.into_iter().flatten().collect()
 }
@@ -100,10 +101,8 @@ fn under_replicated(found: &[UnderReplicated]) -> Option<HealthFinding> {
 }
 
 /// The finding that the loss of one rack would stop something. The controller's leader reports it.
-fn rack_exposed(partitions: &Partitions) -> Option<HealthFinding> {
-    let leads = partitions.controller() == Some(partitions.me());
-    let exposure = leads.then(|| partitions.rack_exposure())?;
-    let of_partitions = exposure.example.map(|example| {
+fn rack_exposed(exposure: &RackExposure) -> Option<HealthFinding> {
+    let of_partitions = exposure.example.as_ref().map(|example| {
         format!(
             "{} of the partitions have most of their replicas in one rack and would stop with it, \
              such as {example}. To spread them: highwater cluster balance",

@@ -270,8 +270,7 @@ impl Placement {
         let image = self.partitions.cluster.image();
         let partition = image.partition(here.topic.id, here.index);
         let partition = partition.ok_or_else(|| unknown_topic(&here.topic.name))?;
-        let leader = self.partitions.leaders.table.get(here.group);
-        let in_sync = leader.map_or_else(Default::default, |leader| leader.in_sync);
+        let in_sync = self.partitions.leaders.table.in_sync(here.group);
         let mut others = partition
             .coming()
             .iter()

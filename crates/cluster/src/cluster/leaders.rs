@@ -74,8 +74,7 @@ impl Leaders {
         if let [sole] = &partition.replicas[..] {
             return vec![sole.broker];
         }
-        let leader = self.table.get(partition.group);
-        let in_sync = leader.map_or_else(Default::default, |leader| leader.in_sync);
+        let in_sync = self.table.in_sync(partition.group);
         let replicas = partition.everybody();
         let mut brokers: Vec<_> = replicas
             .filter(|replica| in_sync.contains(&replica.id))

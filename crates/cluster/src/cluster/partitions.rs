@@ -71,7 +71,7 @@ impl Partitions {
     }
 
     /// The partitions and coordinators that are led here and have out-of-sync replicas.
-    pub fn under_replicated(&self) -> Vec<UnderReplicated> {
+    pub(super) fn under_replicated(&self) -> Vec<UnderReplicated> {
         let image = self.cluster.image();
         let hosted = self.hosted.load();
         let led = hosted

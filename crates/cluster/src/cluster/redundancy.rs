@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_consensus::{GroupId, ReplicaId};
 use highwater_controller::{CONTROLLER_GROUP, Partition, ReplicaAssignment};
 use highwater_machines::HostedPartition;
 use highwater_partition::PartitionRole;
 use highwater_proto::BrokerId;
 use highwater_proto::election::PATIENCE;
 
-use super::partitions::Partitions;
+use super::partitions::{Partitions, UnderReplicated};
 use crate::peer::Peers;
 
 /// Whether brokers may stop, in sentences for people.
@@ -32,6 +31,13 @@ pub struct RackExposure {
     pub has_controller: bool,
 }
 
+/// What lacks redundancy, as one broker sees it.
+pub struct Redundancy {
+    /// Of the partitions and coordinators that it leads.
+    pub under_replicated: Vec<UnderReplicated>,
+    pub exposure: RackExposure,
+}
+
 /// What a stop means to one Raft group.
 #[derive(Debug, PartialEq, Eq)]
 enum Risk {
@@ -48,7 +54,7 @@ impl Partitions {
         there.insert(self.me());
         let image = self.cluster.image();
         let judge = |group, voters: &[ReplicaAssignment], needed| {
-            let announced = self.in_sync_of(group);
+            let announced = self.leaders.table.in_sync(group);
             let keeps_up =
                 |at: &ReplicaAssignment| there.contains(&at.broker) && announced.contains(&at.id);
             risk(voters, needed, stopping, keeps_up)
@@ -114,7 +120,14 @@ impl Partitions {
     }
 
     /// Looks at all partitions and the controller.
-    pub fn rack_exposure(&self) -> RackExposure {
+    pub fn redundancy(&self) -> Redundancy {
+        Redundancy {
+            under_replicated: self.under_replicated(),
+            exposure: self.rack_exposure(),
+        }
+    }
+
+    fn rack_exposure(&self) -> RackExposure {
         let image = self.cluster.image();
         let (racks, mut exposure) = (image.racks(), RackExposure::default());
         if !racks.are_shared() {
@@ -134,17 +147,13 @@ impl Partitions {
         exposure
     }
 
-    fn in_sync_of(&self, group: GroupId) -> std::sync::Arc<[ReplicaId]> {
-        let leader = self.leaders.table.get(group);
-        leader.map_or_else(Default::default, |leader| leader.in_sync)
-    }
-
     /// The partition's replicas, and the target of its move once a new replica votes.
     fn voters_of<'a>(
         &self,
         partition: &'a Partition,
     ) -> impl Iterator<Item = &'a [ReplicaAssignment]> {
-        let votes = |new: &ReplicaAssignment| self.in_sync_of(partition.group).contains(&new.id);
+        let in_sync = || self.leaders.table.in_sync(partition.group);
+        let votes = |new: &ReplicaAssignment| in_sync().contains(&new.id);
         let moving = partition.reassignment.as_ref();
         let target = moving.filter(|_| partition.adding().any(votes));
         std::iter::once(&partition.replicas[..]).chain(target.map(|moving| &moving.target[..]))
@@ -203,6 +212,8 @@ fn because(behind: &[BrokerId]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use highwater_consensus::ReplicaId;
+
     use super::*;
 
     #[test]

@@ -60,6 +60,11 @@ impl LeaderTable {
         self.read().leaders.get(&group).cloned()
     }
 
+    /// The in-sync voters of `group`, as its leader last announced them.
+    pub fn in_sync(&self, group: GroupId) -> Arc<[ReplicaId]> {
+        self.get(group).map_or_else(Arc::default, |it| it.in_sync)
+    }
+
     /// Records the announcements of local replicas.
     pub(super) fn announce(&self, own: &[Leadership]) {
         self.take(own, true);

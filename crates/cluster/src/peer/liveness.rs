@@ -309,7 +309,11 @@ impl Other {
         if self.answered == 0 || self.sent - self.answered > missed {
             // If its answers were slow, they run out before the patience for its heartbeats does.
             let has_stopped = now_ms.saturating_sub(heard.at_ms) >= 2 * limits.interval_ms;
-            return Err(if has_stopped { Cause::Silent } else { Cause::Deaf });
+            return Err(if has_stopped {
+                Cause::Silent
+            } else {
+                Cause::Deaf
+            });
         }
         if heard.sync_age_ms > limits.stall_ms {
             return Err(Cause::DiskStalled);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use highwater_client::{Admin, Moves, OngoingMove, PlannedMove};
+use highwater_client::{Admin, BrokerDescription, Moves, OngoingMove, PlannedMove};
 use highwater_controller::{BrokerId, Racks};
 use highwater_diagnosis::view::topic::Moving;
 use highwater_terminal::{Progress, Table, counted, parse_partition};
@@ -110,7 +110,10 @@ impl Planned {
 
 /// Warns of moves after which a partition no longer survives the loss of any one rack.
 pub(super) async fn note_rack_risks(admin: &Admin, context: &CommandContext, moves: &[Planned]) {
-    let brokers = admin.topology(&[]).await.unwrap_or_default().brokers;
+    let Some(any) = moves.first() else {
+        return;
+    };
+    let brokers = brokers(admin, &any.topic).await;
     let racks = Racks::new(
         brokers
             .iter()
@@ -165,7 +168,7 @@ pub(crate) async fn wait<T>(
             progress.finish();
             return Ok(());
         }
-        for broker in admin.topology(&[]).await.unwrap_or_default().brokers {
+        for broker in brokers(admin, &moves[0].plan.topic).await {
             let is_needed = || moves.iter().any(|it| it.plan.to.contains(&broker.id));
             if !broker.is_up && is_needed() && named.insert(broker.id) {
                 tell(&format!(
@@ -177,6 +180,12 @@ pub(crate) async fn wait<T>(
         progress.draw(summary(&moves));
         tokio::time::sleep(LOOK_INTERVAL).await;
     }
+}
+
+/// The brokers, if one answers. Naming any `topic` keeps all others out of the answer.
+async fn brokers(admin: &Admin, topic: &str) -> Vec<BrokerDescription> {
+    let topology = admin.topology(&[topic.to_owned()]).await;
+    topology.unwrap_or_default().brokers
 }
 
 /// The progress of moves, in one line.

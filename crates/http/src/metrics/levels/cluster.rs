@@ -1,6 +1,6 @@
 //! The state of partitions and of the controller.
 
-use highwater_cluster::Partitions;
+use highwater_cluster::{Partitions, Redundancy};
 use highwater_consensus::machine::Role;
 use highwater_machines::HostedPartitions;
 use highwater_net::metrics::Catalog;
@@ -92,15 +92,15 @@ impl ClusterLevels {
         }
     }
 
-    pub(super) fn read(&self, partitions: &Partitions) {
+    pub(super) fn read(&self, partitions: &Partitions, redundancy: &Redundancy) {
         self.read_states(&partitions.hosted.load());
         self.under_replicated
-            .set(level(partitions.under_replicated().len()));
+            .set(level(redundancy.under_replicated.len()));
         let unwritable = partitions.unwritable();
         self.leaderless.set(level(unwritable.leaderless));
         self.below_min_in_sync
             .set(level(unwritable.below_min_in_sync));
-        let exposure = partitions.rack_exposure();
+        let exposure = &redundancy.exposure;
         self.rack_exposed.set(level(exposure.partitions));
         self.rack_exposed_controller
             .set(i64::from(exposure.has_controller));

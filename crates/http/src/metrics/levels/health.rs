@@ -1,6 +1,6 @@
 //! Readiness, findings, and failed or damaged logs.
 
-use highwater_cluster::Partitions;
+use highwater_cluster::{Partitions, Redundancy};
 use highwater_net::health::{Health, HealthState};
 use highwater_net::metrics::Catalog;
 use highwater_operations::partition_findings;
@@ -51,9 +51,9 @@ impl HealthLevels {
         self.ready.set(i64::from(ready));
     }
 
-    pub(super) fn read(&self, health: &Health, partitions: &Partitions) {
+    pub(super) fn read(&self, health: &Health, partitions: &Partitions, redundancy: &Redundancy) {
         let mut findings = health.findings();
-        findings.extend(partition_findings(partitions));
+        findings.extend(partition_findings(partitions, redundancy));
         for (label, state) in [
             ("warning", HealthState::Warning),
             ("critical", HealthState::Critical),

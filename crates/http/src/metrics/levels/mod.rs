@@ -90,9 +90,11 @@ impl Levels {
 
     pub(super) fn read(&self, sources: &Sources) {
         let hosted = sources.partitions.hosted.load();
-        self.health.read(&sources.health, &sources.partitions);
+        let redundancy = sources.partitions.redundancy();
+        self.health
+            .read(&sources.health, &sources.partitions, &redundancy);
         self.disk.read(sources, &hosted);
-        self.cluster.read(&sources.partitions);
+        self.cluster.read(&sources.partitions, &redundancy);
         self.groups.read(&hosted);
         self.queues.read(sources);
         self.connections.read(sources);
