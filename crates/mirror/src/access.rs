@@ -10,7 +10,10 @@ use highwater_client::access::{Limits, Outcome, QuotaEntity, Rule, User};
 
 use self::plan::{Plan, Sides, Step};
 use crate::retry::Retry;
-use crate::{Cluster, Error, ErrorKind, Event, HighwaterCluster, Options, Result, Trust};
+use crate::{Cluster, Error, ErrorKind, Event, HighwaterCluster, Mirror, Options, Result, Trust};
+
+/// What the failures of an [`AccessCopy`] are about.
+const SUBJECT: &str = "access rules, quotas and users";
 
 /// Who may do what in a cluster.
 #[derive(Clone, Debug, Default)]
@@ -61,18 +64,21 @@ impl<'a> AccessCopy<'a> {
         }
     }
 
-    /// What its failures are about.
-    pub const SUBJECT: &'static str = "access rules, quotas and users";
-
-    /// Whether it removes what only the target has.
-    #[must_use]
-    pub fn prunes(&self) -> bool {
-        self.prunes
-    }
-
-    /// Runs the copy of the `records`. Beside it, copies once or, with [`Options::follow`], at each
-    /// interval until that ends or is finished.
-    pub async fn run_beside(&self, records: impl Future<Output = ()>, trust: &Trust<'_, '_>) {
+    /// Runs the `mirror`'s copy of the `records`. Beside it, if its `topics` vouch for the source,
+    /// copies once or, with [`Options::follow`], at each interval until that ends or is finished.
+    pub async fn run_beside(
+        &self,
+        records: impl Future<Output = ()>,
+        mirror: &Mirror<'_>,
+        topics: &[String],
+    ) {
+        let trust = &match mirror.trust(topics, self.prunes).await {
+            Ok(trust) => trust,
+            Err(error) => {
+                self.fail(SUBJECT.into(), error);
+                return records.await;
+            }
+        };
         if !self.options.follow {
             tokio::join!(records, self.run(trust));
             return;
@@ -91,7 +97,7 @@ impl<'a> AccessCopy<'a> {
         loop {
             match self.retry.run(async || self.round(trust).await).await {
                 Err(error) if error.kind == ErrorKind::Finished => return,
-                Err(error) => self.fail(Self::SUBJECT.into(), error),
+                Err(error) => self.fail(SUBJECT.into(), error),
                 Ok(()) => {}
             }
             if !self.options.follow {

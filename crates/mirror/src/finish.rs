@@ -12,7 +12,7 @@ use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::retry::Retry;
-use crate::topic::{checkpoint_topic, is_internal_topic};
+use crate::topic::{checkpoint_topic, copied_topics};
 use crate::{Bounds, Cluster, Error, Event, Options, Partition, Result, Topic};
 
 /// How long batches that were on their way may take to arrive.
@@ -79,13 +79,8 @@ impl<'a> Finish<'a> {
     /// # Errors
     /// The target cannot list its topics.
     pub async fn copied_topics(&self) -> Result<Vec<String>> {
-        let names = self.retry.run(async || self.target.topic_names().await);
-        let names = std::collections::BTreeSet::from_iter(names.await?);
-        let copies = names
-            .iter()
-            .filter(|name| !is_internal_topic(name) && names.contains(&checkpoint_topic(name)));
-        let copies = copies.filter_map(|name| name.strip_prefix(&self.options.prefix));
-        Ok(copies.map(str::to_owned).collect())
+        let list = async || copied_topics(self.target, &self.options.prefix).await;
+        self.retry.run(list).await
     }
 
     /// Finishes the copy of the source's topic `name`. Repeating it changes nothing.

@@ -63,6 +63,16 @@ pub fn is_internal_topic(name: &str) -> bool {
     name.starts_with("__") || name.starts_with(CHECKPOINT_PREFIX)
 }
 
+/// The topics of which the `target` has a copy under `prefix`, by their names in the source.
+pub(crate) async fn copied_topics(target: &dyn Cluster, prefix: &str) -> Result<Vec<String>> {
+    let names = std::collections::BTreeSet::from_iter(target.topic_names().await?);
+    let is_copy =
+        |name: &&String| !is_internal_topic(name) && names.contains(&checkpoint_topic(name));
+    let copies = names.iter().filter(is_copy);
+    let copies = copies.filter_map(|name| name.strip_prefix(prefix));
+    Ok(copies.map(str::to_owned).collect())
+}
+
 /// Creates or extends the target topic and its checkpoint topic as needed.
 pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Route> {
     let (cluster, options) = (context.target, &context.options);

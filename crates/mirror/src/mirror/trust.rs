@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use futures::future::join_all;
 
 use super::Mirror;
-use crate::topic::{self, Standing, checkpoint_topic, is_internal_topic};
+use crate::topic::{self, Standing, copied_topics};
 use crate::way_back::finished;
 use crate::{Error, ErrorKind, Result, Topic};
 
@@ -73,14 +73,15 @@ impl<'a> Mirror<'a> {
         .await
     }
 
+    /// Copies under another prefix count too: their source may be the one that the access is from.
     async fn has_other_copies(&self, topics: &[String]) -> Result<bool> {
         let context = &*self.context;
-        let names = context
-            .retry
-            .run(async || context.target.topic_names().await);
-        let names = std::collections::BTreeSet::from_iter(names.await?);
-        let mut others = names.iter().filter(|name| !topics.contains(name));
-        Ok(others.any(|name| !is_internal_topic(name) && names.contains(&checkpoint_topic(name))))
+        let list = async || copied_topics(context.target, "").await;
+        let is_selected = |copy: &String| {
+            let name = copy.strip_prefix(&context.options.prefix);
+            name.is_some_and(|name| topics.iter().any(|topic| topic == name))
+        };
+        Ok(!context.retry.run(list).await?.iter().all(is_selected))
     }
 }
 

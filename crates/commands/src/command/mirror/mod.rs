@@ -11,7 +11,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use futures::future::LocalBoxFuture;
 use highwater_mirror::{
     AccessCopy, Cluster, Error, ErrorKind, Event, Finish, Groups, HighwaterCluster, Mirror,
     Options, is_internal_topic,
@@ -235,11 +234,8 @@ impl CopyOptions {
         if self.resume {
             refuse_unless_all_resume(&mirror, &topics, context).await?;
         }
-        let access = async |records: LocalBoxFuture<'_, ()>| {
-            with_access(records, access.as_ref(), &mirror, &topics, &on_event).await;
-        };
         let has_ended = self
-            .copy(&mirror, access, &topics, &report, context)
+            .copy(&mirror, access.as_ref(), &topics, &report, context)
             .await?;
         if !self.finish || !has_ended {
             return report.finish(mirror.status());
@@ -261,7 +257,7 @@ impl CopyOptions {
     async fn copy(
         &self,
         mirror: &Mirror<'_>,
-        with_access: impl AsyncFnOnce(LocalBoxFuture<'_, ()>),
+        access: Option<&AccessCopy<'_>>,
         topics: &[String],
         report: &Report<'_>,
         context: &CommandContext,
@@ -285,7 +281,12 @@ impl CopyOptions {
             true => mirror.run_matching(topics, &is_wanted),
             false => mirror.run(topics),
         };
-        let copying = with_access(records);
+        let copying = async {
+            match access {
+                Some(access) => access.run_beside(records, mirror, topics).await,
+                None => records.await,
+            }
+        };
         tokio::select! {
             () = copying => {}
             failure = report.watch(mirror, metrics_file) => return Err(failure),
@@ -352,27 +353,6 @@ impl CopyOptions {
             interval: self.interval.0,
             timeout: self.timeout.map(|time| time.0).or(default_timeout),
             parallel: self.parallel as usize,
-        }
-    }
-}
-
-/// Copies the `records` and, if the source is the right one for it, the access beside them.
-async fn with_access(
-    records: LocalBoxFuture<'_, ()>,
-    access: Option<&AccessCopy<'_>>,
-    mirror: &Mirror<'_>,
-    topics: &[String],
-    report: &dyn Fn(Event),
-) {
-    let Some(access) = access else {
-        return records.await;
-    };
-    match mirror.trust(topics, access.prunes()).await {
-        Ok(trust) => access.run_beside(records, &trust).await,
-        Err(error) => {
-            let subject = AccessCopy::SUBJECT.to_owned();
-            report(Event::Failed { subject, error });
-            records.await;
         }
     }
 }
