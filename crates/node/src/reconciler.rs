@@ -373,7 +373,7 @@ impl Reconciler {
                         "topics/{}/{}-{}",
                         location.topic_id, location.partition, location.replica.0
                     ),
-                    max_segment_bytes: config.segment_bytes,
+                    max_segment_bytes: config.max_segment_bytes(),
                     write_caching: config.caches_writes(),
                 },
                 members: Members::of_voters(founders.iter().copied()),
@@ -474,7 +474,7 @@ impl Reconciler {
             .shards
             .perform(group, |answer| ShardOperation::SetLogConfig {
                 group,
-                max_segment_bytes: config.segment_bytes,
+                max_segment_bytes: config.max_segment_bytes(),
                 write_caching: config.caches_writes(),
                 answer,
             })

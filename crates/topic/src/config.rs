@@ -8,6 +8,11 @@ use std::fmt;
 use highwater_proto::batch::Compression;
 pub use highwater_proto::batch::TimestampType;
 
+/// Segments are made of whole pages.
+pub(crate) const PAGE_BYTES: u64 = 4096;
+/// The least `segment.bytes`.
+pub(crate) const MIN_SEGMENT_BYTES: i32 = 64 << 10;
+
 /// The largest batch that a topic takes. With its framing it stays within the 64 MiB that every
 /// version's consumers, followers and logs accept.
 pub const MAX_BATCH_BYTES: u32 = 63 << 20;
@@ -67,6 +72,14 @@ impl TopicConfig {
     /// `retention_bytes`, if the cleanup policy lets retention delete.
     pub fn size_limit_bytes(&self) -> Option<u64> {
         self.retention_bytes.filter(|_| self.cleanup.delete)
+    }
+
+    /// The size at which a segment ends. Retention removes whole segments, so one has at most half
+    /// of the size limit.
+    pub fn max_segment_bytes(&self) -> u64 {
+        let half = |limit: u64| (limit / 2 / PAGE_BYTES * PAGE_BYTES).max(MIN_SEGMENT_BYTES as u64);
+        let most = self.size_limit_bytes().map_or(u64::MAX, half);
+        self.segment_bytes.min(most)
     }
 }
 

@@ -257,7 +257,7 @@ impl Survey {
             let is_same_age = info.base_offset == info.next_offset
                 || group_period.is_some() && period(segment) == group_period;
             match groups.last_mut() {
-                Some((indexes, _)) if is_same_age && bytes <= self.config.segment_bytes => {
+                Some((indexes, _)) if is_same_age && bytes <= self.config.max_segment_bytes() => {
                     indexes.end = info.next_index
                 }
                 _ => {
