@@ -10,7 +10,8 @@ settings! {
         /// used, and their number is fixed from then on.
         pub coordinators: u32 = 4, in 1..=64;
         /// Groups of one coordinator. Each takes memory, and room in every snapshot, as long as it
-        /// has members or offsets.
+        /// has members or offsets. One with neither ends at the next check of offsets if more than
+        /// three quarters of this are in use.
         pub max_groups: usize = 20_000, in 1..=1 << 24;
         /// Members of one group. Each change of members is computed over all of them.
         pub max_members: usize = 5_000, in 1..=1 << 20;

@@ -24,6 +24,7 @@ impl CoordinatorMachine {
     ) -> Decision<Response> {
         let retention_ms = i64::try_from(retention_ms).unwrap_or(i64::MAX);
         let until_ms = now.0.saturating_sub(retention_ms);
+        let is_crowded = self.applied.groups.len() * 4 > self.limits.max_groups * 3;
         // The state in a group's own topics is worthless without the offsets that it was made at.
         let groups = self.applied.groups.iter();
         let expired = groups
@@ -31,6 +32,7 @@ impl CoordinatorMachine {
             .filter_map(|(id, entry)| {
                 let change = self
                     .expire_unused_group(id, &entry.offsets, until_ms)
+                    .or_else(|| self.make_room(id, &entry.offsets).filter(|_| is_crowded))
                     .or_else(|| self.expire_unread_topics(id, &entry.offsets, catalog, until_ms))?;
                 let group = Arc::clone(id);
                 Some(Event { group, change })
@@ -47,12 +49,7 @@ impl CoordinatorMachine {
     /// Expires the offsets of topics in which a group has not committed since `until_ms`, if it has
     /// had no members since then.
     fn expire_unused_group(&self, id: &str, offsets: &Offsets, until_ms: i64) -> Option<Change> {
-        let group = self.view(id)?;
-        let can_expire = match &group.kind {
-            Kind::Consumer(_) => true,
-            Kind::Classic(group) => group.pending.is_empty(),
-        };
-        if !can_expire || group.empty_since_ms? > until_ms {
+        if self.unused_since_ms(id)? > until_ms {
             return None;
         }
         let kept = offsets.topics_committed_after(until_ms);
@@ -62,6 +59,24 @@ impl CoordinatorMachine {
             });
         }
         self.remove_other_topics(id, offsets, &kept)
+    }
+
+    /// Ends a group that has neither members nor offsets. A commit that overtakes this keeps it.
+    fn make_room(&self, id: &str, offsets: &Offsets) -> Option<Change> {
+        let is_bare = offsets.is_empty() && self.unused_since_ms(id).is_some();
+        is_bare.then_some(Change::OffsetsExpired {
+            committed_until_ms: i64::MIN,
+        })
+    }
+
+    /// Since when a group has had no members, unless one is about to join.
+    fn unused_since_ms(&self, id: &str) -> Option<i64> {
+        let group = self.view(id)?;
+        let is_awaited = match &group.kind {
+            Kind::Consumer(_) => false,
+            Kind::Classic(group) => !group.pending.is_empty(),
+        };
+        group.empty_since_ms.filter(|_| !is_awaited)
     }
 
     /// Expires the offsets of topics that a group with members neither subscribes to nor has
