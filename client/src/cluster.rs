@@ -115,9 +115,9 @@ impl Cluster {
     pub(crate) fn new(bootstrap: Vec<String>, settings: Settings) -> Self {
         Self {
             bootstrap,
+            connections: Mutex::new(Connections::new(settings.tls.clone())),
             settings,
             metadata: RwLock::default(),
-            connections: Mutex::default(),
             heartbeat_thread: HeartbeatThread::default(),
             monitor: Arc::default(),
             strangers: Mutex::default(),
@@ -138,7 +138,7 @@ impl Cluster {
     pub(crate) fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Line, Error>> {
         // Boxed, so that the transport is compiled once instead of in each crate that connects.
         Box::pin(async move {
-            let endpoint = self.endpoint(address)?;
+            let endpoint = self.endpoint(address, self.connections_to(address).tls())?;
             match self.settings.connector.connect(&endpoint).await {
                 Ok(channel) => Ok(self.line(address, channel)),
                 Err(error) => {
@@ -156,8 +156,8 @@ impl Cluster {
 
     /// The same for a long-lived call. The caller keeps the slot until the call has ended.
     pub(crate) fn channel_for(&self, address: &str, slot: &Slot) -> Result<Line, Error> {
-        self.connections().line(address, slot, || {
-            let endpoint = self.endpoint(address)?;
+        self.connections_to(address).line(address, slot, |tls| {
+            let endpoint = self.endpoint(address, tls)?;
             Ok(self.line(address, self.settings.connector.connect_lazy(&endpoint)))
         })
     }
@@ -176,6 +176,13 @@ impl Cluster {
         self.connections().members.take()
     }
 
+    /// The connections, with the certificates that a new one to `address` needs.
+    fn connections_to(&self, address: &str) -> MutexGuard<'_, Connections> {
+        let mut connections = self.connections();
+        connections.renew_tls(|| !self.monitor.is_connected(address));
+        connections
+    }
+
     fn connections(&self) -> MutexGuard<'_, Connections> {
         self.connections
             .lock()
@@ -189,8 +196,7 @@ impl Cluster {
             .with_client_id(self.settings.client_id.clone())
     }
 
-    fn endpoint(&self, address: &str) -> Result<Endpoint, Error> {
-        let tls = self.settings.tls.as_ref();
+    fn endpoint(&self, address: &str, tls: Option<&Tls>) -> Result<Endpoint, Error> {
         let scheme = if tls.is_some() { "https" } else { "http" };
         let mut endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))
             .and_then(|endpoint| endpoint.user_agent(USER_AGENT))

@@ -110,6 +110,11 @@ impl Monitor {
         state.buffers.push(buffer);
     }
 
+    /// Whether the broker answered the latest call to it.
+    pub(crate) fn is_connected(&self, address: &str) -> bool {
+        self.state().connected.contains(address)
+    }
+
     pub(crate) fn broker_answered(&self, address: &str) {
         let mut state = self.state();
         if !state.connected.contains(address) {

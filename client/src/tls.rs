@@ -22,6 +22,8 @@ const SETTING: &str = "tls";
 /// Certificates and keys are PEM, with or without a byte-order mark and also in UTF-16, or DER. A
 /// chain may be in any order. Encrypted keys and key stores must be converted first.
 ///
+/// A running client takes up renewed files within 30 seconds, and before it connects again.
+///
 /// ```no_run
 /// # async fn connect() -> Result<(), highwater_client::Error> {
 /// use highwater_client::{Client, Tls};
@@ -39,7 +41,7 @@ pub struct Tls {
 }
 
 /// The content of a file, and its path if the client has read it.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 struct Input {
     content: Vec<u8>,
     path: Option<PathBuf>,
@@ -121,6 +123,24 @@ impl Tls {
         })?;
         let chain = tls::encode_certificates(&identity.chain);
         Ok(config.identity(Identity::from_pem(chain, tls::encode_key(&identity.key))))
+    }
+
+    /// The settings with what their files hold now, if that is new and usable. In the middle of a
+    /// renewal the key may be that of the other certificate.
+    pub(crate) fn renewed(&self) -> Option<Self> {
+        let mut new = self.clone();
+        let identity = new
+            .identity
+            .iter_mut()
+            .flat_map(|(one, other)| [one, other]);
+        for input in new.authorities.iter_mut().chain(identity) {
+            // A pipe cannot be read again.
+            if let Some(path) = input.path.clone().filter(|path| path.is_file()) {
+                *input = Input::read(&path).ok()?;
+            }
+        }
+        let is_same = new.authorities == self.authorities && new.identity == self.identity;
+        (!is_same && new.check().is_ok()).then_some(new)
     }
 
     /// Validates the settings as far as possible without connecting.

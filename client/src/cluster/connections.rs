@@ -6,15 +6,18 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use tokio::runtime::{self, Handle};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::Error;
 use crate::line::Line;
+use crate::{Error, Tls};
 
 /// Long-lived calls per connection. Brokers allow 256 calls by default; short calls use the rest.
 pub(crate) const LASTING_CALLS: usize = 100;
+/// How often the files of certificates are read again while brokers answer.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Reserves room for a long-lived call on one of the connections to a broker. The default one is
 /// for short calls, which use the first connection.
@@ -45,6 +48,8 @@ pub(super) struct Connections {
     pub(super) streams: HashMap<String, Slots>,
     /// For the heartbeats of group members, whichever broker they go to.
     pub(super) members: Slots,
+    /// What new connections are made with, and when its files were read.
+    tls: Option<(Tls, Instant)>,
 }
 
 struct OfRuntime {
@@ -54,12 +59,39 @@ struct OfRuntime {
 }
 
 impl Connections {
+    pub(super) fn new(tls: Option<Tls>) -> Self {
+        Self {
+            tls: tls.map(|tls| (tls, Instant::now())),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn tls(&self) -> Option<&Tls> {
+        self.tls.as_ref().map(|(tls, _)| tls)
+    }
+
+    /// Takes up renewed certificates, if it is time to look or a broker `is_lost`. A connection
+    /// reconnects with those that it was made with, so later calls get new ones.
+    pub(super) fn renew_tls(&mut self, is_lost: impl FnOnce() -> bool) {
+        let Some((tls, read_at)) = &mut self.tls else {
+            return;
+        };
+        if read_at.elapsed() < RENEWAL_INTERVAL && !is_lost() {
+            return;
+        }
+        *read_at = Instant::now();
+        if let Some(renewed) = tls.renewed() {
+            *tls = renewed;
+            self.runtimes.clear();
+        }
+    }
+
     /// The current runtime's connection for a slot. `open` makes it if there is none.
     pub(super) fn line(
         &mut self,
         address: &str,
         slot: &Slot,
-        open: impl FnOnce() -> Result<Line, Error>,
+        open: impl FnOnce(Option<&Tls>) -> Result<Line, Error>,
     ) -> Result<Line, Error> {
         let runtime = current_runtime()?;
         self.runtimes.retain(|_, of| !of.sentinel.is_finished());
@@ -71,9 +103,10 @@ impl Connections {
                 sentinel: AbortOnDropHandle::new(runtime.spawn(std::future::pending())),
             });
         let key = (address.to_owned(), *slot.0);
+        let tls = self.tls.as_ref().map(|(tls, _)| tls);
         match own.lines.get(&key) {
             Some(line) => Ok(line.clone()),
-            None => Ok(own.lines.entry(key).or_insert(open()?).clone()),
+            None => Ok(own.lines.entry(key).or_insert(open(tls)?).clone()),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use highwater_broker::{Broker, BrokerBuilder, Clock};
 use highwater_client::{Client, Credentials, Error, Tls, TlsProblem};
-use highwater_kit::eventually;
+use highwater_kit::{ReservedPort, eventually};
 use highwater_proto::v1::alter_user_request::Action;
 use rcgen::{
     CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose,
@@ -86,6 +86,40 @@ async fn connect(broker: &Broker, tls: &Tls) -> Result<Client, Error> {
         .tls(tls.clone())
         .connect(broker.address())
         .await
+}
+
+#[tokio::test]
+async fn a_running_client_connects_again_with_its_renewed_certificate() {
+    let company = Company::new();
+    let issue = |name: &'static str| {
+        let (certificate, key) = company.authority.issue("client", |params| {
+            params.distinguished_name.push(DnType::CommonName, name);
+        });
+        let files = company.files.path();
+        (
+            write(files, "client.pem", &certificate),
+            write(files, "client.key", &key),
+        )
+    };
+    let (certificate, key) = issue("first");
+    let tls = company.authority.trusted().identity_files(certificate, key);
+    let (data, port) = (tempfile::tempdir().unwrap(), ReservedPort::new());
+    let start = || {
+        company
+            .broker("certificate")
+            .data_dir(data.path())
+            .address(port.address())
+            .start()
+    };
+    let broker = start().await.unwrap();
+    let client = connect(&broker, &tls.unwrap()).await.unwrap();
+    assert_eq!(client.who_am_i().await.unwrap().principal, "User:first");
+    broker.shutdown().await;
+    issue("second");
+    let broker = start().await.unwrap();
+    let is_renewed = |me: &highwater_client::Identity| me.principal == "User:second";
+    eventually(async || client.who_am_i().await.ok().filter(is_renewed)).await;
+    broker.shutdown().await;
 }
 
 #[tokio::test]
