@@ -159,7 +159,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let built = building.build().await;
     let consumer = built.map_err(|error| explain(&what, &error))?;
     let (progress, has_total) = (progress(&limits), limits.total().is_some());
-    let mut interrupts = Interrupts::listen()?;
+    let mut interrupts = Interrupts::listen_even_if_blocked()?;
     let mut printer = Printer::new(io::stdout().lock(), form);
     let activity = || activity(&progress, has_total);
     let printing = print(consumer, topic, table, &mut limits, &mut printer, &progress);

@@ -21,13 +21,19 @@ pub enum ExitStatus {
 
 impl From<ExitStatus> for ExitCode {
     fn from(status: ExitStatus) -> Self {
-        Self::from(match status {
+        Self::from(u8::from(status))
+    }
+}
+
+impl From<ExitStatus> for u8 {
+    fn from(status: ExitStatus) -> Self {
+        match status {
             ExitStatus::Success => 0,
             ExitStatus::Different => 3,
             ExitStatus::Failure => 1,
             ExitStatus::Misuse => 2,
             ExitStatus::Interrupted => 130,
             ExitStatus::Terminated => 143,
-        })
+        }
     }
 }

@@ -1,9 +1,14 @@
 //! Ctrl-C and SIGTERM, for commands that have something to finish before they end.
 
+use std::time::Duration;
+
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::exit_status::ExitStatus;
 use crate::failure::Failure;
+
+/// How long a command may take to write what it has, after a signal.
+const FLUSH_LIMIT: Duration = Duration::from_secs(3);
 
 /// Listens for termination signals. Once this is created, they no longer end the process.
 #[derive(Debug)]
@@ -24,6 +29,28 @@ impl Interrupts {
             }),
             Err(error) => Err(Failure::new("cannot listen for signals", error)),
         }
+    }
+
+    /// Begins to listen, for a command that may be blocked by a pipe which nobody reads. If it has
+    /// not ended soon after a signal, or at a second one, another thread ends the process.
+    pub fn listen_even_if_blocked() -> Result<Self, Failure> {
+        let cannot = |error| Failure::new("cannot listen for signals", error);
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().build().map_err(cannot)?;
+        let mut signals = {
+            let _entered = runtime.enter();
+            Self::listen()?
+        };
+        let watch = move || {
+            let status = runtime.block_on(async {
+                let first = signals.next().await;
+                let second = tokio::time::timeout(FLUSH_LIMIT, signals.next()).await;
+                second.unwrap_or(first)
+            });
+            std::process::exit(u8::from(status).into())
+        };
+        std::thread::Builder::new().spawn(watch).map_err(cannot)?;
+        Self::listen()
     }
 
     /// Waits for the next of them, and says how the process ends for it.
