@@ -27,6 +27,9 @@ pub enum ProblemKind {
     NothingAssigned,
     /// A producer ended with records that were not acknowledged. Only an event.
     RecordsAbandoned,
+    /// A consumer's position is outside the log, usually because records were deleted before it
+    /// read them. It continues at the nearer end. Only an event.
+    OffsetReset,
 }
 
 /// Something that keeps a client from making progress, although no call has failed.

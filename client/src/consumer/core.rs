@@ -34,10 +34,10 @@ use super::broker_subscription::{BrokerSubscription, SubscriptionId};
 use super::partition::{Partition, State};
 use super::plan::{Ask, Cursor, Pushed, Read};
 use super::prefetched::{Item, Prefetched};
-use crate::StartOffset;
 use crate::leader_probe::{LeaderProbe, SUBSCRIPTION_PATIENCE};
 use crate::metadata::Metadata;
 use crate::retry::Backoff;
+use crate::{Problem, StartOffset};
 
 /// Where a consumer group starts in a topic for which it has no committed offset.
 ///
@@ -115,6 +115,8 @@ pub(crate) struct Core {
     topics_changed: bool,
     /// The consumer's rack, if it reads from followers in that rack.
     rack: Option<Arc<str>>,
+    /// Positions that were outside the log, until they are reported.
+    resets: Vec<Problem>,
     random: Box<dyn FnMut() -> u64 + Send>,
 }
 
@@ -133,6 +135,7 @@ impl Core {
             leader_probe: LeaderProbe::new(SUBSCRIPTION_PATIENCE),
             topics_changed: false,
             rack: None,
+            resets: Vec::new(),
             random,
         }
     }
@@ -890,6 +893,7 @@ mod tests {
             let plan = core.poll(later, &metadata());
             assert_eq!(plan.locates.first().map(|locate| locate.start), start);
             assert_eq!(core.take(|_| true).is_some(), start.is_none());
+            assert_eq!(core.take_resets().len(), usize::from(start.is_some()));
         }
     }
 

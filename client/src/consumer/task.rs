@@ -67,6 +67,10 @@ impl Task {
         let (mut alarm, mut checks) = (Alarm::new(&self.cluster.monitor), monitor::checks());
         loop {
             let wake_at = self.step();
+            let resets = self.shared.core().take_resets();
+            for reset in resets {
+                self.cluster.monitor.report(reset);
+            }
             tokio::select! {
                 () = self.shared.wake.notified() => {}
                 _ = checks.tick() => alarm.observe(self.stall()),

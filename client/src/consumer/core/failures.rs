@@ -11,7 +11,7 @@ use crate::consumer::partition::State;
 use crate::consumer::plan::Cursor;
 use crate::consumer::prefetched::{Content, Item};
 use crate::retry::wants_metadata;
-use crate::{Error, StartOffset};
+use crate::{Error, Problem, ProblemKind, StartOffset};
 
 /// How many consecutive "not found" errors are tolerated for a partition that the metadata lists.
 /// Metadata reaches brokers at different times.
@@ -50,12 +50,15 @@ impl Core {
         };
         match start {
             Some(start) => {
-                tracing::warn!(
-                    topic = &*partition.topic,
-                    partition = partition.partition,
-                    offset = partition.offset.0,
-                    "the partition does not hold the offset; continuing at {start:?}"
-                );
+                self.resets.push(Problem::new(
+                    ProblemKind::OffsetReset,
+                    format!(
+                        "partition {} of topic {}",
+                        partition.partition, partition.topic
+                    ),
+                    error.reason,
+                    why_reset(partition.offset, &error),
+                ));
                 partition.state = State::ToLocate(start);
             }
             None => {
@@ -64,6 +67,11 @@ impl Core {
                 self.partitions[place].refusal = Some(error);
             }
         }
+    }
+
+    /// The resets since the last call.
+    pub(crate) fn take_resets(&mut self) -> Vec<Problem> {
+        std::mem::take(&mut self.resets)
     }
 
     /// Retries a partition's failed operation after a backoff, or stops the partition.
@@ -113,10 +121,25 @@ impl Core {
 
 /// The start or end of the log, whichever is closer to an offset that the leader refused.
 fn closest(offset: Offset, error: &ApiError) -> StartOffset {
-    let log_start = error.metadata.get("log_start_offset");
-    match log_start.and_then(|text| text.parse().ok()) {
-        Some(log_start) if offset >= Offset(log_start) => StartOffset::Latest,
+    match log_start(error) {
+        Some(log_start) if offset >= log_start => StartOffset::Latest,
         // If the leader gives no range, no records are skipped.
         _ => StartOffset::Earliest,
     }
+}
+
+fn why_reset(offset: Offset, error: &ApiError) -> String {
+    match log_start(error) {
+        Some(start) if offset < start => format!(
+            "offsets {offset} to {} were deleted before they were read; continuing at {start}",
+            start.0 - 1
+        ),
+        Some(_) => format!("offset {offset} is beyond the end of the log; continuing at the end"),
+        None => format!("offset {offset} is not in the log; continuing at its start"),
+    }
+}
+
+fn log_start(error: &ApiError) -> Option<Offset> {
+    let text = error.metadata.get("log_start_offset")?;
+    text.parse().ok().map(Offset)
 }
