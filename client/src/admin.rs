@@ -82,6 +82,7 @@ macro_rules! ask {
 }
 
 mod access;
+mod broker_config;
 mod clock;
 mod cluster;
 mod connections;
@@ -104,6 +105,7 @@ mod transactions;
 mod upkeep;
 
 pub use access::NewUser;
+pub use broker_config::BrokerConfigValue;
 pub use cluster::{
     BrokerDescription, BrokerState, BrokerStatus, ClusterDescription, Finding, HealthState,
     MissingBroker,
@@ -127,7 +129,7 @@ pub use topic::{
 pub use topic_changes::{ConfigChanges, CreatedTopic, NewTopic};
 pub use topology::{PartitionPlacement, TopicPlacement, Topology};
 pub use transactions::{TransactionDescription, TransactionState};
-pub use upkeep::{Balancing, StopCheck};
+pub use upkeep::{Balancing, Leaderships, StopCheck};
 
 impl Admin {
     pub(crate) fn new(cluster: Arc<Cluster>) -> Self {

@@ -85,14 +85,14 @@ mod watch;
 pub use admin::RawAdmin;
 pub use admin::question::Silence;
 pub use admin::{
-    Admin, Balancing, BrokerDescription, BrokerReport, BrokerState, BrokerStatus, ClientConnection,
-    ClusterDescription, ClusterHealth, CommittedOffset, CompactionStatus, ConfigChanges,
-    ConfigDetails, CoordinatedGroups, CopyProgress, CreatedTopic, DamagedRange, FencedMember,
-    Finding, GroupCommits, GroupDescription, GroupState, GroupSummary, HealthState,
-    MemberDescription, MemberState, MissingBroker, Moves, NewTopic, OngoingMove,
-    PartitionDescription, PartitionPlacement, PlannedMove, Reassignment, ReplicaDescription,
-    ReplicaState, ScrubReport, SlowOperation, StopCheck, TopicDescription, TopicPlacement,
-    TopicSummary, Topology, TransactionDescription, TransactionState,
+    Admin, Balancing, BrokerConfigValue, BrokerDescription, BrokerReport, BrokerState,
+    BrokerStatus, ClientConnection, ClusterDescription, ClusterHealth, CommittedOffset,
+    CompactionStatus, ConfigChanges, ConfigDetails, CoordinatedGroups, CopyProgress, CreatedTopic,
+    DamagedRange, FencedMember, Finding, GroupCommits, GroupDescription, GroupState, GroupSummary,
+    HealthState, Leaderships, MemberDescription, MemberState, MissingBroker, Moves, NewTopic,
+    OngoingMove, PartitionDescription, PartitionPlacement, PlannedMove, Reassignment,
+    ReplicaDescription, ReplicaState, ScrubReport, SlowOperation, StopCheck, TopicDescription,
+    TopicPlacement, TopicSummary, Topology, TransactionDescription, TransactionState,
 };
 #[doc(hidden)] // For our own tools.
 pub use admin::{GROUPS_TOPIC, question};

@@ -295,7 +295,7 @@ pub struct ControllerEvent {
     /// Which.
     #[prost(
         oneof = "controller_event::Event",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23"
     )]
     pub event: ::core::option::Option<controller_event::Event>,
 }
@@ -367,7 +367,33 @@ pub mod controller_event {
         /// Users, rules or quotas changed.
         #[prost(message, tag = "21")]
         PolicyChanged(super::PolicyChanged),
+        /// Keys of the brokers' configuration changed for the whole cluster.
+        #[prost(message, tag = "22")]
+        ClusterConfigAltered(super::ClusterConfigAltered),
+        /// The maintenance of a broker begins or ends.
+        #[prost(message, tag = "23")]
+        MaintenanceSet(super::MaintenanceSet),
     }
+}
+/// Keys of the brokers' configuration change for the whole cluster. Needs feature level 5.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClusterConfigAltered {
+    /// Keys with their new values, by name.
+    #[prost(message, repeated, tag = "1")]
+    pub set: ::prost::alloc::vec::Vec<ConfigValue>,
+    /// Keys that each broker's own configuration decides again.
+    #[prost(string, repeated, tag = "2")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The maintenance of a broker begins or ends. Needs feature level 5.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MaintenanceSet {
+    /// The broker.
+    #[prost(uint32, tag = "1")]
+    pub broker_id: u32,
+    /// Whether it is in maintenance from now on.
+    #[prost(bool, tag = "2")]
+    pub enabled: bool,
 }
 /// The cluster exists from now on.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -838,7 +864,7 @@ pub struct ExecuteRequest {
     /// Which.
     #[prost(
         oneof = "execute_request::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 21, 22, 24, 25"
+        tags = "2, 3, 4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 21, 22, 24, 25, 26, 27"
     )]
     pub command: ::core::option::Option<execute_request::Command>,
 }
@@ -916,6 +942,12 @@ pub mod execute_request {
         /// Change users, rules or quotas.
         #[prost(message, tag = "25")]
         AlterPolicy(super::AlterPolicyCommand),
+        /// Change keys of the brokers' configuration for the whole cluster.
+        #[prost(message, tag = "26")]
+        AlterClusterConfig(super::ClusterConfigAltered),
+        /// Begin or end the maintenance of a broker.
+        #[prost(message, tag = "27")]
+        SetMaintenance(super::MaintenanceSet),
     }
 }
 /// Raise the feature level.
@@ -2188,6 +2220,12 @@ pub struct ControllerSnapshot {
     /// The index of the entry that last changed them; 0 if it is not known.
     #[prost(uint64, tag = "14")]
     pub policy_index: u64,
+    /// Keys of the brokers' configuration that are set for the whole cluster, by name.
+    #[prost(message, repeated, tag = "15")]
+    pub cluster_config: ::prost::alloc::vec::Vec<ConfigValue>,
+    /// Brokers in maintenance, by id.
+    #[prost(uint32, repeated, tag = "16")]
+    pub maintenance_broker_ids: ::prost::alloc::vec::Vec<u32>,
 }
 /// A replica that is a member of no group any more and that its broker may still hold.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

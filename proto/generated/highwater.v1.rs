@@ -1344,6 +1344,9 @@ pub struct Broker {
     /// Whether it stays in the cluster.
     #[prost(enumeration = "BrokerState", tag = "6")]
     pub state: i32,
+    /// Whether it hands its leaderships to other brokers and is given none.
+    #[prost(bool, tag = "7")]
+    pub in_maintenance: bool,
 }
 /// A partition and its replicas.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10742,6 +10745,97 @@ pub struct CheckStopResponse {
     #[prost(string, repeated, tag = "3")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+/// Begins or ends the maintenance of a broker.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetMaintenanceRequest {
+    /// The broker. It may be down.
+    #[prost(uint32, tag = "1")]
+    pub broker_id: u32,
+    /// True to begin, false to end.
+    #[prost(bool, tag = "2")]
+    pub enabled: bool,
+}
+/// The change is durable. Leaderships move afterwards.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetMaintenanceResponse {}
+/// Asks what a broker leads.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CountLeadershipsRequest {
+    /// The broker.
+    #[prost(uint32, tag = "1")]
+    pub broker_id: u32,
+}
+/// What it leads.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CountLeadershipsResponse {
+    /// Those with another replica on a broker that is up and not in maintenance.
+    #[prost(uint32, tag = "1")]
+    pub movable: u32,
+    /// The others.
+    #[prost(uint32, tag = "2")]
+    pub immovable: u32,
+}
+/// Asks a broker for its configuration.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeBrokerConfigRequest {}
+/// A broker's configuration.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeBrokerConfigResponse {
+    /// Every key.
+    #[prost(message, repeated, tag = "1")]
+    pub values: ::prost::alloc::vec::Vec<BrokerConfigValue>,
+}
+/// The value of one key on one broker.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerConfigValue {
+    /// Its dotted name.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// The value in force. Of a URL, the login and the query are hidden.
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+    /// The value if nothing sets it.
+    #[prost(string, tag = "3")]
+    pub default_value: ::prost::alloc::string::String,
+    /// Where it comes from: `cluster`, `flag`, `environment`, `file`, `program` or `default`.
+    #[prost(string, tag = "4")]
+    pub source: ::prost::alloc::string::String,
+    /// The flag, the variable, or the file with its line; otherwise empty.
+    #[prost(string, tag = "5")]
+    pub place: ::prost::alloc::string::String,
+    /// Whether a change acts at once. Otherwise it needs a restart.
+    #[prost(bool, tag = "6")]
+    pub live: bool,
+}
+/// Changes keys for all brokers.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlterClusterConfigRequest {
+    /// Keys with their new values.
+    #[prost(map = "string, string", tag = "1")]
+    pub set: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Keys that each broker's own configuration decides again.
+    #[prost(string, repeated, tag = "2")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Check only, change nothing.
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+/// The change is durable. Brokers that are down take it up at their start.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterClusterConfigResponse {}
+/// Asks a broker for the end of its log.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadRecentLogRequest {}
+/// The end of a broker's log.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadRecentLogResponse {
+    /// At most 1 MiB, the oldest first. None from a broker that is embedded in another program.
+    #[prost(string, repeated, tag = "1")]
+    pub lines: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 /// Generated client implementations.
 pub mod upkeep_service_client {
     #![allow(
@@ -10885,6 +10979,137 @@ pub mod upkeep_service_client {
                 .insert(GrpcMethod::new("highwater.v1.UpkeepService", "CheckStop"));
             self.inner.unary(req, path, codec).await
         }
+        /// Begins or ends the maintenance of a broker, during which others take over what it leads.
+        pub async fn set_maintenance(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetMaintenanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetMaintenanceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.UpkeepService/SetMaintenance",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.UpkeepService", "SetMaintenance"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Counts what a broker leads: partitions, coordinators and the controller.
+        pub async fn count_leaderships(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CountLeadershipsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CountLeadershipsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.UpkeepService/CountLeaderships",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.UpkeepService", "CountLeaderships"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// The configuration in force on the broker that is asked.
+        pub async fn describe_broker_config(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeBrokerConfigRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeBrokerConfigResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.UpkeepService/DescribeBrokerConfig",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.UpkeepService", "DescribeBrokerConfig"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sets keys that act at once for all brokers, in place of their own values. All or none.
+        pub async fn alter_cluster_config(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterClusterConfigRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterClusterConfigResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.UpkeepService/AlterClusterConfig",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.UpkeepService", "AlterClusterConfig"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// The last lines that the broker which is asked has logged.
+        pub async fn read_recent_log(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadRecentLogRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadRecentLogResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.UpkeepService/ReadRecentLog",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.UpkeepService", "ReadRecentLog"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -10912,6 +11137,46 @@ pub mod upkeep_service_server {
             request: tonic::Request<super::CheckStopRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CheckStopResponse>,
+            tonic::Status,
+        >;
+        /// Begins or ends the maintenance of a broker, during which others take over what it leads.
+        async fn set_maintenance(
+            &self,
+            request: tonic::Request<super::SetMaintenanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetMaintenanceResponse>,
+            tonic::Status,
+        >;
+        /// Counts what a broker leads: partitions, coordinators and the controller.
+        async fn count_leaderships(
+            &self,
+            request: tonic::Request<super::CountLeadershipsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CountLeadershipsResponse>,
+            tonic::Status,
+        >;
+        /// The configuration in force on the broker that is asked.
+        async fn describe_broker_config(
+            &self,
+            request: tonic::Request<super::DescribeBrokerConfigRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeBrokerConfigResponse>,
+            tonic::Status,
+        >;
+        /// Sets keys that act at once for all brokers, in place of their own values. All or none.
+        async fn alter_cluster_config(
+            &self,
+            request: tonic::Request<super::AlterClusterConfigRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterClusterConfigResponse>,
+            tonic::Status,
+        >;
+        /// The last lines that the broker which is asked has logged.
+        async fn read_recent_log(
+            &self,
+            request: tonic::Request<super::ReadRecentLogRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadRecentLogResponse>,
             tonic::Status,
         >;
     }
@@ -11067,6 +11332,237 @@ pub mod upkeep_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CheckStopSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.UpkeepService/SetMaintenance" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetMaintenanceSvc<T: UpkeepService>(pub Arc<T>);
+                    impl<
+                        T: UpkeepService,
+                    > tonic::server::UnaryService<super::SetMaintenanceRequest>
+                    for SetMaintenanceSvc<T> {
+                        type Response = super::SetMaintenanceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetMaintenanceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UpkeepService>::set_maintenance(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetMaintenanceSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.UpkeepService/CountLeaderships" => {
+                    #[allow(non_camel_case_types)]
+                    struct CountLeadershipsSvc<T: UpkeepService>(pub Arc<T>);
+                    impl<
+                        T: UpkeepService,
+                    > tonic::server::UnaryService<super::CountLeadershipsRequest>
+                    for CountLeadershipsSvc<T> {
+                        type Response = super::CountLeadershipsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CountLeadershipsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UpkeepService>::count_leaderships(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CountLeadershipsSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.UpkeepService/DescribeBrokerConfig" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeBrokerConfigSvc<T: UpkeepService>(pub Arc<T>);
+                    impl<
+                        T: UpkeepService,
+                    > tonic::server::UnaryService<super::DescribeBrokerConfigRequest>
+                    for DescribeBrokerConfigSvc<T> {
+                        type Response = super::DescribeBrokerConfigResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeBrokerConfigRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UpkeepService>::describe_broker_config(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeBrokerConfigSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.UpkeepService/AlterClusterConfig" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterClusterConfigSvc<T: UpkeepService>(pub Arc<T>);
+                    impl<
+                        T: UpkeepService,
+                    > tonic::server::UnaryService<super::AlterClusterConfigRequest>
+                    for AlterClusterConfigSvc<T> {
+                        type Response = super::AlterClusterConfigResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterClusterConfigRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UpkeepService>::alter_cluster_config(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterClusterConfigSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.UpkeepService/ReadRecentLog" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadRecentLogSvc<T: UpkeepService>(pub Arc<T>);
+                    impl<
+                        T: UpkeepService,
+                    > tonic::server::UnaryService<super::ReadRecentLogRequest>
+                    for ReadRecentLogSvc<T> {
+                        type Response = super::ReadRecentLogResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadRecentLogRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UpkeepService>::read_recent_log(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadRecentLogSvc(inner);
                         let codec = crate::SizedCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use highwater_auth::Secret;
 use highwater_cluster::Partitions;
-use highwater_config::Config;
+use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
 use highwater_controller as controller;
 use highwater_http::{Pages, Sources};
@@ -86,18 +86,13 @@ impl Broker {
     /// # Errors
     /// Why the start failed and how to fix it.
     pub async fn start(config: Config) -> Result<Self, Error> {
-        Self::start_by(config, Clock::default()).await
-    }
-
-    /// Like `start`, but the broker reads the time from `clock`.
-    pub(crate) async fn start_by(config: Config, clock: Clock) -> Result<Self, Error> {
-        BrokerBuilder::of(config).clock(clock).start().await
+        BrokerBuilder::of(config).start().await
     }
 
     /// Starts a broker on `fs` with a valid configuration. Boxed, so that the server is compiled
     /// in this crate only, instead of again in each program that embeds it.
     pub(super) fn start_with(
-        config: Config,
+        config: LiveConfig,
         ports: Ports,
         fs: Arc<dyn Fs>,
         clock: Clock,
@@ -106,12 +101,12 @@ impl Broker {
     }
 
     async fn assemble(
-        config: Config,
+        live: LiveConfig,
         ports: Ports,
         fs: Arc<dyn Fs>,
         clock: Clock,
     ) -> Result<Self, Error> {
-        let config = Arc::new(config);
+        let config = live.get();
         let (stop, abort) = (CancellationToken::new(), CancellationToken::new());
         // A failed or cancelled start stops the tasks that it spawned.
         let (stop_guard, abort_guard) = (stop.clone().drop_guard(), abort.clone().drop_guard());
@@ -126,7 +121,7 @@ impl Broker {
             begin_serving(listeners.http, listeners.tls.clone(), &pages, &stop, &abort);
         let describe = |identity: &Identity| entry(&config, identity, listeners.advertised);
         let node = Node::start(
-            &config,
+            &live,
             fs,
             clock.clone(),
             &metrics,

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use highwater_config::Config;
+use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
 use highwater_node::Error;
 use highwater_storage::fs::{Fs, MemoryFs, RealFs};
@@ -238,6 +238,12 @@ impl BrokerBuilder {
             self.config.server.kafka.address = address.to_string();
         }
         self.config.validate()?;
+        let live = LiveConfig::of_program(self.config.clone());
+        self.start_live(live).await
+    }
+
+    /// Starts with `live`, which begins with this builder's configuration.
+    pub(super) async fn start_live(mut self, live: LiveConfig) -> Result<Broker, Error> {
         self.ports.local = matches!(self.disk, Disk::Directory);
         let fs: Arc<dyn Fs> = match self.disk {
             Disk::Directory => {
@@ -254,6 +260,6 @@ impl BrokerBuilder {
             Disk::Memory { bytes } => Arc::new(MemoryFs::new(bytes)),
             Disk::Given(fs) => fs,
         };
-        Broker::start_with(self.config, self.ports, fs, self.clock).await
+        Broker::start_with(live, self.ports, fs, self.clock).await
     }
 }

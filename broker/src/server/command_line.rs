@@ -11,14 +11,14 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use highwater_config::Config;
-use highwater_config::{self as config, Effective, Layers, LogConfig};
+use highwater_config::{self as config, Effective, Layers, LiveConfig, LogConfig};
 use highwater_net::tls;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{info, warn};
 
+use super::builder::BrokerBuilder;
 use super::logging::{self, SetLevel};
 use super::{offline, probe};
-use crate::Broker;
 use crate::Clock;
 use crate::Error;
 
@@ -327,7 +327,8 @@ fn is_absent(error: &std::io::Error) -> bool {
 }
 
 fn run(options: &Run, clock: Clock) -> anyhow::Result<()> {
-    let config = options.load()?.into_config();
+    let live = LiveConfig::new(options.load()?);
+    let config = live.get();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let threads = match config.server.worker_threads {
         0 => cores.max(LEAST_WORKER_THREADS),
@@ -341,33 +342,47 @@ fn run(options: &Run, clock: Clock) -> anyhow::Result<()> {
         .context("cannot start the threads that serve requests")?;
     #[cfg(feature = "otlp")]
     if !config.otlp.endpoint.is_empty() {
-        return run_traced(&runtime, options, config, clock);
+        return run_traced(&runtime, options, &live, clock);
     }
     let set_level = logging::start(&config.log)?;
-    runtime.block_on(with_reloads(options, &set_level, serve(config, clock)))
+    runtime.block_on(with_reloads(
+        options,
+        &live,
+        &set_level,
+        serve(&live, clock),
+    ))
 }
 
-/// Reads the configuration again at each SIGHUP while `serving` runs, and applies its log level.
+/// While `serving` runs, reads the configuration again at each SIGHUP, and keeps the log at the
+/// level in force.
 async fn with_reloads(
     options: &Run,
+    live: &LiveConfig,
     set_level: &SetLevel,
     serving: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<()> {
     let mut hangups = signal(SignalKind::hangup())?;
-    let reload = || -> anyhow::Result<String> {
-        let config = options.load()?.into_config();
-        set_level(&config.log)?;
-        Ok(config.log.level)
-    };
-    let mut serving = std::pin::pin!(serving);
+    let (mut serving, mut log) = (std::pin::pin!(serving), live.get().log.clone());
     loop {
         tokio::select! {
             served = &mut serving => return served,
-            Some(()) = hangups.recv() => match reload() {
-                Ok(level) => info!(level, "log.level is read again; other keys need a restart"),
-                Err(error) => warn!(%error, "the configuration is not read again: nothing changes"),
-            },
+            Some(()) = hangups.recv() => reload(options, live),
+            () = live.wait_for(|config| config.log != log) => {
+                log = live.get().log.clone();
+                set_level(&log)?;
+            }
         }
+    }
+}
+
+fn reload(options: &Run, live: &LiveConfig) {
+    match options.load().map(|new| live.reload(&new).join(", ")) {
+        Ok(keys) if keys.is_empty() => info!("the configuration is read again"),
+        Ok(keys) => warn!(
+            keys,
+            "the configuration is read again; these keys need a restart"
+        ),
+        Err(error) => warn!(%error, "the configuration is not read again: nothing changes"),
     }
 }
 
@@ -376,12 +391,13 @@ async fn with_reloads(
 fn run_traced(
     runtime: &tokio::runtime::Runtime,
     options: &Run,
-    config: Config,
+    live: &LiveConfig,
     clock: Clock,
 ) -> anyhow::Result<()> {
     use tracing_subscriber::layer::SubscriberExt as _;
     use tracing_subscriber::util::SubscriberInitExt as _;
 
+    let config = live.get();
     let exporter = {
         let _entered = runtime.enter();
         super::otlp::Exporter::start(&config)?
@@ -391,7 +407,7 @@ fn run_traced(
         .with(exporter.layer())
         .with(lines)
         .init();
-    let served = runtime.block_on(with_reloads(options, &set_level, serve(config, clock)));
+    let served = runtime.block_on(with_reloads(options, live, &set_level, serve(live, clock)));
     exporter.stop();
     served
 }
@@ -399,7 +415,7 @@ fn run_traced(
 /// Serves until SIGTERM or SIGINT, or until the cluster has removed the broker or taken another
 /// process for it. A second signal ends the process at once: what was acknowledged is safe, and the
 /// next start takes a little longer.
-async fn serve(config: Config, clock: Clock) -> anyhow::Result<()> {
+async fn serve(live: &LiveConfig, clock: Clock) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut stop = async || {
@@ -410,8 +426,10 @@ async fn serve(config: Config, clock: Clock) -> anyhow::Result<()> {
     };
     crate::raise_open_file_limit();
     crate::keep_freed_buffers();
+    let config = live.get();
+    let builder = BrokerBuilder::of(Config::clone(&config)).clock(clock);
     let broker = tokio::select! {
-        started = Broker::start_by(config.clone(), clock) => started?,
+        started = builder.start_live(live.clone()) => started?,
         () = stop() => return Ok(()),
     };
     print_ready(broker.address())?;

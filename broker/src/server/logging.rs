@@ -3,7 +3,9 @@
 use std::io::IsTerminal as _;
 
 use highwater_config::{LogConfig, LogFormat};
+use highwater_net::recent_log::RecentLog;
 use tracing::Subscriber;
+use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -27,7 +29,7 @@ where
     let (filter, handle) = reload::Layer::<_, S>::new(config.filter()?);
     let lines = tracing_subscriber::fmt::layer()
         .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(std::io::stderr);
+        .with_writer(std::io::stderr.and(|| RecentLog));
     let lines = match config.format {
         LogFormat::Text => lines.boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),

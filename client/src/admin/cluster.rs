@@ -45,6 +45,8 @@ pub struct BrokerDescription {
     pub port: u32,
     /// Whether it stays in the cluster.
     pub state: BrokerState,
+    /// Whether it hands its leaderships to other brokers and is given none.
+    pub is_in_maintenance: bool,
 }
 
 /// Whether a broker stays in the cluster.
@@ -253,6 +255,7 @@ impl From<v1::Broker> for BrokerDescription {
             port: broker.port,
             rack: Some(broker.rack).filter(|rack| !rack.is_empty()),
             is_up: broker.alive,
+            is_in_maintenance: broker.in_maintenance,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Balancing the cluster, and asking whether brokers may stop.
+//! Balancing the cluster, and preparing brokers for a stop.
 
 use highwater_proto::v1;
 use v1::upkeep_service_client::UpkeepServiceClient;
@@ -27,6 +27,16 @@ pub struct StopCheck {
     pub obstacles: Vec<String>,
     /// What has too few replicas to work without one, so that waiting does not help, for people.
     pub warnings: Vec<String>,
+}
+
+/// What a broker leads, from [`Admin::leaderships`]: partitions, coordinators and the controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Leaderships {
+    /// Those with another replica on a broker that is up and not in maintenance.
+    pub movable: u32,
+    /// The others.
+    pub immovable: u32,
 }
 
 impl Admin {
@@ -60,6 +70,40 @@ impl Admin {
             may_stop: answer.may_stop,
             obstacles: answer.obstacles,
             warnings: answer.warnings,
+        })
+    }
+
+    /// Begins or ends the maintenance of a broker, which lasts over its restarts. Meanwhile it
+    /// hands over what it leads and keeps its replicas in sync; see [`Admin::leaderships`].
+    ///
+    /// # Errors
+    /// `INVALID_REQUEST` if there is no such broker; `UNSUPPORTED` until all brokers are upgraded.
+    pub async fn set_maintenance(&self, broker_id: u32, enabled: bool) -> Result<(), Error> {
+        let request = v1::SetMaintenanceRequest { broker_id, enabled };
+        ask!(
+            self,
+            UpkeepServiceClient.set_maintenance,
+            request,
+            Repeat::Safe
+        )
+        .map(drop)
+    }
+
+    /// Counts what a broker leads.
+    ///
+    /// # Errors
+    /// `INVALID_REQUEST` if there is no such broker; `UNSUPPORTED` from one that is too old.
+    pub async fn leaderships(&self, broker_id: u32) -> Result<Leaderships, Error> {
+        let request = v1::CountLeadershipsRequest { broker_id };
+        let answer = ask!(
+            self,
+            UpkeepServiceClient.count_leaderships,
+            request,
+            Repeat::Safe
+        )?;
+        Ok(Leaderships {
+            movable: answer.movable,
+            immovable: answer.immovable,
         })
     }
 

@@ -469,6 +469,7 @@ mod tests {
     /// A topic of three partitions with these leaders.
     pub(super) fn metadata_led_by(leaders: [u32; 3], leader_epoch: u64) -> Metadata {
         let broker = |broker_id, host: &str| v1::Broker {
+            in_maintenance: false,
             broker_id,
             host: host.into(),
             port: 1,

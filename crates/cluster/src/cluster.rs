@@ -3,6 +3,7 @@
 mod controller_client;
 mod coordination;
 mod leaders;
+mod leaderships;
 mod member_owners;
 mod partitions;
 mod producer_ids;
@@ -18,6 +19,7 @@ mod watermarks;
 pub use controller_client::{ControllerClient, unexpected};
 pub use coordination::{Coordination, coordinator_of};
 pub use leaders::Leaders;
+pub use leaderships::LeadershipCount;
 pub use member_owners::MemberOwners;
 pub use partitions::{Partitions, UnderReplicated};
 pub use producer_ids::ProducerIds;

@@ -22,6 +22,21 @@ impl Effective {
         Self { config, sources }
     }
 
+    /// What a program has put together, which has checked it.
+    pub(super) fn of_program(config: Config) -> Self {
+        let (table, defaults) = (keys::table_of(&config), keys::table_of(&Config::default()));
+        let set =
+            keys::all().filter(|key| keys::value(&table, *key) != keys::value(&defaults, *key));
+        let sources = set.map(|key| (key.name, Source::Program)).collect();
+        Self { config, sources }
+    }
+
+    /// Takes over `config`, in which `key` has its value from `source`.
+    pub(super) fn update(&mut self, config: Config, key: &'static str, source: Source) {
+        self.config = config;
+        self.sources.insert(key, source);
+    }
+
     /// The values.
     #[must_use]
     pub fn config(&self) -> &Config {
@@ -89,14 +104,7 @@ impl Effective {
             keys::table_of(&Config::default()),
         );
         let object = |key: Key| {
-            let source = self.source(key.name);
-            let (kind, place) = match &source {
-                Source::Program => ("program", None),
-                Source::Default => ("default", None),
-                Source::File { .. } => ("file", Some(source.to_string())),
-                Source::Environment(variable) => ("environment", Some(variable.clone())),
-                Source::Flag(flag) => ("flag", Some(flag.clone())),
-            };
+            let (kind, place) = self.source(key.name).parts();
             json!({
                 "key": key.name,
                 "value": keys::value(&table, key),

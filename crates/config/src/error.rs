@@ -15,6 +15,12 @@ impl Error {
         (!problems.is_empty()).then_some(Self { problems })
     }
 
+    pub(super) fn one(problem: Problem) -> Self {
+        Self {
+            problems: vec![problem],
+        }
+    }
+
     /// What was found, in the order of the files, variables and flags.
     #[must_use]
     pub fn problems(&self) -> &[Problem] {
@@ -93,6 +99,15 @@ pub enum Problem {
         /// What it must be.
         reason: String,
     },
+    /// The key cannot be set for the whole cluster.
+    #[error(
+        "a broker reads `{key}` only at its start: change it in each broker's own configuration, \
+         and restart them one by one"
+    )]
+    NeedsRestart {
+        /// The key.
+        key: String,
+    },
 }
 
 impl Problem {
@@ -139,6 +154,19 @@ pub enum Source {
     Environment(String),
     /// A flag of the command line.
     Flag(String),
+}
+
+impl Source {
+    /// Its kind in one word, and the file, variable or flag.
+    pub(super) fn parts(&self) -> (&'static str, Option<String>) {
+        match self {
+            Self::Program => ("program", None),
+            Self::Default => ("default", None),
+            Self::File { .. } => ("file", Some(self.to_string())),
+            Self::Environment(variable) => ("environment", Some(variable.clone())),
+            Self::Flag(flag) => ("flag", Some(flag.clone())),
+        }
+    }
 }
 
 impl fmt::Display for Source {

@@ -114,6 +114,20 @@ impl Layers {
     }
 }
 
+/// A valid configuration with one key set to `text`, if that leaves it valid.
+pub(super) fn with_value(config: &Config, key: &str, text: &str) -> Result<Config, Error> {
+    let mut loading = Loading {
+        table: keys::table_of(config),
+        ..Loading::default()
+    };
+    loading.assign(Assignment {
+        place: Source::Program,
+        key: key.to_owned(),
+        text: text.to_owned(),
+    });
+    loading.finish().map(Effective::into_config)
+}
+
 /// The result of the layers applied so far.
 struct Loading {
     /// The allowed values while all keys have their defaults.

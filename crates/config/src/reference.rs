@@ -4,10 +4,10 @@ use std::fmt::Write as _;
 
 use toml::Value;
 
-use super::Config;
 use super::check::{Allowed, Bound, By, Check};
 use super::keys::{self, Key};
 use super::setting::Kind;
+use super::{Config, live_key};
 
 /// What stands before the tables.
 const OPENING: &str = "\
@@ -17,12 +17,13 @@ const OPENING: &str = "\
 
 A value comes from the first of these that sets it:
 
-1. a flag: `--listen`, `--data-dir` and others (`highwater-broker --help`), or `--set KEY=VALUE` \
+1. the cluster, for the keys marked **live**: [`highwater cluster config set`](../run/settings.md)
+2. a flag: `--listen`, `--data-dir` and others (`highwater-broker --help`), or `--set KEY=VALUE` \
         for any key
-2. the environment: `HIGHWATER_` and the key in capitals with `_` for `.`, such as \
+3. the environment: `HIGHWATER_` and the key in capitals with `_` for `.`, such as \
         `HIGHWATER_FETCH_MAX_BYTES` for `fetch.max_bytes`
-3. the TOML file that `--config FILE` or `HIGHWATER_CONFIG` names
-4. the default
+4. the TOML file that `--config FILE` or `HIGHWATER_CONFIG` names
+5. the default
 
 `highwater-broker config check --config FILE` says everything that is wrong, each with the key, \
         where it was set, and what is allowed;
@@ -37,7 +38,7 @@ Numbers are whole and without a unit: the unit is the last word of the key (`_ms
         `_bytes` bytes); where there is none, what
 the key names is counted. `HIGHWATER_LOG` is short for `HIGHWATER_LOG_LEVEL`. Variables that \
         Kubernetes sets for a service called `highwater`
-are not taken for keys. A broker reads its configuration once, at its start.
+are not taken for keys. At SIGHUP a broker reads its live keys again; the others need a restart.
 ";
 
 /// The text of `docs/reference/configuration.md`: every key with its default, unit, range and
@@ -63,9 +64,10 @@ pub fn reference() -> String {
         for key in keys::in_section(section) {
             let default = keys::value(&defaults, key);
             let documentation = key.documentation.replace('|', "\\|");
+            let live = live_key(key.name).map_or("", |_| "**Live.** ");
             writeln!(
                 page,
-                "| `{}` | {} | {} | {} | {documentation} |",
+                "| `{}` | {} | {} | {} | {live}{documentation} |",
                 key.name,
                 show_default(key, default),
                 key.unit(),

@@ -77,6 +77,21 @@ pub enum Command {
         /// The broker.
         broker: BrokerId,
     },
+    /// Change keys of the brokers' configuration for the whole cluster. The broker that asks has
+    /// checked them: only it knows the keys.
+    AlterClusterConfig {
+        /// Keys with their new values.
+        set: Overrides,
+        /// Keys that each broker's own configuration decides again.
+        unset: Vec<String>,
+    },
+    /// Begin or end the maintenance of a broker.
+    SetMaintenance {
+        /// The broker.
+        broker: BrokerId,
+        /// Whether it is to be in maintenance.
+        enabled: bool,
+    },
     /// Change users, access rules or quotas.
     AlterPolicy {
         /// The change.

@@ -98,6 +98,10 @@ pub(super) enum Event {
     ClusterSucceeded { cluster_id: Uuid },
     /// Users, access rules or quotas changed.
     PolicyChanged { delta: Box<Delta>, by: Actor },
+    /// Keys of the brokers' configuration changed for the whole cluster.
+    ClusterConfigAltered { set: Overrides, unset: Vec<String> },
+    /// The maintenance of a broker began or ended.
+    MaintenanceSet { broker: BrokerId, enabled: bool },
 }
 
 impl Event {
@@ -111,6 +115,8 @@ impl Event {
         match self {
             Self::FeatureLevelSet { level } => *level,
             Self::PolicyChanged { .. } => Feature::Security.level(),
+            Self::ClusterConfigAltered { .. } => Feature::ClusterConfig.level(),
+            Self::MaintenanceSet { .. } => Feature::Maintenance.level(),
             _ => FIRST_FEATURE_LEVEL,
         }
     }
@@ -193,6 +199,8 @@ variants! {
         BrokerSetBack { broker: broker_id } as BrokerSetBack;
         ClusterSucceeded { cluster_id: cluster_id } as ClusterSucceeded;
         PolicyChanged { delta: delta, by: by } as PolicyChanged;
+        ClusterConfigAltered { set: set, unset: unset } as ClusterConfigAltered;
+        MaintenanceSet { broker: broker_id, enabled: enabled } as MaintenanceSet;
     }
 }
 

@@ -14,7 +14,7 @@ pub use highwater_proto::FIRST_FEATURE_LEVEL;
 use highwater_topic::config_keys::{OWNER, Overrides, resolve, suits_first_feature_level};
 
 /// The highest level that this program understands.
-pub const LATEST_FEATURE_LEVEL: u32 = 4;
+pub const LATEST_FEATURE_LEVEL: u32 = 5;
 
 /// Something that older brokers would misread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +38,10 @@ pub enum Feature {
     MixedGroups,
     /// Logs in which a producer has left offsets without records.
     OffsetGaps,
+    /// Keys of the brokers' configuration that are set for the whole cluster.
+    ClusterConfig,
+    /// Brokers that are in maintenance.
+    Maintenance,
 }
 
 impl Feature {
@@ -66,6 +70,7 @@ impl Feature {
             Self::KafkaTopics | Self::KafkaGroups => 2,
             Self::Transactions | Self::Compaction | Self::Streams | Self::Security => 3,
             Self::ExcessInSync | Self::MixedGroups | Self::OffsetGaps => 4,
+            Self::ClusterConfig | Self::Maintenance => 5,
         }
     }
 }
@@ -82,6 +87,8 @@ impl fmt::Display for Feature {
             Self::ExcessInSync => "min.insync.replicas above the replication factor",
             Self::MixedGroups => "a group with members of two protocols",
             Self::OffsetGaps => "a copy that keeps its offsets",
+            Self::ClusterConfig => "a setting for the whole cluster",
+            Self::Maintenance => "maintenance",
         })
     }
 }

@@ -17,6 +17,7 @@ use highwater_access::Policy;
 use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::{BrokerId, PartitionIndex, ProducerId, TopicId};
 use highwater_storage::RaftIndex;
+use highwater_topic::config_keys::Overrides;
 use uuid::Uuid;
 
 use super::feature::Feature;
@@ -66,6 +67,8 @@ pub struct ClusterImage {
     retired: Arc<BTreeMap<Uuid, BrokerId>>,
     policy: Arc<Policy>,
     policy_index: RaftIndex,
+    cluster_config: Arc<Overrides>,
+    maintenance: Arc<BTreeSet<BrokerId>>,
 }
 
 impl Default for ClusterImage {
@@ -89,13 +92,15 @@ impl Default for ClusterImage {
             retired: Arc::default(),
             policy: Arc::default(),
             policy_index: RaftIndex(0),
+            cluster_config: Arc::default(),
+            maintenance: Arc::default(),
         }
     }
 }
 
 impl ClusterImage {
-    /// Grows with each change of brokers, topics, policy, cluster id or feature level; equal
-    /// versions are equal metadata.
+    /// Grows with each change of brokers, topics, policy, configuration, cluster id or feature
+    /// level; equal versions are equal metadata.
     pub fn version(&self) -> u64 {
         self.metadata_version.0
     }
@@ -130,6 +135,16 @@ impl ClusterImage {
     /// The index of the entry that last changed the policy; 0 if none has.
     pub fn policy_index(&self) -> RaftIndex {
         self.policy_index
+    }
+
+    /// The keys of the brokers' configuration that are set for all of them.
+    pub fn cluster_config(&self) -> &Arc<Overrides> {
+        &self.cluster_config
+    }
+
+    /// Whether a broker is to lead nothing that another can lead.
+    pub fn is_in_maintenance(&self, broker: BrokerId) -> bool {
+        self.maintenance.contains(&broker)
     }
 
     /// The brokers, by id.
@@ -285,6 +300,8 @@ impl ClusterImage {
             retired: Arc::new(parts.retired),
             policy: Arc::new(parts.policy),
             policy_index: parts.policy_index,
+            cluster_config: Arc::new(parts.cluster_config),
+            maintenance: Arc::new(parts.maintenance),
         })
     }
 }
@@ -302,6 +319,8 @@ pub(super) struct Parts {
     pub(super) retired: BTreeMap<Uuid, BrokerId>,
     pub(super) policy: Policy,
     pub(super) policy_index: RaftIndex,
+    pub(super) cluster_config: Overrides,
+    pub(super) maintenance: BTreeSet<BrokerId>,
 }
 
 fn no_topic(id: TopicId) -> String {

@@ -10,6 +10,7 @@ mod policy;
 mod recovery;
 mod reports;
 mod topics;
+mod upkeep;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -138,6 +139,8 @@ impl ControllerMachine {
                 mask_key,
             } => self.alter_policy(&change, by, &mask_key),
             Command::RemoveBroker { broker } => self.remove_broker(broker),
+            Command::AlterClusterConfig { set, unset } => self.alter_cluster_config(set, unset),
+            Command::SetMaintenance { broker, enabled } => self.set_maintenance(broker, enabled),
         }
     }
 

@@ -12,8 +12,8 @@ use highwater_storage::RaftIndex;
 use prost::Message;
 
 use super::encoding::{
-    decode_broker, decode_removed, decode_retired, decode_topic, decode_uuid, encode_broker,
-    encode_removed, encode_retired, encode_topic, encode_uuid,
+    decode_broker, decode_overrides, decode_removed, decode_retired, decode_topic, decode_uuid,
+    encode_broker, encode_overrides, encode_removed, encode_retired, encode_topic, encode_uuid,
 };
 use super::feature::{FIRST_FEATURE_LEVEL, is_known_version};
 use super::image::{ClusterImage, DeletedTopic, NextIds, Parts};
@@ -48,6 +48,12 @@ pub(super) fn encode(image: &ClusterImage) -> Bytes {
         next_producer_id: image.next.producer.0,
         removed_replicas: image.removed_replicas().map(encode_removed).collect(),
         retired_directories: image.retired().map(encode_retired).collect(),
+        cluster_config: encode_overrides(image.cluster_config()),
+        maintenance_broker_ids: image
+            .brokers()
+            .filter(|broker| image.is_in_maintenance(broker.id))
+            .map(|broker| broker.id.0)
+            .collect(),
         policy_index: image.policy_index().0,
         policy: Some(image.policy().snapshot())
             .filter(|all| !all.is_empty())
@@ -91,6 +97,8 @@ fn image_of(snapshot: &[u8]) -> Result<ClusterImage, String> {
     policy.apply(&stored.map_err(|error| error.to_string())?);
     ClusterImage::from_parts(Parts {
         policy,
+        cluster_config: decode_overrides(snapshot.cluster_config),
+        maintenance: decode_each(snapshot.maintenance_broker_ids, |id| Ok(BrokerId(id)))?,
         policy_index: RaftIndex(snapshot.policy_index),
         metadata_version: RaftIndex(snapshot.metadata_version),
         cluster_id,
@@ -179,6 +187,8 @@ mod tests {
             broker: BrokerId(2),
         };
         let parts = Parts {
+            cluster_config: Default::default(),
+            maintenance: Default::default(),
             metadata_version: RaftIndex(90),
             cluster_id: Some(Uuid::from_u128(1)),
             feature_level: 3,

@@ -138,6 +138,8 @@ variants! {
         ContinueMoves { ; without avoid } as ContinueMovesCommand;
         RemoveBroker { broker: broker_id } as RemoveBrokerCommand;
         AlterPolicy { change: change, by: by, mask_key: mask_key } as AlterPolicyCommand;
+        AlterClusterConfig { set: set, unset: unset } as ClusterConfigAltered;
+        SetMaintenance { broker: broker_id, enabled: enabled } as MaintenanceSet;
         !Found;
         !ChangeClusterId;
         !Fork;

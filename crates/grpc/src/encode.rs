@@ -83,6 +83,7 @@ pub(super) fn broker_metadata(broker: BrokerMetadata) -> v1::Broker {
         port: u32::from(broker.port),
         rack: broker.rack.unwrap_or_default(),
         alive: broker.is_up,
+        in_maintenance: broker.is_in_maintenance,
         state: state.into(),
     }
 }

@@ -62,6 +62,7 @@ macro_rules! table {
 }
 
 /// All services for clients. `stop` is cancelled when the broker stops.
+#[expect(clippy::too_many_lines, reason = "one line for each method")]
 pub fn routes(operations: &Operations, stop: &CancellationToken) -> Routes {
     let cluster = || operations.cluster.clone();
     let admin = Admin {
@@ -122,6 +123,11 @@ pub fn routes(operations: &Operations, stop: &CancellationToken) -> Routes {
         UpkeepService for Upkeep(cluster(), operations.placement.clone()) => {
             Balance: balance,
             CheckStop: check_stop,
+            SetMaintenance: set_maintenance,
+            CountLeaderships: count_leaderships,
+            DescribeBrokerConfig: describe_broker_config,
+            AlterClusterConfig: alter_cluster_config,
+            ReadRecentLog: read_recent_log,
         }
         ScrubService for Scrub(operations.scrubbing.clone()) => { Scrub: scrub }
         SlowLogService for SlowLog(cluster()) => { ListSlowOperations: list_slow_operations }

@@ -1,4 +1,4 @@
-//! Balancing the cluster, and whether brokers may stop.
+//! Routine work on a cluster: balancing, maintenance and configuration.
 
 use highwater_operations as ops;
 use highwater_proto::{BrokerId, v1};
@@ -38,5 +38,67 @@ impl UpkeepService for Upkeep {
             obstacles: check.obstacles,
             warnings: check.warnings,
         }))
+    }
+
+    async fn set_maintenance(
+        &self,
+        request: Request<v1::SetMaintenanceRequest>,
+    ) -> Result<Response<v1::SetMaintenanceResponse>, Status> {
+        let (caller, asked) = (caller(&request)?, request.get_ref());
+        let broker = BrokerId(asked.broker_id);
+        self.1
+            .set_maintenance(&caller, broker, asked.enabled)
+            .await?;
+        Ok(Response::new(v1::SetMaintenanceResponse {}))
+    }
+
+    async fn count_leaderships(
+        &self,
+        request: Request<v1::CountLeadershipsRequest>,
+    ) -> Result<Response<v1::CountLeadershipsResponse>, Status> {
+        let (caller, broker) = (caller(&request)?, BrokerId(request.get_ref().broker_id));
+        let led = self.1.count_leaderships(&caller, broker).await?;
+        Ok(Response::new(v1::CountLeadershipsResponse {
+            movable: count(led.movable),
+            immovable: count(led.immovable),
+        }))
+    }
+
+    async fn describe_broker_config(
+        &self,
+        request: Request<v1::DescribeBrokerConfigRequest>,
+    ) -> Result<Response<v1::DescribeBrokerConfigResponse>, Status> {
+        let values = self.0.describe_config(&caller(&request)?).await?;
+        let values = values.into_iter().map(|one| v1::BrokerConfigValue {
+            key: one.key.to_owned(),
+            value: one.value,
+            default_value: one.default,
+            source: one.source.to_owned(),
+            place: one.place.unwrap_or_default(),
+            live: one.is_live,
+        });
+        let values = values.collect();
+        Ok(Response::new(v1::DescribeBrokerConfigResponse { values }))
+    }
+
+    async fn alter_cluster_config(
+        &self,
+        request: Request<v1::AlterClusterConfigRequest>,
+    ) -> Result<Response<v1::AlterClusterConfigResponse>, Status> {
+        let (caller, asked) = (caller(&request)?, request.into_inner());
+        let set = asked.set.into_iter().collect();
+        let altering = self
+            .0
+            .alter_config(&caller, set, asked.unset, asked.validate_only);
+        altering.await?;
+        Ok(Response::new(v1::AlterClusterConfigResponse {}))
+    }
+
+    async fn read_recent_log(
+        &self,
+        request: Request<v1::ReadRecentLogRequest>,
+    ) -> Result<Response<v1::ReadRecentLogResponse>, Status> {
+        let lines = self.0.recent_log(&caller(&request)?)?;
+        Ok(Response::new(v1::ReadRecentLogResponse { lines }))
     }
 }

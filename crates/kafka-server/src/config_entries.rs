@@ -5,15 +5,18 @@ use highwater_kafka::messages::{DescribeConfigsResourceResult, DescribeConfigsSy
 use highwater_operations::{BrokerMetadata, default_replication_factor};
 use highwater_topic::config_keys::{self, Key, Overrides, ValueType};
 
+use super::cluster_configs;
+
 pub(super) type Entry = DescribeConfigsResourceResult;
 
 const BROKER_SETTING: &str =
-    "Follows from the broker's configuration, which `highwater-broker config print` prints.";
+    "Follows from the broker's configuration, which `highwater cluster config get` shows.";
 
 /// Where a value comes from.
 #[derive(Clone, Copy)]
 enum Source {
     Topic = 1,
+    Cluster = 3,
     BrokerSettings = 4,
     Default = 5,
 }
@@ -40,19 +43,35 @@ pub(super) fn of_topic(overrides: &Overrides) -> Vec<Entry> {
     sorted(config_keys::all().filter(is_listed).map(of_key))
 }
 
+/// The `values` that are set for the whole cluster.
+pub(super) fn of_cluster(values: &Overrides) -> Vec<Entry> {
+    let of_value = |(name, value): (&String, &String)| {
+        let set = synonym(name, value.clone(), Source::Cluster);
+        Entry {
+            synonyms: vec![set.clone()],
+            ..entry(set, ValueType::String)
+        }
+    };
+    values.iter().map(of_value).collect()
+}
+
 /// The defaults of topics, and the settings of this broker that Kafka has a name for, by name.
 /// `own` has the address at which the caller reaches it.
 pub(super) fn of_broker(
     config: &Config,
+    of_cluster: &Overrides,
     broker_count: usize,
     own: Option<&BrokerMetadata>,
 ) -> Vec<Entry> {
-    let read_only = |name, value_type, value: String, default: String| {
-        let own = (value != default).then(|| synonym(name, value, Source::BrokerSettings));
+    let of_setting = |name: &str, value_type, value: String, default: String| {
+        let own = match of_cluster.contains_key(name) {
+            true => Some(synonym(name, value, Source::Cluster)),
+            false => (value != default).then(|| synonym(name, value, Source::BrokerSettings)),
+        };
         let default = synonym(name, default, Source::Default);
         let in_force = own.clone().unwrap_or_else(|| default.clone());
         Entry {
-            read_only: true,
+            read_only: !cluster_configs::is_alterable(name),
             documentation: Some(BROKER_SETTING.to_owned()),
             synonyms: own.into_iter().chain([default]).collect(),
             ..entry(in_force, value_type)
@@ -62,16 +81,16 @@ pub(super) fn of_broker(
         let value = key.default_value();
         Some(Entry {
             documentation: Some(key.documentation.to_owned()),
-            ..read_only(key.broker_name?, key.value_type(), value.clone(), value)
+            ..of_setting(key.broker_name?, key.value_type(), value.clone(), value)
         })
     });
     let defaults = settings(&Config::default(), broker_count);
     let settings = settings(config, broker_count).into_iter().zip(defaults);
     let settings =
-        settings.map(|((name, kind, value), (.., default))| read_only(name, kind, value, default));
+        settings.map(|((name, kind, value), (.., default))| of_setting(name, kind, value, default));
     let listeners = listeners(config, own).into_iter();
     let listeners =
-        listeners.map(|(name, value)| read_only(name, ValueType::List, value, String::new()));
+        listeners.map(|(name, value)| of_setting(name, ValueType::List, value, String::new()));
     sorted(topic_defaults.chain(settings).chain(listeners))
 }
 

@@ -1,7 +1,7 @@
 //! DescribeConfigs, AlterConfigs, IncrementalAlterConfigs and ListConfigResources.
 //!
-//! Only topics have configs that change at run time. Those of brokers are read-only, and the other
-//! kinds of resources have none.
+//! Topics and the default broker have configs that change at run time. Those of a single broker are
+//! read-only, and the other kinds of resources have none.
 
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
@@ -15,6 +15,7 @@ use highwater_operations::{BrokerState, Cluster, ConfigEdit, ConfigEdits, OFFSET
 use highwater_proto::{ApiError, Reason};
 
 use super::call::Call;
+use super::cluster_configs;
 use super::config_entries::{self, Entry};
 use super::items::{self, invalid_request};
 
@@ -97,12 +98,16 @@ fn entries_of(
             let own = brokers.iter().find(|broker| broker.id.0 == me).cloned();
             brokers.retain(|broker| broker.state == BrokerState::Active);
             Ok(config_entries::of_broker(
-                &cluster.config,
+                &cluster.controller.config(),
+                &cluster_configs::values(cluster),
                 brokers.len(),
                 own.as_ref(),
             ))
         }
-        BROKER if !name.is_empty() => Err(invalid_request(format!(
+        BROKER if name.is_empty() => Ok(config_entries::of_cluster(&cluster_configs::values(
+            cluster,
+        ))),
+        BROKER => Err(invalid_request(format!(
             "this is broker {me}: ask each broker for its own configs"
         ))),
         _ => Ok(Vec::new()),
@@ -111,6 +116,7 @@ fn entries_of(
 
 /// AlterConfigs: the configs that the request leaves out return to their defaults.
 pub(super) async fn replace(
+    cluster: &Cluster,
     topics: &Topics,
     call: &Call,
     request: AlterConfigsRequest,
@@ -128,13 +134,14 @@ pub(super) async fn replace(
         ((resource.resource_type, resource.resource_name), edits)
     });
     AlterConfigsResponse {
-        responses: apply(topics, call, wanted).await,
+        responses: apply(cluster, topics, call, wanted).await,
         ..Default::default()
     }
 }
 
 /// IncrementalAlterConfigs.
 pub(super) async fn edit(
+    cluster: &Cluster,
     topics: &Topics,
     call: &Call,
     request: IncrementalAlterConfigsRequest,
@@ -149,7 +156,7 @@ pub(super) async fn edit(
         ((resource.resource_type, resource.resource_name), edits)
     });
     IncrementalAlterConfigsResponse {
-        responses: apply(topics, call, wanted).await,
+        responses: apply(cluster, topics, call, wanted).await,
         ..Default::default()
     }
 }
@@ -170,6 +177,7 @@ fn decode_edit(config: IncrementallyAlterableConfig) -> Result<(String, ConfigEd
 }
 
 async fn apply(
+    cluster: &Cluster,
     topics: &Topics,
     call: &Call,
     wanted: impl Iterator<Item = (ResourceKey, Result<ConfigEdits, ApiError>)>,
@@ -179,6 +187,9 @@ async fn apply(
             .may(Permission::AlterConfigs, resource(resource_type, &name)?)?;
         if resource_type == TOPIC {
             return topics.edit_configs(&call.caller, &name, change?).await;
+        }
+        if resource_type == BROKER && name.is_empty() {
+            return cluster_configs::apply(cluster, call, change?).await;
         }
         // Nothing is set, so unsetting succeeds. `kafka-reassign-partitions --verify` does that.
         if change?
@@ -193,10 +204,12 @@ async fn apply(
                 "Highwater does not collect client metrics (KIP-714), and has no setting for it: \
                  see `highwater cluster clients`, or export them from the client"
             }
-            _ => {
-                "only the configs of topics can be changed at run time: change the broker's \
-                 configuration and restart it"
+            BROKER => {
+                "configs are set for all brokers (--entity-default), or in a broker's own file: \
+                 see `highwater cluster config`"
             }
+            BROKER_LOGGER => "set log.level for all brokers instead (--entity-default)",
+            _ => "groups have no configs of their own: see the brokers' keys in `groups`",
         }))
     };
     let outcomes = items::for_each(&topics.config, wanted, apply).await;

@@ -95,8 +95,8 @@ handlers! {
     DeleteTopics => topics::delete(topics);
     DeleteRecords => topics::delete_records(topics);
     DescribeConfigs => configs::describe(cluster, topics);
-    AlterConfigs => configs::replace(topics);
-    IncrementalAlterConfigs => configs::edit(topics);
+    AlterConfigs => configs::replace(cluster, topics);
+    IncrementalAlterConfigs => configs::edit(cluster, topics);
     ListConfigResources => configs::list_resources(cluster, topics);
     DescribeTopicPartitions => partitions::describe(cluster, topics);
     DescribeLogDirs => log_dirs::describe(topics);

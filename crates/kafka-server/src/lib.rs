@@ -11,6 +11,7 @@ mod call;
 mod classic_groups;
 mod client_quotas;
 mod cluster;
+mod cluster_configs;
 mod codes;
 mod config_entries;
 mod configs;

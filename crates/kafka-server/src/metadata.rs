@@ -34,8 +34,8 @@ pub(super) async fn describe(
         .topics
         .filter(|named| call.version > 0 || !named.is_empty())
         .map(distinct);
-    let may_create =
-        request.allow_auto_topic_creation && cluster.config.server.kafka.auto_create_topics;
+    let may_create = request.allow_auto_topic_creation
+        && cluster.controller.config().server.kafka.auto_create_topics;
     let mut refusals = match &named {
         Some(named) if may_create => create_missing(cluster, topics, call, named).await,
         _ => HashMap::new(),

@@ -13,6 +13,7 @@ pub mod login;
 pub mod metrics;
 mod net;
 pub mod open_files;
+pub mod recent_log;
 pub mod tls;
 
 pub use net::*;

@@ -5,17 +5,18 @@
 //! the broker has been up for a while and its replica is in sync. Only a few move at a time,
 //! because a partition's requests wait during the transfer.
 //!
-//! A broker with a full disk or a wrong clock should lead nothing. It immediately transfers its
-//! leaderships to in-sync replicas on healthy brokers, and receives none. Without such a replica,
-//! it remains the leader.
+//! A broker in maintenance, with a full disk or with a wrong clock should lead nothing. It
+//! immediately transfers its leaderships to in-sync replicas on healthy brokers, and receives none.
+//! Without such a replica, it remains the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cluster::peer::Peers;
+use highwater_consensus::machine::Role;
 use highwater_consensus::{GroupId, ReplicaId, ShardOperation, Shards};
-use highwater_controller::ClusterView;
+use highwater_controller::{CONTROLLER_GROUP, ClusterView};
 use highwater_machines::{GroupMachine, Hosted};
 use highwater_partition::PartitionRole;
 use highwater_proto::BrokerId;
@@ -61,7 +62,8 @@ impl Balance {
             let mut able = BTreeSet::clone(&self.peers.liveness().borrow());
             able.retain(|broker| !self.peers.is_full(*broker));
             presence.observe(&able, now);
-            able.retain(|broker| !self.peers.is_leaving(*broker));
+            let image = self.cluster.image();
+            able.retain(|id| !self.peers.is_leaving(*id) && !image.is_in_maintenance(*id));
             if able.is_empty() {
                 continue;
             }
@@ -71,6 +73,15 @@ impl Balance {
                 let count = self.hand_over(moved.due(&led, now));
                 if count > 0 {
                     warn!(count, reason, "leaderships go to other brokers");
+                }
+                continue;
+            }
+            if image.is_in_maintenance(self.peers.me().broker) {
+                let mut led = Vec::from_iter(self.controller_led_here(&able));
+                led.extend(self.misplaced(Heirs::AnyReplica, &able));
+                let count = self.hand_over(moved.due(&led, now));
+                if count > 0 {
+                    info!(count, "leaderships go to other brokers for maintenance");
                 }
                 continue;
             }
@@ -118,6 +129,17 @@ impl Balance {
                 Some(Misplaced { group, term, to })
             });
         misplaced.collect()
+    }
+
+    /// The controller, if it is led here and a voter on one of `brokers` could lead it.
+    fn controller_led_here(&self, brokers: &BTreeSet<BrokerId>) -> Option<Misplaced> {
+        let Some(Role::Leader { term, .. }) = self.cluster.role() else {
+            return None;
+        };
+        let (group, voters) = (CONTROLLER_GROUP, self.cluster.voters());
+        let mut able = voters.iter().filter(|at| brokers.contains(&at.broker));
+        let to = able.find(|voter| self.keeps_up(group, voter.id))?.id;
+        Some(Misplaced { group, term, to })
     }
 
     /// Starts leadership transfers, and returns their number.

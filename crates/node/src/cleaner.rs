@@ -41,7 +41,7 @@ pub(super) struct Cleaner {
     pub(super) controller: ControllerClient,
     pub(super) peers: Peers,
     pub(super) metrics: metrics::Compaction,
-    pub(super) throttle: Throttle,
+    pub(super) throttle: Arc<Throttle>,
 }
 
 /// A replica of a compacted topic, and what the cleaner remembers of it.
@@ -127,7 +127,7 @@ impl Cleaner {
         self.agree(replicas).await;
         for replica in replicas.iter_mut() {
             let survey = self.survey(replica);
-            if survey.should_roll(self.config.compaction.active_segment_ms)
+            if survey.should_roll(self.controller.config().compaction.active_segment_ms)
                 && let Err(error) = self.roll(replica).await
             {
                 debug!(partition = ?replica.partition, %error, "a segment could not be closed now");
@@ -224,7 +224,7 @@ impl Cleaner {
     /// Makes sure that all brokers can read a compacted log, and that the topic's configuration is
     /// current: a broker that was cut off must not delete by a policy that has been revoked.
     async fn permit(&self, partition: &HostedPartition, survey: &Survey) -> Result<(), Activity> {
-        if !self.config.compaction.enabled {
+        if !self.controller.config().compaction.enabled {
             return Err(Activity::Disabled);
         }
         let blocked = |error: ApiError| Activity::Blocked(error.message.clone());
@@ -250,7 +250,7 @@ impl Cleaner {
     fn is_expected_back(&self, broker: BrokerId) -> bool {
         let is_up =
             broker == self.peers.me().broker || self.peers.liveness().borrow().contains(&broker);
-        let wait = Duration::from_millis(self.config.compaction.replica_wait_ms);
+        let wait = Duration::from_millis(self.controller.config().compaction.replica_wait_ms);
         !is_up && self.peers.silence(broker) < wait
     }
 

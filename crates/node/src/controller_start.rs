@@ -280,8 +280,7 @@ impl ControllerStart<'_> {
         let limits = Limits {
             max_partitions_per_topic: topics.max_partitions_per_topic,
             max_partitions: topics.max_partitions as usize,
-            default_partitions: topics.default_partitions,
-            default_replication_factor: topics.default_replication_factor,
+            ..Limits::default()
         };
         let view = Arc::clone(self.cluster);
         let started = self

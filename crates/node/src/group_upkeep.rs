@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use highwater_cluster::Coordination;
 use highwater_cluster::trusted_clock::TrustedClock;
-use highwater_config::GroupsConfig;
+use highwater_config::{GroupsConfig, LiveConfig};
 use highwater_consensus::GroupId;
 use highwater_coordinator::{Command, Response};
 use highwater_machines::{self as replica, Hosted, HostedCoordinator};
@@ -34,7 +34,7 @@ struct Told {
 
 /// Runs until it is dropped.
 pub(super) async fn run(
-    config: GroupsConfig,
+    live: LiveConfig,
     hosted: Arc<Hosted>,
     coordination: Arc<Coordination>,
     clock: Arc<TrustedClock>,
@@ -43,7 +43,7 @@ pub(super) async fn run(
     let mut told: HashMap<GroupId, Told> = HashMap::new();
     loop {
         looks.tick().await;
-        let mut led = Vec::new();
+        let (config, mut led) = (live.get(), Vec::new());
         for coordinator in hosted.load().coordinators() {
             let group = coordinator.partition.group;
             let before = told.remove(&group);
@@ -60,7 +60,7 @@ pub(super) async fn run(
         }
         // A coordinator that cannot write must not delay the others.
         let looked = led.into_iter().map(|(coordinator, mut told)| {
-            let (config, coordination, clock) = (&config, &coordination, &clock);
+            let (config, coordination, clock) = (&config.groups, &coordination, &clock);
             async move {
                 look(&coordinator, &mut told, coordination, clock).await;
                 forget_offsets(&coordinator, &mut told, config, coordination, clock).await;

@@ -19,6 +19,7 @@ mod error;
 mod founding;
 mod group_upkeep;
 mod joining;
+mod live_config;
 mod reassignment;
 mod reconciler;
 mod removal;
@@ -44,7 +45,7 @@ pub use error::Error;
 use futures::future::BoxFuture;
 use highwater_cluster::peer::Peers;
 use highwater_cluster::{ControllerClient, Coordination, TransactionSteps};
-use highwater_config::Config;
+use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
 use highwater_consensus::Shards;
 use highwater_controller::{ClusterImage, ClusterView, Registration};
@@ -92,7 +93,7 @@ impl Node {
     /// # Errors
     /// Why the start failed and how to fix it.
     pub fn start<'a>(
-        config: &'a Arc<Config>,
+        config: &'a LiveConfig,
         fs: Arc<dyn Fs>,
         clock: Clock,
         metrics: &'a Metrics,
@@ -101,7 +102,7 @@ impl Node {
         describe: Box<dyn FnOnce(&Identity) -> Registration + Send + 'a>,
     ) -> BoxFuture<'a, Result<Self, Error>> {
         Box::pin(async move {
-            let mut recovered = data_directory::open(config, fs).await?;
+            let mut recovered = data_directory::open(&config.get(), fs).await?;
             let running = Running::start(config, &recovered, clock, metrics, peer_listener)?;
             let me = describe(&recovered.identity);
             running.join(&mut recovered, me, readiness).await?;

@@ -205,8 +205,6 @@ pub(super) struct Reassigner {
     pub(super) hosted: Arc<Hosted>,
     pub(super) peers: Peers,
     pub(super) controller: ControllerClient,
-    /// Partitions whose records are copied to new replicas at once.
-    pub(super) at_once: usize,
 }
 
 impl Reassigner {
@@ -248,9 +246,10 @@ impl Reassigner {
                 role.push((led, partition, status));
             }
         }
+        let at_once = self.controller.config().cluster.moves_at_once;
         let mut steps = Vec::new();
         for (led, partition, status) in role {
-            let before = ReassignmentView::of(partition, &status, begun < self.at_once);
+            let before = ReassignmentView::of(partition, &status, begun < at_once);
             let step = decide(&before);
             if matches!(&step, Step::Change(changes) if joins(changes)) && !before.has_begun() {
                 begun += 1;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_config::ScrubConfig;
+use highwater_config::LiveConfig;
 use highwater_consensus::now_ms;
 use highwater_machines::{Hosted, HostedPartition, scrub_step};
 use highwater_net::metrics;
@@ -20,7 +20,7 @@ const LEAST_STEP_BYTES: u64 = 64 << 10;
 
 /// See the module's documentation.
 pub(super) struct Scrubber {
-    pub(super) config: ScrubConfig,
+    pub(super) config: LiveConfig,
     pub(super) hosted: Arc<Hosted>,
     pub(super) metrics: metrics::Scrub,
 }
@@ -28,18 +28,26 @@ pub(super) struct Scrubber {
 impl Scrubber {
     /// Works until it is dropped.
     pub(super) async fn run(self) {
-        if self.config.bytes_per_second == 0 {
-            return;
-        }
-        let interval = Duration::from_millis(self.config.interval_ms);
-        tokio::time::sleep(interval.min(FIRST_PASS_AFTER)).await;
+        let (started, mut last_pass) = (Instant::now(), None);
         loop {
+            let config = self.config.get();
+            let interval = Duration::from_millis(config.scrub.interval_ms);
+            let first = started + interval.min(FIRST_PASS_AFTER);
+            let due = last_pass.map_or(first, |began| began + interval);
+            tokio::select! {
+                () = tokio::time::sleep_until(due), if config.scrub.bytes_per_second > 0 => {}
+                () = self.config.changed_from(&config) => continue,
+            }
             let began = Instant::now();
-            if self.pass().await {
+            let is_complete = tokio::select! {
+                is_complete = self.pass() => is_complete,
+                () = self.config.wait_for(|it| it.scrub.bytes_per_second == 0) => continue,
+            };
+            last_pass = Some(began);
+            if is_complete {
                 self.metrics.completed.set(now_ms() / 1000);
                 info!(took = ?began.elapsed(), "all stored data was scrubbed");
             }
-            tokio::time::sleep_until(began + interval).await;
         }
     }
 
@@ -65,8 +73,11 @@ impl Scrubber {
             let bytes;
             (scrub, bytes) = scrub_step(scrub).await?;
             self.metrics.read_bytes.inc_by(bytes);
-            let seconds = bytes.max(LEAST_STEP_BYTES) as f64 / self.config.bytes_per_second as f64;
-            tokio::time::sleep_until(began + Duration::from_secs_f64(seconds)).await;
+            let config = self.config.get();
+            let rate = config.scrub.bytes_per_second.max(1);
+            let seconds = bytes.max(LEAST_STEP_BYTES) as f64 / rate as f64;
+            let paid_at = began + Duration::from_secs_f64(seconds);
+            drop(tokio::time::timeout_at(paid_at, self.config.changed_from(&config)).await);
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use highwater_cluster::trusted_clock::TrustedClock;
 use highwater_cluster::{
     ControllerClient, Coordination, MemberOwners, Partitions, Ranges, TransactionSteps, Watermarks,
 };
-use highwater_config::Config;
+use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
 use highwater_consensus::{FoundLog, Instruments, ShardThreads, Shards, ShardsSpec};
 use highwater_controller::{ClusterImage, ClusterView, LATEST_FEATURE_LEVEL, Registration};
@@ -46,7 +46,7 @@ use super::tasks::Tasks;
 use super::timekeeping::Timekeeping;
 use super::transaction_upkeep::TransactionUpkeep;
 use super::{
-    Error, Node, auth_comparison, controller_service, group_upkeep, note_displacement,
+    Error, Node, auth_comparison, controller_service, group_upkeep, live_config, note_displacement,
     note_removal, removal, strangers, upkeep,
 };
 
@@ -75,12 +75,13 @@ pub(super) struct Running {
 impl Running {
     /// Starts the shards, and serves peers if there is a peer listener.
     pub(super) fn start(
-        config: &Arc<Config>,
+        live: &LiveConfig,
         recovered: &Recovered,
         clock: Clock,
         metrics: &Metrics,
         peer_listener: Option<Listener>,
     ) -> Result<Self, Error> {
+        let config = &live.get();
         let leaderships = Arc::new(Leaderships::since(SystemTime::now()));
         let topics = &config.topics;
         let producers = ProducerBudget::new(topics.max_producers, topics.max_producers_per_broker);
@@ -116,7 +117,7 @@ impl Running {
                 Arc::clone(&cluster),
                 peers.clone(),
                 Arc::clone(&hosted),
-                config.requests.timeout(),
+                live.clone(),
             ),
             hosted,
             cluster,
@@ -258,7 +259,11 @@ impl Running {
         let coordination = Arc::new(Coordination::new(Arc::clone(&self.cluster)));
         self.look_after_replicas(&health, &coordination);
         self.look_after_transactions();
-        self.start_cleaner();
+        let compaction = Arc::new(Throttle::new(self.config.compaction.bytes_per_second));
+        self.start_cleaner(Arc::clone(&compaction));
+        let (controller, cluster) = (self.controller.clone(), Arc::clone(&self.cluster));
+        let following = live_config::follow(controller, cluster, self.peers.clone(), compaction);
+        self.tasks.spawn(following);
         let removed = CancellationToken::new();
         self.look_after_broker(&health, &removed);
         let (told, displaced) = watch::channel(None);
@@ -301,7 +306,7 @@ impl Running {
         };
         self.tasks.spawn(balance.run());
         self.tasks.spawn(group_upkeep::run(
-            self.config.groups.clone(),
+            self.controller.live_config().clone(),
             Arc::clone(&self.hosted),
             Arc::clone(coordination),
             Arc::clone(&self.clock),
@@ -312,7 +317,6 @@ impl Running {
             hosted: Arc::clone(&self.hosted),
             peers: self.peers.clone(),
             controller: self.controller.clone(),
-            at_once: self.config.cluster.moves_at_once,
         };
         self.tasks.spawn(reassigner.run());
         let replica_repair = ReplicaRepair {
@@ -337,7 +341,7 @@ impl Running {
 
     fn look_for_damage(&self, replicas: ReplicaRepair) {
         let scrubber = Scrubber {
-            config: self.config.scrub.clone(),
+            config: self.controller.live_config().clone(),
             hosted: Arc::clone(&self.hosted),
             metrics: self.scrub_metrics.clone(),
         };
@@ -373,7 +377,7 @@ impl Running {
             .spawn(upkeep.clean_up(self.config.transactions.id_expiration_ms));
     }
 
-    fn start_cleaner(&self) {
+    fn start_cleaner(&self, throttle: Arc<Throttle>) {
         let cleaner = Cleaner {
             config: Arc::clone(&self.config),
             hosted: Arc::clone(&self.hosted),
@@ -382,7 +386,7 @@ impl Running {
             controller: self.controller.clone(),
             peers: self.peers.clone(),
             metrics: self.compaction_metrics.clone(),
-            throttle: Throttle::new(self.config.compaction.bytes_per_second),
+            throttle,
         };
         self.tasks.spawn_until(|stop| cleaner.run(stop));
     }

@@ -15,6 +15,7 @@ use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::budget::Budget;
 use highwater_net::clients::Clients;
 use highwater_net::health::{Health, HealthFinding, HealthState, finding};
+use highwater_net::recent_log::RecentLog;
 use highwater_proto::{ApiError, BrokerId, FindingReason, Reason};
 use highwater_storage::SlowLog;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -191,6 +192,16 @@ impl Cluster {
     pub fn slow_log(&self, caller: &Caller) -> Result<&SlowLog, ApiError> {
         caller.may(Permission::Describe, Resource::Cluster)?;
         Ok(self.health.store().slow_log())
+    }
+
+    /// The last lines of this broker's log. They name users, topics and groups, so they are only
+    /// for those who could give themselves any right.
+    ///
+    /// # Errors
+    /// The caller lacks permission.
+    pub fn recent_log(&self, caller: &Caller) -> Result<Vec<String>, ApiError> {
+        caller.may(Permission::Alter, Resource::Cluster)?;
+        Ok(RecentLog::lines())
     }
 
     /// Trusts the clock of this broker although it was in doubt. Returns its time in milliseconds

@@ -11,6 +11,7 @@ mod access_control;
 mod admission;
 mod batch_intake;
 mod cluster;
+mod cluster_config;
 mod coordinators;
 mod findings;
 mod gaps;

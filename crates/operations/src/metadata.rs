@@ -36,6 +36,7 @@ pub struct BrokerMetadata {
     pub rack: Option<String>,
     pub is_up: bool,
     pub state: BrokerState,
+    pub is_in_maintenance: bool,
 }
 
 /// A topic, and where its partitions are.
@@ -147,6 +148,7 @@ impl Sources<'_> {
                 rack: broker.rack.clone(),
                 is_up: self.leaders.is_up(broker.id),
                 state: broker.state,
+                is_in_maintenance: self.image.is_in_maintenance(broker.id),
             }
         });
         brokers.collect()

@@ -2,6 +2,7 @@
 
 mod audit;
 mod balance;
+mod maintenance;
 mod partition;
 
 use std::collections::BTreeSet;
@@ -285,7 +286,8 @@ impl Placement {
             return Err(ApiError::new(Reason::InvalidReplicaAssignment, problem));
         }
         let Some(wanted) = wanted else {
-            let keeps_up = others.find(|replica| in_sync.contains(&replica.id));
+            let mut willing = others.filter(|replica| !image.is_in_maintenance(replica.broker));
+            let keeps_up = willing.find(|replica| in_sync.contains(&replica.id));
             return keeps_up.map(|replica| replica.id).ok_or_else(|| {
                 let problem = format!("{name} has no other in-sync replica that could lead it");
                 ApiError::new(Reason::NotEnoughReplicas, problem)
@@ -295,6 +297,13 @@ impl Placement {
             let problem = format!("{name} has no replica on broker {wanted}");
             return Err(ApiError::new(Reason::InvalidReplicaAssignment, problem));
         };
+        if image.is_in_maintenance(wanted) {
+            let problem = format!(
+                "broker {wanted} is in maintenance, and would hand {name} on at once: end that \
+                 with `highwater cluster maintenance off {wanted}`"
+            );
+            return Err(ApiError::new(Reason::NotEnoughReplicas, problem));
+        }
         if in_sync.contains(&replica.id) {
             return Ok(replica.id);
         }

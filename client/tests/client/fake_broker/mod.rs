@@ -745,6 +745,7 @@ fn metadata(state: &State, wanted: &[String]) -> v1::ClusterMetadata {
     v1::ClusterMetadata {
         brokers: brokers
             .map(|(address, broker_id)| v1::Broker {
+                in_maintenance: false,
                 broker_id,
                 host: address.ip().to_string(),
                 port: address.port().into(),

@@ -5,6 +5,7 @@
 //! only if it definitely had no effect. The answer is returned once this broker's own metadata
 //! shows the change.
 
+mod config;
 mod features;
 mod leadership;
 mod propagation;
@@ -15,6 +16,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_config::LiveConfig;
 use highwater_consensus::machine::Role;
 use highwater_consensus::{self as raft, Shards};
 use highwater_controller::{
@@ -45,6 +47,7 @@ pub struct ControllerClient {
     cluster: Arc<ClusterView>,
     peers: Peers,
     hosted: Arc<Hosted>,
+    config: LiveConfig,
     timeout: Duration,
 }
 
@@ -77,14 +80,15 @@ impl ControllerClient {
         cluster: Arc<ClusterView>,
         peers: Peers,
         hosted: Arc<Hosted>,
-        timeout: Duration,
+        config: LiveConfig,
     ) -> Self {
         Self {
             shards,
             cluster,
             peers,
             hosted,
-            timeout,
+            timeout: config.get().requests.timeout(),
+            config,
         }
     }
 
@@ -174,7 +178,7 @@ impl ControllerClient {
                 cancel.down = self.brokers_away();
                 Command::CancelMoves(cancel)
             }
-            command => avoiding(command, &self.brokers_down()),
+            command => avoiding(self.with_defaults(command), &self.brokers_down()),
         };
         let by = Instant::now() + self.timeout;
         let executing =

@@ -104,18 +104,12 @@ pub struct Peers {
     counting: Counting,
     /// Log copies requested by local replicas, until a task takes the receiver.
     wanted: Arc<Mutex<Option<mpsc::Receiver<Pull>>>>,
-    limits: LogCopyLimits,
+    /// Logs that are pulled at once.
+    pulls_at_once: usize,
     /// Whether peers can connect. If not, there are no peers and no state is kept for them.
     is_reachable: bool,
     /// Whether the port is fixed, so that peers may know it from an earlier run.
     is_known: bool,
-}
-
-/// The limits of log copies.
-#[derive(Clone, Copy, Debug)]
-struct LogCopyLimits {
-    at_once: usize,
-    bytes_per_second: u64,
 }
 
 /// Connections for calls, made when they are first used, by broker and with the address that each
@@ -171,14 +165,11 @@ impl Peers {
             .to_raft(spec.config.requests.max_produce_bytes);
         let (wanted, to_pull) = mpsc::channel(MAX_WANTED);
         let counting = Counting::new(spec.metrics.refused.clone());
-        let limits = LogCopyLimits {
-            at_once: cluster.seedings,
-            bytes_per_second: cluster.seeding_bytes_per_second,
-        };
         let shared = Shared {
             wanted,
             givers: Arc::new(Semaphore::new(cluster.seedings_given)),
             giving: Throttle::new(cluster.seeding_bytes_per_second),
+            taking: Throttle::new(cluster.seeding_bytes_per_second),
             identity: Identity::new(spec.me, spec.cluster_id),
             strangers: Strangers::default(),
             runs: Runs::default(),
@@ -210,7 +201,7 @@ impl Peers {
             channels: Arc::default(),
             counting,
             wanted: Arc::new(Mutex::new(Some(to_pull))),
-            limits,
+            pulls_at_once: cluster.seedings,
             is_reachable: spec.is_reachable,
             is_known: spec.is_reachable && has_fixed_port(spec.config),
         }
@@ -276,6 +267,12 @@ impl Peers {
     /// Tells the other brokers that this one is about to stop, so that they hand it no leadership.
     pub fn leave(&self) {
         self.shared.is_leaving.store(true, Ordering::Relaxed);
+    }
+
+    /// Changes the rate of log copies in each direction.
+    pub fn set_seeding_rate(&self, bytes_per_second: u64) {
+        self.shared.giving.set_rate(bytes_per_second);
+        self.shared.taking.set_rate(bytes_per_second);
     }
 
     /// This broker's clock, which is compared with those of its peers.
@@ -463,8 +460,7 @@ impl Peers {
         let pulls = Pulls::new(PullsSpec {
             peers: self.clone(),
             groups,
-            at_once: self.limits.at_once,
-            bytes_per_second: self.limits.bytes_per_second,
+            at_once: self.pulls_at_once,
             message_bytes: self.message_bytes(),
         });
         pulls.run(wanted, stop).await;

@@ -228,6 +228,8 @@ pub(super) struct Shared {
     /// Concurrency and rate limits for log copies that peers pull from this broker.
     pub(super) givers: Arc<Semaphore>,
     pub(super) giving: Throttle,
+    /// The same for the logs that this broker pulls.
+    pub(super) taking: Throttle,
     pub(super) liveness: Mutex<Liveness>,
 }
 

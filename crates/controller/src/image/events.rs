@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use highwater_proto::{BrokerId, ProducerId, TopicId};
 use highwater_storage::RaftIndex;
+use highwater_topic::config_keys::Overrides;
 use uuid::Uuid;
 
 use super::{Broker, ClusterImage, DeletedTopic, FOUNDING_REPLICA, Topic, no_topic};
@@ -88,8 +89,24 @@ impl ClusterImage {
             Event::BrokerSetBack { broker } => self.set_back_broker(*broker)?,
             Event::ClusterSucceeded { cluster_id } => self.change_cluster_id(*cluster_id)?,
             Event::PolicyChanged { delta, .. } => Arc::make_mut(&mut self.policy).apply(delta),
+            Event::ClusterConfigAltered { set, unset } => self.alter_cluster_config(set, unset),
+            Event::MaintenanceSet { broker, enabled } => self.set_maintenance(*broker, *enabled),
         }
         Ok(())
+    }
+
+    fn alter_cluster_config(&mut self, set: &Overrides, unset: &[String]) {
+        let values = Arc::make_mut(&mut self.cluster_config);
+        values.retain(|key, _| !unset.contains(key));
+        values.extend(set.clone());
+    }
+
+    pub(super) fn set_maintenance(&mut self, broker: BrokerId, enabled: bool) {
+        let brokers = Arc::make_mut(&mut self.maintenance);
+        match enabled {
+            true => brokers.insert(broker),
+            false => brokers.remove(&broker),
+        };
     }
 
     fn found_cluster(&mut self, cluster_id: Uuid) -> Result<(), String> {

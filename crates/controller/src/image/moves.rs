@@ -198,6 +198,7 @@ impl ClusterImage {
         }
         let removed = Arc::make_mut(&mut self.brokers).remove(&id);
         let broker = removed.ok_or_else(|| no_broker(id))?;
+        self.set_maintenance(id, false);
         Arc::make_mut(&mut self.retired).insert(broker.incarnation_id, id);
         Arc::make_mut(&mut self.removed).retain(|_, removed| removed.broker != id);
         let waits_for_it: Vec<_> = self

@@ -9,9 +9,10 @@ pub struct Limits {
     /// `cluster.max.partitions`: partitions of all topics. Each is a Raft group with its memory and
     /// files.
     pub max_partitions: usize,
-    /// `num.partitions`: the default partition count.
+    /// The partition count of a topic whose command names none. Brokers name their configured
+    /// defaults, which can change while this machine runs.
     pub default_partitions: u32,
-    /// `topics.default_replication_factor`: 0 means three, or the number of brokers if lower.
+    /// Likewise its replication factor: 0 means three, or the number of brokers if lower.
     pub default_replication_factor: u32,
 }
 

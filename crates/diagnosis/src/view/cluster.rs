@@ -34,6 +34,7 @@ pub struct Broker {
     pub alive: bool,
     /// Its lifecycle state.
     pub state: &'static str,
+    pub maintenance: bool,
     pub controller: bool,
     /// Whether it votes in the controller; `None` if no broker tells.
     pub voter: Option<bool>,
@@ -125,6 +126,7 @@ pub fn brokers(cluster: ClusterHealth) -> Vec<Broker> {
             rack: broker.rack,
             alive: broker.is_up,
             state: broker.state.name(),
+            maintenance: broker.is_in_maintenance,
             controller: cluster.topology.controller == Some(broker.id),
             voter: voters.as_ref().map(|voters| voters.contains(&broker.id)),
             version: status.map(|status| status.cluster.version.clone()),

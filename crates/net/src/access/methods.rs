@@ -165,8 +165,22 @@ pub const METHODS: &[(&str, Access)] = &[
         "/highwater.v1.TransactionsService/ListTransactions",
         Filtered,
     ),
+    (
+        "/highwater.v1.UpkeepService/AlterClusterConfig",
+        Cluster(AlterConfigs),
+    ),
     ("/highwater.v1.UpkeepService/Balance", Cluster(Alter)),
     ("/highwater.v1.UpkeepService/CheckStop", Cluster(Describe)),
+    (
+        "/highwater.v1.UpkeepService/CountLeaderships",
+        Cluster(Describe),
+    ),
+    (
+        "/highwater.v1.UpkeepService/DescribeBrokerConfig",
+        Cluster(DescribeConfigs),
+    ),
+    ("/highwater.v1.UpkeepService/ReadRecentLog", Cluster(Alter)),
+    ("/highwater.v1.UpkeepService/SetMaintenance", Cluster(Alter)),
 ];
 
 /// The name of the method at a path; `None` if it has no row.

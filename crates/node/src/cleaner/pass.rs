@@ -1,6 +1,6 @@
 //! Drives one pass between a blocking thread and the replica's shard.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use highwater_consensus::{self as raft, Answer, ReplicaId, RewriteStep, ShardOperation};
 use highwater_machines::HostedPartition;
@@ -45,11 +45,7 @@ impl Cleaner {
             match step {
                 Step::Read(bytes) => {
                     uncheckpointed_bytes += bytes;
-                    let pause = self.charge(bytes);
-                    is_throttled = !pause.is_zero();
-                    if is_throttled {
-                        stop.run_until_cancelled(tokio::time::sleep(pause)).await;
-                    }
+                    is_throttled = stop.run_until_cancelled(self.charge(bytes)).await == Some(true);
                 }
                 Step::Begin(indexes) => {
                     let begun = ask(partition, |answer| RewriteStep::Begin(indexes, answer));
@@ -79,7 +75,7 @@ impl Cleaner {
     fn limits(&self) -> PassLimits {
         let (produce, fetch) = (&self.config.produce, &self.config.fetch);
         PassLimits {
-            key_map_bytes: self.config.compaction.key_map_bytes,
+            key_map_bytes: self.controller.config().compaction.key_map_bytes,
             max_decompressed_bytes: produce
                 .max_decompressed_bytes
                 .max(fetch.max_decompressed_bytes) as usize,
@@ -87,12 +83,12 @@ impl Cleaner {
         }
     }
 
-    /// Counts bytes that were read, and returns the pause that the throttle asks for.
-    fn charge(&self, bytes: u64) -> Duration {
+    /// Counts bytes that were read, and waits if the throttle asks for that. Says whether it did.
+    async fn charge(&self, bytes: u64) -> bool {
         self.metrics.read_bytes.inc_by(bytes);
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-        self.throttle
-            .take(bytes, self.store.written_bytes(), Instant::now())
+        let written_bytes = self.store.written_bytes();
+        self.throttle.make_way(bytes, written_bytes).await
     }
 }
 

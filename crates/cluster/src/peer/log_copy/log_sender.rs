@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use highwater_consensus::{GroupId, LogCopyProgress, ReplicaId, Source, SourceRefusal};
@@ -235,9 +235,7 @@ impl Giving {
     /// Throttles the copy, to leave disk and CPU for other writes.
     async fn make_way(&self, bytes: usize) {
         let written_bytes = self.groups.written_bytes();
-        let throttle = &self.shared.giving;
-        let pause = throttle.take(bytes, written_bytes, Instant::now());
-        tokio::time::sleep(pause).await;
+        self.shared.giving.make_way(bytes, written_bytes).await;
     }
 
     fn piece(&mut self, entries: Vec<Entry>, bytes: usize) -> Result<SeedResponse, Status> {

@@ -16,7 +16,6 @@ use tokio_util::task::TaskTracker;
 use tonic::{Code, Status, Streaming};
 use tracing::{debug, info, warn};
 
-use super::throttle::Throttle;
 use crate::peer::shared::Groups;
 use crate::peer::{Peers, wire};
 
@@ -35,8 +34,6 @@ pub(in crate::peer) struct PullsSpec {
     pub(in crate::peer) groups: Arc<dyn Groups>,
     /// Pulls at once; the others wait.
     pub(in crate::peer) at_once: usize,
-    /// Bytes per second for all pulls together while other data is written; 0: no limit.
-    pub(in crate::peer) bytes_per_second: u64,
     /// The largest message that is taken.
     pub(in crate::peer) message_bytes: usize,
 }
@@ -47,7 +44,6 @@ pub(in crate::peer) struct Pulls {
     peers: Peers,
     groups: Arc<dyn Groups>,
     slots: Arc<Semaphore>,
-    throttle: Arc<Throttle>,
     message_bytes: usize,
 }
 
@@ -67,7 +63,6 @@ impl Pulls {
             peers: spec.peers,
             groups: spec.groups,
             slots: Arc::new(Semaphore::new(spec.at_once)),
-            throttle: Arc::new(Throttle::new(spec.bytes_per_second)),
             message_bytes: spec.message_bytes,
         }
     }
@@ -241,8 +236,11 @@ impl Pulls {
         };
         let bytes = entries.iter().map(|entry| entry.data.len()).sum();
         let written_bytes = self.groups.written_bytes();
-        let pause = self.throttle.take(bytes, written_bytes, Instant::now());
-        tokio::time::sleep(pause).await;
+        self.peers
+            .shared
+            .taking
+            .make_way(bytes, written_bytes)
+            .await;
         let writing = tokio::task::spawn_blocking(move || {
             let written = receiving.append(&entries);
             (receiving, written)

@@ -4,6 +4,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use highwater_storage::mutex::lock;
+use tokio::sync::watch;
 
 /// Without a write for so long, a broker counts as idle.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
@@ -13,7 +14,7 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Throttle {
     /// 0: unlimited, regardless of other traffic.
-    bytes_per_second: u64,
+    bytes_per_second: watch::Sender<u64>,
     state: Mutex<State>,
 }
 
@@ -31,19 +32,38 @@ struct State {
 impl Throttle {
     pub fn new(bytes_per_second: u64) -> Self {
         Self {
-            bytes_per_second,
+            bytes_per_second: watch::Sender::new(bytes_per_second),
             state: Mutex::default(),
         }
     }
 
-    /// Charges `bytes` of a copy, and returns the wait before the next bytes. `written_bytes`
-    /// counts this broker's log writes since startup, excluding copies.
-    pub fn take(&self, bytes: usize, written_bytes: u64, now: Instant) -> Duration {
-        if self.bytes_per_second == 0 {
-            return Duration::ZERO;
+    /// Changes the rate, also for copies that wait.
+    pub fn set_rate(&self, bytes_per_second: u64) {
+        if *self.bytes_per_second.borrow() != bytes_per_second {
+            let mut state = lock(&self.state);
+            state.free_at = None;
+            self.bytes_per_second.send_replace(bytes_per_second);
         }
+    }
+
+    /// Charges `bytes` of a copy, and waits until the next may follow. `written_bytes` counts this
+    /// broker's log writes since startup, excluding copies. Returns whether it had to wait.
+    pub async fn make_way(&self, bytes: usize, written_bytes: u64) -> bool {
+        let mut rate = self.bytes_per_second.subscribe();
+        let pause = self.take(bytes, written_bytes, Instant::now());
+        if !pause.is_zero() {
+            drop(tokio::time::timeout(pause, rate.changed()).await);
+        }
+        !pause.is_zero()
+    }
+
+    fn take(&self, bytes: usize, written_bytes: u64, now: Instant) -> Duration {
         // A panic while the lock was held leaves the state valid.
         let mut state = lock(&self.state);
+        let bytes_per_second = *self.bytes_per_second.borrow();
+        if bytes_per_second == 0 {
+            return Duration::ZERO;
+        }
         let before = std::mem::replace(&mut state.written_bytes, written_bytes);
         let is_known = state.known_until.is_some_and(|until| now < until);
         if is_known && before != written_bytes {
@@ -52,7 +72,7 @@ impl Throttle {
         let is_idle = state.busy_until.is_none_or(|until| until <= now);
         state.free_at = (!is_idle).then(|| {
             let begins = state.free_at.map_or(now, |free_at| free_at.max(now));
-            begins + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64)
+            begins + Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64)
         });
         let free_at = state.free_at.unwrap_or(now);
         state.known_until = Some(free_at + IDLE_AFTER);
@@ -63,6 +83,17 @@ impl Throttle {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_new_rate_ends_the_wait_for_the_old_one() {
+        let (throttle, later) = (Throttle::new(1), Instant::now() + Duration::from_secs(3600));
+        throttle.take(0, 0, later);
+        let mut waiting = std::pin::pin!(throttle.make_way(1 << 20, 1));
+        assert!(futures::poll!(&mut waiting).is_pending());
+        throttle.set_rate(1 << 30);
+        assert!(waiting.await);
+        assert!(throttle.take(1, 2, Instant::now()) < Duration::from_secs(1));
+    }
 
     #[test]
     fn beside_writes_bytes_are_spread_over_time_and_a_pause_is_not_saved_up() {

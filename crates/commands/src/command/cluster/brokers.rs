@@ -19,6 +19,7 @@ fn state_text(broker: &Broker) -> String {
     let up = if broker.alive { "up" } else { "down" };
     match broker.state {
         "draining" | "replaceable" => format!("{up}, {}", broker.state),
+        _ if broker.maintenance => format!("{up}, maintenance"),
         _ => up.to_owned(),
     }
 }

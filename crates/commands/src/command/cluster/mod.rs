@@ -3,12 +3,15 @@
 mod answers;
 mod balance;
 mod brokers;
+mod bundle;
 mod cancel;
 mod clients;
+mod config;
 mod decommission;
 mod health;
 mod info;
 mod init;
+mod maintenance;
 mod may_stop;
 pub(crate) mod moves;
 mod recover;
@@ -36,6 +39,14 @@ pub(crate) enum Command {
     Health(waiting::Waiting),
     /// Say whether the cluster can do without a broker now; the exit status is 1 if it cannot
     MayStop(may_stop::Options),
+    /// Keep leaders off a broker while it is worked on
+    #[command(subcommand)]
+    Maintenance(maintenance::Command),
+    /// Show the brokers' configuration, or change it while they run
+    #[command(subcommand)]
+    Config(config::Command),
+    /// Collect state, configuration and recent logs in one file, without secrets or records
+    Bundle(bundle::Options),
     /// List the brokers
     Brokers,
     /// List the connected clients with their traffic during one second, busiest first
@@ -71,6 +82,9 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
         Command::Info => info::run(context).await,
         Command::Health(waiting) => health::run(&waiting, context).await,
         Command::MayStop(options) => may_stop::run(options, context).await,
+        Command::Maintenance(command) => maintenance::run(command, context).await,
+        Command::Config(command) => config::run(command, context).await,
+        Command::Bundle(options) => bundle::run(options, context).await,
         Command::Balance(options) => balance::run(options, context).await,
         Command::Brokers => brokers::run(context).await,
         Command::Clients => clients::run(context).await,

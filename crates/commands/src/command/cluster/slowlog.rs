@@ -35,7 +35,7 @@ pub(crate) struct Options {
 
 /// A slow operation, as JSON.
 #[derive(Debug, Serialize)]
-struct Entry {
+pub(super) struct Entry {
     broker: u32,
     started: String,
     duration_ms: u128,
@@ -79,7 +79,7 @@ pub(crate) async fn recent_stall(admin: &Admin) -> Option<String> {
     })
 }
 
-async fn ask(
+pub(super) async fn ask(
     admin: &Admin,
     broker: &BrokerDescription,
     last: Duration,

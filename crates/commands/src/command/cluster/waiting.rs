@@ -24,6 +24,14 @@ pub(crate) struct Waiting {
 }
 
 impl Waiting {
+    /// For a command that waits without being told to.
+    pub(super) fn at_most(timeout: Time) -> Self {
+        Self {
+            wait: true,
+            timeout,
+        }
+    }
+
     /// The first answer in which `lack` finds nothing, or else the last outcome. Tells what it
     /// waits for whenever that changes.
     pub(super) async fn until<T>(

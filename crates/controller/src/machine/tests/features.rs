@@ -82,6 +82,48 @@ fn a_policy_needs_level_3_and_is_stored_with_that_version() {
 }
 
 #[test]
+fn configuration_and_maintenance_need_level_5_and_outlast_a_snapshot() {
+    let configure = |set: &[&str], unset: &[&str]| Command::AlterClusterConfig {
+        set: set
+            .iter()
+            .map(|key| (key.to_string(), "1".to_owned()))
+            .collect(),
+        unset: unset.iter().map(ToString::to_string).collect(),
+    };
+    let maintain = |id| Command::SetMaintenance {
+        broker: BrokerId(id),
+        enabled: true,
+    };
+    let mut controller = mixed();
+    controller.done(configure(&[], &["a"]));
+    for command in [configure(&["a", "b"], &["c"]), maintain(2)] {
+        assert_eq!(
+            Command::decode(command.encode().unwrap()),
+            Ok(command.clone())
+        );
+        let refusal = controller.refusal_of(command);
+        assert!(matches!(refusal, Error::FeatureNotEnabled { .. }));
+    }
+    controller.done(raise(5, &[10, 20]));
+    for command in [
+        configure(&["a", "b"], &[]),
+        configure(&["c"], &["a"]),
+        maintain(2),
+    ] {
+        controller.done(command);
+    }
+    let id = BrokerId(3);
+    assert_eq!(
+        controller.refusal_of(maintain(3)),
+        Error::UnknownBroker { id }
+    );
+    let restored = snapshot::decode(&controller.machine.snapshot()).unwrap();
+    assert_eq!(&restored, controller.image());
+    assert_eq!(Vec::from_iter(restored.cluster_config().keys()), ["b", "c"]);
+    assert!(restored.is_in_maintenance(BrokerId(2)) && !restored.is_in_maintenance(BrokerId(1)));
+}
+
+#[test]
 fn a_run_id_stands_in_for_a_dropped_level_until_the_broker_restarts() {
     let mut controller = mixed();
     controller.handle(start(2, 21, 0)).unwrap();

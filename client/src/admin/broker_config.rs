@@ -1,0 +1,88 @@
+//! The configuration of brokers, and their logs.
+
+use highwater_proto::v1;
+use v1::upkeep_service_client::UpkeepServiceClient;
+
+use super::Admin;
+use crate::Error;
+use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
+
+/// The value of one key on one broker, from [`Admin::broker_config`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BrokerConfigValue {
+    /// Its dotted name.
+    pub key: String,
+    /// The value in force. Of a URL, the login and the query are hidden.
+    pub value: String,
+    /// The value if nothing sets it.
+    pub default: String,
+    /// Where it comes from: `cluster`, `flag`, `environment`, `file`, `program` or `default`.
+    pub source: String,
+    /// The flag, the variable, or the file with its line.
+    pub place: Option<String>,
+    /// Whether a change acts at once. Otherwise it needs a restart.
+    pub is_live: bool,
+}
+
+impl Admin {
+    /// Every key of one broker's configuration.
+    ///
+    /// # Errors
+    /// `INVALID_REQUEST` if the cluster has no such broker; `UNSUPPORTED` if it is too old.
+    pub async fn broker_config(&self, broker: u32) -> Result<Vec<BrokerConfigValue>, Error> {
+        let mut service = UpkeepServiceClient::new(self.channel_to(broker).await?);
+        let request = self.cluster.request(v1::DescribeBrokerConfigRequest {});
+        let values = service
+            .describe_broker_config(request)
+            .await?
+            .into_inner()
+            .values;
+        let decode = |one: v1::BrokerConfigValue| BrokerConfigValue {
+            key: one.key,
+            value: one.value,
+            default: one.default_value,
+            source: one.source,
+            place: Some(one.place).filter(|place| !place.is_empty()),
+            is_live: one.live,
+        };
+        Ok(values.into_iter().map(decode).collect())
+    }
+
+    /// Sets live keys for all brokers, in place of their own values, and leaves those of `unset` to
+    /// each broker again. It makes all changes or none.
+    ///
+    /// # Errors
+    /// `INVALID_CONFIG` names the key; `UNSUPPORTED` until all brokers are upgraded.
+    pub async fn alter_cluster_config(
+        &self,
+        set: &[(&str, &str)],
+        unset: &[&str],
+    ) -> Result<(), Error> {
+        let set = set
+            .iter()
+            .map(|(key, value)| (key.to_string(), value.to_string()));
+        let request = v1::AlterClusterConfigRequest {
+            set: set.collect(),
+            unset: unset.iter().map(ToString::to_string).collect(),
+            validate_only: false,
+        };
+        ask!(
+            self,
+            UpkeepServiceClient.alter_cluster_config,
+            request,
+            Repeat::Safe
+        )
+        .map(drop)
+    }
+
+    /// The last lines of one broker's log, the oldest first. An embedded broker has none.
+    ///
+    /// # Errors
+    /// `INVALID_REQUEST` if the cluster has no such broker; `UNSUPPORTED` if it is too old.
+    pub async fn recent_log(&self, broker: u32) -> Result<Vec<String>, Error> {
+        let mut service = UpkeepServiceClient::new(self.channel_to(broker).await?);
+        let request = self.cluster.request(v1::ReadRecentLogRequest {});
+        Ok(service.read_recent_log(request).await?.into_inner().lines)
+    }
+}

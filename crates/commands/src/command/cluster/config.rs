@@ -1,0 +1,158 @@
+//! `highwater cluster config`
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use futures::future::join_all;
+use highwater_client::{Admin, BrokerConfigValue, BrokerDescription, Silence, question};
+use highwater_terminal::{Table, near_names};
+use serde::Serialize;
+use serde_json::json;
+
+use super::answers;
+use crate::context::CommandContext;
+use crate::explain::explain;
+use crate::failure::Failure;
+
+/// A broker waits two seconds for the controller before it answers with what it knows.
+const PATIENCE: Duration = Duration::from_secs(4);
+
+/// The commands about the brokers' configuration.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Show the values in force, where each comes from, and when a change acts
+    Get(Selection),
+    /// Set keys that act at once for all brokers, in place of their own values
+    #[command(after_help = "\
+Example:
+  highwater cluster config set log.level=debug cluster.moves_at_once=8
+The first use raises the cluster to feature level 5.")]
+    Set {
+        /// The keys with their values
+        #[arg(value_name = "KEY=VALUE", value_parser = parse_assignment, required = true)]
+        values: Vec<(String, String)>,
+    },
+    /// Leave keys to each broker's own configuration again
+    Unset {
+        /// The keys
+        #[arg(value_name = "KEY", required = true)]
+        keys: Vec<String>,
+    },
+}
+
+/// Which keys to show.
+#[derive(Debug, Args)]
+pub(crate) struct Selection {
+    /// Keys or sections, such as log.level or scrub; by default those that are set or act at once
+    #[arg(value_name = "KEY")]
+    keys: Vec<String>,
+
+    /// Show every key
+    #[arg(long, conflicts_with = "keys")]
+    all: bool,
+}
+
+/// The value of one key on one broker, as JSON.
+#[derive(Debug, Serialize)]
+pub(super) struct Value {
+    broker: u32,
+    key: String,
+    value: String,
+    default: String,
+    source: String,
+    place: Option<String>,
+    live: bool,
+}
+
+/// Runs a command about the configuration.
+pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<(), Failure> {
+    const WHAT: &str = "cannot change the cluster's configuration";
+    let (set, unset) = match &command {
+        Command::Get(selection) => return get(selection, context).await,
+        Command::Set { values } => (&values[..], &[][..]),
+        Command::Unset { keys } => (&[][..], &keys[..]),
+    };
+    let set = Vec::from_iter(set.iter().map(|(key, value)| (&**key, &**value)));
+    let unset = Vec::from_iter(unset.iter().map(String::as_str));
+    let admin = context.connect(WHAT).await?.admin();
+    let altered = admin.alter_cluster_config(&set, &unset).await;
+    altered.map_err(|error| explain(WHAT, &error))?;
+    context.answer(
+        String::new,
+        || json!({"set": BTreeMap::from_iter(set.clone()), "unset": unset}),
+    )
+}
+
+fn parse_assignment(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text
+        .split_once('=')
+        .ok_or("use KEY=VALUE, such as log.level=debug")?;
+    Ok((key.trim().to_owned(), value.to_owned()))
+}
+
+async fn get(selection: &Selection, context: &CommandContext) -> Result<(), Failure> {
+    const WHAT: &str = "cannot show the configuration";
+    let admin = context.connect_soon(WHAT).await?.admin();
+    let brokers = context.overview(&admin, WHAT).await?.brokers;
+    let asked = join_all(brokers.iter().map(|broker| ask(&admin, broker))).await;
+    let mut values = answers::join(context, WHAT, &brokers, asked)?;
+    let known = BTreeSet::from_iter(values.iter().map(|it| it.key.as_str()));
+    let is_unknown = |name: &&String| !known.iter().any(|key| is_within(key, name));
+    if let Some(name) = selection.keys.iter().find(is_unknown) {
+        let remedy = match near_names(name, known).first() {
+            Some(near) => format!("did you mean {near}?"),
+            None => "--all lists the keys".to_owned(),
+        };
+        return Err(Failure::new(WHAT, format!("there is no key {name:?}")).remedy(remedy));
+    }
+    let is_wanted = |value: &&Value| match &selection.keys[..] {
+        [] => selection.all || value.live || value.source != "default",
+        names => names.iter().any(|name| is_within(&value.key, name)),
+    };
+    let wanted = BTreeSet::from_iter(values.iter().filter(is_wanted).map(|it| it.key.clone()));
+    values.retain(|value| wanted.contains(&value.key));
+    values.sort_by(|one, other| one.key.cmp(&other.key));
+    context.answer(|| table(&values, brokers.len()), || &values)
+}
+
+/// Whether `name` is the key or one of its sections.
+fn is_within(key: &str, name: &str) -> bool {
+    key.strip_prefix(name)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+/// Every key of one broker.
+pub(super) async fn ask(admin: &Admin, broker: &BrokerDescription) -> Result<Vec<Value>, Silence> {
+    let values = question::ask_within(PATIENCE, broker, admin.broker_config(broker.id)).await?;
+    let view = |one: BrokerConfigValue| Value {
+        broker: broker.id,
+        key: one.key,
+        value: one.value,
+        default: one.default,
+        source: one.source,
+        place: one.place,
+        live: one.is_live,
+    };
+    Ok(values.into_iter().map(view).collect())
+}
+
+/// Brokers that agree on a key share a row.
+fn table(values: &[Value], brokers: usize) -> String {
+    let mut rows = BTreeMap::<_, Vec<String>>::new();
+    for value in values {
+        let source = value.place.as_ref().unwrap_or(&value.source);
+        let row = rows.entry((&value.key, &value.value, source, value.live));
+        row.or_default().push(value.broker.to_string());
+    }
+    let mut table = Table::new(["KEY", "VALUE", "FROM", "A CHANGE ACTS", "BROKERS"]);
+    for ((key, value, source, is_live), on) in rows {
+        let acts = if is_live { "at once" } else { "at a restart" };
+        let on = match on.len() == brokers {
+            true => "all".to_owned(),
+            false => on.join(","),
+        };
+        table.row([key, value, source, &acts, &on]);
+    }
+    table.to_string()
+}

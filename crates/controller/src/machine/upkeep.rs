@@ -1,0 +1,41 @@
+//! What operators set for all brokers: keys of their configuration, and who is in maintenance.
+
+use highwater_proto::BrokerId;
+use highwater_topic::config_keys::Overrides;
+
+use super::{ControllerMachine, Decided, propose};
+use crate::command::Response;
+use crate::error::Error;
+use crate::event::Event;
+use crate::feature::Feature;
+
+impl ControllerMachine {
+    pub(super) fn alter_cluster_config(
+        &self,
+        mut set: Overrides,
+        mut unset: Vec<String>,
+    ) -> Decided {
+        let current = self.view().cluster_config();
+        set.retain(|key, value| current.get(key) != Some(value));
+        unset.retain(|key| current.contains_key(key));
+        if set.is_empty() && unset.is_empty() {
+            return Ok(self.unchanged(Response::Done));
+        }
+        self.check_feature(Some(Feature::ClusterConfig))?;
+        let event = Event::ClusterConfigAltered { set, unset };
+        Ok(propose(&[event], Response::Done))
+    }
+
+    pub(super) fn set_maintenance(&self, broker: BrokerId, enabled: bool) -> Decided {
+        let view = self.view();
+        if view.broker(broker).is_none() {
+            return Err(Error::UnknownBroker { id: broker });
+        }
+        if view.is_in_maintenance(broker) == enabled {
+            return Ok(self.unchanged(Response::Done));
+        }
+        self.check_feature(Some(Feature::Maintenance))?;
+        let event = Event::MaintenanceSet { broker, enabled };
+        Ok(propose(&[event], Response::Done))
+    }
+}

@@ -1,0 +1,91 @@
+//! The configuration of brokers: what is in force on this one, and changes for all.
+
+use highwater_config::{ValueInForce, live_key};
+use highwater_controller::{Command, Feature};
+use highwater_net::access::{Caller, Permission, Resource};
+use highwater_net::audit::{Event, audited};
+use highwater_proto::{ApiError, Reason};
+use highwater_topic::config_keys::Overrides;
+
+use super::Cluster;
+use super::limits::within;
+
+impl Cluster {
+    /// Every key with its value on this broker.
+    ///
+    /// # Errors
+    /// The caller lacks permission.
+    pub async fn describe_config(&self, caller: &Caller) -> Result<Vec<ValueInForce>, ApiError> {
+        caller.may(Permission::DescribeConfigs, Resource::Cluster)?;
+        self.controller.catch_up().await;
+        Ok(self.controller.live_config().describe())
+    }
+
+    /// Sets keys for all brokers, and leaves those of `unset` to each again. All or none.
+    ///
+    /// # Errors
+    /// `INVALID_CONFIG` names the key; `UNSUPPORTED` a broker that must be upgraded.
+    pub async fn alter_config(
+        &self,
+        caller: &Caller,
+        mut set: Overrides,
+        unset: Vec<String>,
+        validate_only: bool,
+    ) -> Result<(), ApiError> {
+        caller.may(Permission::AlterConfigs, Resource::Cluster)?;
+        self.check_config_change(&mut set, &unset)?;
+        if validate_only {
+            return match set.is_empty() {
+                true => Ok(()),
+                false => self.controller.check_support(Feature::ClusterConfig).await,
+            };
+        }
+        let audit = caller.change("cluster_config_changed", |event| {
+            let keys = set
+                .iter()
+                .filter_map(|(key, value)| Some((live_key(key)?, value)));
+            let event = keys.fold(event, |event: Event, (key, value)| event.with(key, value));
+            match unset.is_empty() {
+                true => event,
+                false => event.with_all("unset", &unset),
+            }
+        });
+        let changing = async {
+            let image = self.controller.newest_image(caller.deadline()).await?;
+            // An older controller would not understand even a command that changes nothing.
+            if set.is_empty() && !image.has_feature(Feature::ClusterConfig) {
+                return Ok(());
+            }
+            self.controller.require(Feature::ClusterConfig).await?;
+            let command = Command::AlterClusterConfig { set, unset };
+            self.controller.ask(command).await.map(drop)
+        };
+        audited([audit], changing).await
+    }
+
+    /// Also gives the values the form in which they are stored.
+    fn check_config_change(&self, set: &mut Overrides, unset: &[String]) -> Result<(), ApiError> {
+        let most = self.config.admin.max_configs;
+        within(set.len() + unset.len(), "keys", "admin.max_configs", most)?;
+        let invalid = |problem: String| ApiError::new(Reason::InvalidConfig, problem);
+        let check = |key: &str, value: Option<&str>| {
+            let checked = self.controller.live_config().check(key, value);
+            checked.map_err(|error| invalid(error.to_string()))
+        };
+        let image = self.partitions.cluster.image();
+        for key in unset {
+            // What a later version has set can be removed without knowing it.
+            if !image.cluster_config().contains_key(key) {
+                check(key, None)?;
+            }
+            if set.contains_key(key) {
+                return Err(invalid(format!("`{key}` is both set and unset")));
+            }
+        }
+        let checked = set
+            .iter()
+            .map(|(key, value)| Ok((key.clone(), check(key, Some(value))?.unwrap_or_default())));
+        *set = checked.collect::<Result<_, ApiError>>()?;
+        Ok(())
+    }
+}

@@ -1,0 +1,62 @@
+//! Keeps leaders off a broker that is to be worked on.
+
+use highwater_cluster::LeadershipCount;
+use highwater_controller::{ClusterImage, Command, Feature};
+use highwater_net::access::{Caller, Permission, Resource};
+use highwater_net::audit::audited;
+use highwater_proto::{ApiError, BrokerId, Reason};
+
+use super::{Placement, may_alter};
+
+impl Placement {
+    /// Begins or ends the maintenance of a broker. It hands its leaderships over by itself.
+    ///
+    /// # Errors
+    /// `INVALID_REQUEST` if there is no such broker; `UNSUPPORTED` names one that must be upgraded.
+    pub async fn set_maintenance(
+        &self,
+        caller: &Caller,
+        broker: BrokerId,
+        enabled: bool,
+    ) -> Result<(), ApiError> {
+        may_alter(caller)?;
+        let name = match enabled {
+            true => "maintenance_started",
+            false => "maintenance_ended",
+        };
+        let audit = caller.change(name, |event| event.with("broker", broker));
+        let changing = async {
+            let image = self.controller.newest_image(caller.deadline()).await?;
+            check_known(&image, broker)?;
+            // Only a change raises the feature level.
+            if image.is_in_maintenance(broker) == enabled {
+                return Ok(());
+            }
+            self.controller.require(Feature::Maintenance).await?;
+            let command = Command::SetMaintenance { broker, enabled };
+            self.controller.ask(command).await.map(drop)
+        };
+        audited([audit], changing).await
+    }
+
+    /// Counts what a broker leads.
+    ///
+    /// # Errors
+    /// `INVALID_REQUEST` if there is no such broker.
+    pub async fn count_leaderships(
+        &self,
+        caller: &Caller,
+        broker: BrokerId,
+    ) -> Result<LeadershipCount, ApiError> {
+        caller.may(Permission::Describe, Resource::Cluster)?;
+        self.controller.catch_up().await;
+        check_known(&self.partitions.cluster.image(), broker)?;
+        Ok(self.partitions.leaderships_of(broker))
+    }
+}
+
+fn check_known(image: &ClusterImage, broker: BrokerId) -> Result<(), ApiError> {
+    let problem = || format!("the cluster has no broker {broker}");
+    let known = image.broker(broker).map(drop);
+    known.ok_or_else(|| ApiError::new(Reason::InvalidRequest, problem()))
+}
