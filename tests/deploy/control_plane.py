@@ -7,8 +7,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from deploy.programs import TOOLS, attempt, env
-from harness.processes import Process, free_address, run, wait_for
+from deploy.programs import TOOLS, env
+from harness.processes import Process, attempt, free_address, run, wait_for
 
 ZONE = "topology.kubernetes.io/zone"
 NODES = {f"node-{zone}{number}": f"zone-{zone}" for zone in "abc" for number in (1, 2)}

@@ -3,13 +3,12 @@
 import json
 import random
 import ssl
-import subprocess
 from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
 from typing import Any
 
 from harness.brokers import SMALL_FILES, binary
-from harness.processes import ENVIRONMENT, TIMEOUT_S, run
+from harness.processes import TIMEOUT_S, run
 
 ROOT = Path(__file__).parents[2]
 TOOLS = ROOT / "target" / "deploy-tools" / "bin"
@@ -24,14 +23,6 @@ def variables(settings: dict[str, Any]) -> dict[str, str]:
 def env(environment: dict[str, str]) -> list[str]:
     """What to put before a command to give it these variables."""
     return ["env", *(f"{name}={value}" for name, value in environment.items())]
-
-
-def attempt(*command: object) -> subprocess.CompletedProcess[str]:
-    """Runs a command that may fail."""
-    words = [str(word) for word in command]
-    return subprocess.run(
-        words, capture_output=True, text=True, env=ENVIRONMENT, timeout=TIMEOUT_S, check=False
-    )
 
 
 def cli(*arguments: object, stdin: str = "") -> str:

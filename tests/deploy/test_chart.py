@@ -16,14 +16,13 @@ from deploy.programs import (
     MODEST,
     ROOT,
     TOOLS,
-    attempt,
     cli,
     cli_json,
     http_status,
     loopback_network,
 )
 from harness.brokers import binary
-from harness.processes import TIMEOUT_S, free_address, run, wait_for
+from harness.processes import TIMEOUT_S, attempt, free_address, run, wait_for
 from harness.rdkafka import Client
 
 CHART = ROOT / "deploy" / "helm" / "highwater"

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from deploy.programs import MODEST, ROOT, TOOLS, attempt, cli, env, variables
+from deploy.programs import MODEST, ROOT, TOOLS, cli, env, variables
 from harness.brokers import binary
-from harness.processes import Process, free_address, run
+from harness.processes import Process, attempt, free_address, run
 
 UNIT = "lib/systemd/system/highwater-broker.service"
 

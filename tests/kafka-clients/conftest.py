@@ -1,10 +1,12 @@
 """Fixtures. Tests share a broker, and keep apart by the names of their topics and groups."""
 
+import tomllib
 from collections.abc import Iterator
 
 import pytest
 
 from harness.brokers import Highwater, apache_kafka
+from harness.processes import SOURCES
 from harness.rdkafka import Client, unique_name
 
 
@@ -14,6 +16,17 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="make the shared broker an Apache Kafka, to see whether a test expects what it does",
     )
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Function]) -> None:
+    """Expects Apache Kafka to fail where Highwater is listed as better."""
+    if not config.getoption("--apache-kafka"):
+        return
+    for entry in tomllib.loads((SOURCES / "long/differences.toml").read_text())["better"]:
+        fails = pytest.mark.xfail(reason=entry["why"], strict=not entry.get("only_sometimes"))
+        for item in items:
+            if item.originalname == entry["test"]:
+                item.add_marker(fails)
 
 
 @pytest.fixture(scope="session")

@@ -4,12 +4,14 @@ import json
 import os
 import re
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
+from http.client import HTTPConnection
 from pathlib import Path
+from subprocess import CompletedProcess
 from typing import Any, Self
 
 from harness.java import java
-from harness.processes import Process, free_address, run
+from harness.processes import TIMEOUT_S, Process, attempt, free_address, run
 
 SMALL_FILES = {
     "storage.min_free_bytes": 64 << 20,
@@ -91,6 +93,21 @@ class Highwater:
     def cli_json(self, arguments: str) -> Any:
         return json.loads(self.cli(f"{arguments} --format json"))
 
+    def attempt(self, arguments: str) -> CompletedProcess[str]:
+        """Runs `highwater`, which may fail."""
+        return attempt(binary("highwater"), "--brokers", self.grpc, *arguments.split())
+
+    def get(self, broker: int, path: str) -> tuple[int, str]:
+        """The status and the text of one of a broker's pages."""
+        with closing(HTTPConnection(self.address("http", broker), timeout=TIMEOUT_S)) as http:
+            http.request("GET", path)
+            response = http.getresponse()
+            return response.status, response.read().decode()
+
+    def metric(self, broker: int, name: str, path: str = "/metrics") -> int | None:
+        lines = (line.rpartition(" ") for line in self.get(broker, path)[1].splitlines())
+        return next((int(value) for series, _, value in lines if series == name), None)
+
     def _settings_of(self, broker: int) -> dict[str, object]:
         seeds = [f"{seed}@{address}" for seed, address in self._addresses["peer"].items()]
         return {
@@ -129,16 +146,23 @@ def highwater_dev(folder: Path, size: int = 1) -> Iterator[str]:
 
 def format_apache_kafka(folder: Path) -> tuple[str, Path]:
     """Prepares one broker of Apache Kafka. Returns its address and its configuration."""
-    address, controller = free_address(), free_address()
+    return _format_kafka_node(folder, 1, [free_address()], {})
+
+
+def _format_kafka_node(
+    folder: Path, node: int, controllers: list[str], settings: dict[str, object]
+) -> tuple[str, Path]:
+    address = free_address()
+    voters = (f"{voter}@{at}" for voter, at in enumerate(controllers, 1))
     config = write_properties(
         folder / "kafka.properties",
         {
             "process.roles": "broker,controller",
-            "node.id": 1,
-            "broker.rack": "rack-1",
-            "controller.quorum.voters": f"1@{controller}",
+            "node.id": node,
+            "broker.rack": f"rack-{node}",
+            "controller.quorum.voters": ",".join(voters),
             "controller.listener.names": "CONTROLLER",
-            "listeners": f"PLAINTEXT://{address},CONTROLLER://{controller}",
+            "listeners": f"PLAINTEXT://{address},CONTROLLER://{controllers[node - 1]}",
             "log.dirs": folder / "kafka-data",
             "auto.create.topics.enable": "false",
             "offsets.topic.num.partitions": 1,
@@ -150,6 +174,7 @@ def format_apache_kafka(folder: Path) -> tuple[str, Path]:
             "group.consumer.assignment.interval.ms": 0,
             "group.consumer.heartbeat.interval.ms": 500,
             "group.consumer.min.heartbeat.interval.ms": 500,
+            **settings,
         },
     )
     run(*java("kafka.tools.StorageTool"), "format", "-t", "aGlnaHdhdGVyLXRlc3RzIQ", "-c", config)
@@ -163,6 +188,30 @@ def apache_kafka(folder: Path) -> Iterator[str]:
     with Process(folder / "kafka.log", *java("kafka.Kafka", log_level="info"), config) as kafka:
         kafka.wait_for_output("Kafka Server started")
         yield address
+
+
+class ApacheKafkaCluster(ExitStack):
+    """Three brokers of Apache Kafka, each a controller too, which run inside of `with`."""
+
+    def __init__(self, folder: Path, settings: dict[str, object]) -> None:
+        super().__init__()
+        controllers, addresses = [free_address() for _ in range(3)], []
+        self._processes: dict[int, Process] = {}
+        with ExitStack() as started:
+            for node in (1, 2, 3):
+                home = folder / f"kafka-{node}"
+                home.mkdir()
+                address, config = _format_kafka_node(home, node, controllers, settings)
+                kafka = Process(home / "kafka.log", *java("kafka.Kafka", log_level="info"), config)
+                self._processes[node] = started.enter_context(kafka)
+                addresses.append(address)
+            for kafka in self._processes.values():
+                kafka.wait_for_output("Kafka Server started")
+            self.push(started.pop_all())
+        self.bootstrap = ",".join(addresses)
+
+    def kill(self, broker: int) -> None:
+        self._processes[broker].kill()
 
 
 def write_properties(path: Path, properties: dict[str, object]) -> Path:

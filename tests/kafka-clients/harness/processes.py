@@ -104,6 +104,14 @@ def run(*command: object, stdin: str = "", timeout_s: int = TIMEOUT_S) -> str:
     return done.stdout
 
 
+def attempt(*command: object) -> subprocess.CompletedProcess[str]:
+    """Runs a command that may fail."""
+    words = [str(word) for word in command]
+    return subprocess.run(
+        words, capture_output=True, text=True, env=ENVIRONMENT, timeout=TIMEOUT_S, check=False
+    )
+
+
 class Process:
     """A background process that appends stdout and stderr to a log. Leaving `with` kills it."""
 

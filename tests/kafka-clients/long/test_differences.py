@@ -9,10 +9,12 @@ from group_requests import classic_group, consumer_group, offsets, static_member
 from topic_requests import configs, fetching, metadata, producing, topics
 
 from harness.brokers import Highwater, apache_kafka
+from harness.processes import SOURCES
 from harness.rdkafka import Client
 from harness.transcript import Transcript
 from harness.wire import Connection, Fields
 
+LISTED = tomllib.loads(Path(__file__).with_name("differences.toml").read_text())
 CONVERSATIONS = [
     *(metadata, topics, configs, producing, fetching),
     *(offsets, classic_group, static_member, consumer_group),
@@ -44,9 +46,13 @@ def test_responses_differ_only_as_listed(tmp_path: Path) -> None:
     requests = {path.partition(":")[0] for path in kafka}
     print(f"{len(requests)} requests, {len(kafka)} fields, {len(found)} differences")
 
-    listed = tomllib.loads(Path(__file__).with_name("differences.toml").read_text())
-    patterns = [pattern for entry in listed["difference"] for pattern in entry["fields"]]
+    patterns = [pattern for entry in LISTED["difference"] for pattern in entry["fields"]]
     unlisted = [line for line in found if not any(fnmatchcase(line, p) for p in patterns)]
     outdated = [p for p in patterns if not any(fnmatchcase(line, p) for line in found)]
     assert not unlisted, "not in differences.toml:\n" + "\n".join(unlisted)
     assert not outdated, "in differences.toml, but the same:\n" + "\n".join(outdated)
+
+
+def test_what_is_listed_as_better_has_its_test() -> None:
+    tests = "".join(file.read_text() for file in SOURCES.glob("quick/*.py"))
+    assert [it["test"] for it in LISTED["better"] if f"def {it['test']}(" not in tests] == []

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
@@ -14,7 +15,7 @@ from harness.rdkafka import GROUP_PROTOCOLS, Client, Member, result, unique_name
 from harness.wire import Connection, Fields
 
 NOW_MS = int(time.time() * 1000)
-UNKNOWN_TOPIC_OR_PARTITION, INVALID_TIMESTAMP, UNKNOWN_TOPIC_ID = 3, 32, 100
+UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER, INVALID_TIMESTAMP, UNKNOWN_TOPIC_ID = 3, 6, 32, 100
 
 
 @pytest.fixture
@@ -163,6 +164,16 @@ def test_a_session_leaves_out_what_has_not_changed(broker: Connection, client: C
     waiting = {"MinBytes": 1, "MaxWaitMs": 30_000}
     second = broker.ask("Fetch", 12, SessionId=first["SessionId"], SessionEpoch=1, **waiting)
     assert [each["PartitionIndex"] for each in second["Responses"][0]["Partitions"]] == [1]
+
+
+def test_a_long_poll_ends_with_its_topic(broker: Connection, client: Client, topic: str) -> None:
+    wanted = [{"Topic": topic, "Partitions": [{"PartitionMaxBytes": 1 << 20}]}]
+    with ThreadPoolExecutor(1) as pool:
+        polling = pool.submit(broker.ask, "Fetch", 12, Topics=wanted, MinBytes=1, MaxWaitMs=600_000)
+        assert client.read(topic) == []
+        result(client.admin.delete_topics([topic]))
+        (answer,) = polling.result(TIMEOUT_S)["Responses"]
+    assert answer["Partitions"][0]["ErrorCode"] in (UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER)
 
 
 def test_commits_can_be_read_as_a_topic(

@@ -3,21 +3,18 @@
 import json
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
-from confluent_kafka import Message, Producer
+from confluent_kafka import Message
 from confluent_kafka.admin import NewTopic
 
 from harness.brokers import Highwater, write_properties
 from harness.java import tool, tool_command
 from harness.processes import Process, wait_for
 from harness.rdkafka import GROUP_PROTOCOLS, Client, Member, result, retried, values
-from harness.wire import Connection
 
 KEYS = 30
-REQUEST_TIMED_OUT = 7
 
 
 class VerifiableProducer(Process):
@@ -158,78 +155,3 @@ def test_a_consumer_reads_from_its_own_rack(client: Client, topic: str, group: s
         client.produce(topic, "abc")
         member.wait_for_records(3)
     assert values(member.records) == ["a", "b", "c"]
-
-
-@pytest.mark.parametrize("replicas", [[2, 3, 1], [2]])
-def test_clients_go_on_with_a_topic_that_was_made_again(
-    cluster: Highwater, client: Client, group: str, replicas: list[int]
-) -> None:
-    def create(brokers: list[int]) -> None:
-        result(client.admin.create_topics([NewTopic("again", 1, replica_assignment=[brokers])]))
-
-    create([1, 2, 3])
-    for leader in (2, 3, 1):
-        cluster.cli(f"cluster transfer-leader again 0 --to {leader}")
-    refreshing = {"topic.metadata.refresh.interval.ms": 300}
-    producer = Producer({**client.settings, **refreshing})
-    with Member(client, group, "again", refreshing) as member:
-
-        def round_trip(text: str) -> bool:
-            producer.produce("again", text)
-            producer.flush(1)
-            return text in values(member.records)
-
-        wait_for("a record of the first topic", lambda: round_trip("first"))
-        result(client.admin.delete_topics(["again"]))
-        create(replicas)
-        wait_for("a record of the second topic", lambda: round_trip("second"))
-
-
-def test_every_broker_lists_a_new_partition_at_once(cluster: Highwater, client: Client) -> None:
-    topic = client.create_topic()
-    with ExitStack() as stack:
-        addresses = cluster.bootstrap.split(",")
-        brokers = [stack.enter_context(closing(Connection(address))) for address in addresses]
-        for count in range(2, 20):
-            wanted = [{"Name": topic, "Count": count, "Assignments": None}]
-            brokers[count % 3].ask("CreatePartitions", 2, Topics=wanted, TimeoutMs=60_000)
-            for broker in brokers:
-                (listed,) = broker.ask("Metadata", 9, Topics=[{"Name": topic}])["Topics"]
-                assert len(listed["Partitions"]) == count
-
-
-def test_an_offset_comes_with_the_epoch_of_its_record(cluster: Highwater, client: Client) -> None:
-    result(client.admin.create_topics([NewTopic("epochs", 1, replica_assignment=[[1, 2, 3]])]))
-    for timestamp, leader in [(1000, 2), (2000, 1)]:
-        client.send("epochs", [{"value": "a", "timestamp": timestamp}])
-        cluster.cli(f"cluster transfer-leader epochs 0 --to {leader}")
-    with closing(Connection(cluster.bootstrap.split(",")[0])) as broker:
-
-        def epoch_at(timestamp: int) -> int:
-            wanted = [{"Name": "epochs", "Partitions": [{"Timestamp": timestamp}]}]
-            (found,) = broker.ask("ListOffsets", 7, ReplicaId=-1, Topics=wanted)["Topics"]
-            return int(found["Partitions"][0]["LeaderEpoch"])
-
-        latest = retried(lambda: epoch_at(-1))
-        first, second = (record.leader_epoch() or 0 for record in client.read("epochs"))
-        assert [epoch_at(timestamp) for timestamp in (-2, 1000, 2000)] == [first, first, second]
-        assert first < second < latest
-
-
-def test_without_a_majority_requests_end_at_their_timeout(tmp_path: Path) -> None:
-    with Highwater(tmp_path, 3) as cluster:
-        client = Client(cluster.bootstrap)
-        client.wait_for_brokers(3)
-        topic = client.create_topic()
-        cluster.kill(2)
-        cluster.kill(3)
-        short = {"TimeoutMs": 200}
-        new = [{"Name": "new", "NumPartitions": 1, "ReplicationFactor": 1}]
-        more = [{"Name": topic, "Count": 2, "Assignments": None}]
-        with closing(Connection(cluster.bootstrap.split(",")[0])) as broker:
-            results = [
-                *broker.ask("CreateTopics", 7, Topics=new, timeoutMs=200)["Topics"],
-                *broker.ask("CreatePartitions", 3, Topics=more, **short)["Results"],
-                *broker.ask("DeleteTopics", 5, TopicNames=[topic], **short)["Responses"],
-            ]
-        assert [each["ErrorCode"] for each in results] == [REQUEST_TIMED_OUT] * 3

@@ -42,6 +42,12 @@ def test_librdkafka_reads_a_compacted_topic(cleaned: Highwater) -> None:
     assert [(one.offset(), (one.value() or b"").decode()) for one in read] == [*LEFT, LAST]
 
 
+def test_the_lag_on_a_compacted_topic_is_called_a_bound(cleaned: Highwater, group: str) -> None:
+    Client(cleaned.bootstrap).commit(group, "table", 0)
+    described = cleaned.cli_json(f"group describe {group}")
+    assert (described["lag"], described["lag_accuracy"]) == (LAST[0] + 1, "at_most")
+
+
 @pytest.mark.parametrize("offset", [0, 3, 15, 16])
 def test_kcat_reaches_the_end_from_a_compacted_offset(cleaned: Highwater, offset: int) -> None:
     require("kcat")

@@ -2,11 +2,10 @@
 
 import re
 import socket
-import subprocess
 from pathlib import Path
 
 from harness.brokers import binary, running_dev
-from harness.processes import ENVIRONMENT, TIMEOUT_S
+from harness.processes import attempt
 from harness.rdkafka import Client
 
 
@@ -25,14 +24,7 @@ def test_a_chosen_port_that_is_taken_is_an_error() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = f"127.0.0.1:{taken.getsockname()[1]}"
         arguments = f"dev --ephemeral --listen 127.0.0.1:0 --kafka-listen {address}"
-        done = subprocess.run(
-            [binary("highwater"), *arguments.split()],
-            env=ENVIRONMENT,
-            capture_output=True,
-            text=True,
-            timeout=TIMEOUT_S,
-            check=False,
-        )
+        done = attempt(binary("highwater"), *arguments.split())
     assert done.returncode == 1
     assert f"cannot listen for Kafka's clients at {address}" in done.stderr
     assert "--kafka-listen 127.0.0.1:0" in done.stderr

@@ -10,7 +10,7 @@ from aiokafka.errors import MessageSizeTooLargeError
 
 from harness import odd_logs
 from harness.brokers import binary
-from harness.processes import ENVIRONMENT, TIMEOUT_S, require
+from harness.processes import TIMEOUT_S, attempt, require
 from harness.rdkafka import Client, Settings, values
 
 
@@ -51,14 +51,7 @@ def test_consume_survives_a_stored_record_with_millions_of_headers(
             # Decoded, the headers would take 500 MB.
             capped = ["prlimit", f"--data={400 << 20}", str(binary("highwater"))]
             words = f"--brokers {broker.grpc} consume headers -e {options}".split()
-            return subprocess.run(
-                [*capped, *words],
-                capture_output=True,
-                text=True,
-                env=ENVIRONMENT,
-                timeout=TIMEOUT_S,
-                check=False,
-            )
+            return attempt(*capped, *words)
 
         refused = consume(f"{group} --format csv")
         assert refused.returncode == 1, refused.stderr

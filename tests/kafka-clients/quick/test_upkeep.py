@@ -2,47 +2,20 @@
 
 import json
 import os
+import re
 import signal
-import subprocess
 import threading
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
-from http.client import HTTPConnection
 from pathlib import Path
 
 from confluent_kafka import Message, Producer
 
 from harness.brokers import Highwater, binary
-from harness.processes import ENVIRONMENT, TIMEOUT_S, Process, run, wait_for
-from harness.rdkafka import Client, values
-
-
-def get(cluster: Highwater, broker: int, path: str) -> tuple[int, str]:
-    connection = HTTPConnection(cluster.address("http", broker), timeout=TIMEOUT_S)
-    try:
-        connection.request("GET", path)
-        response = connection.getresponse()
-        return response.status, response.read().decode()
-    finally:
-        connection.close()
-
-
-def metric(cluster: Highwater, broker: int, name: str, path: str = "/metrics") -> int | None:
-    lines = (line.rpartition(" ") for line in get(cluster, broker, path)[1].splitlines())
-    return next((int(value) for series, _, value in lines if series == name), None)
-
-
-def attempt(*command: object) -> subprocess.CompletedProcess[str]:
-    arguments = [str(part) for part in command]
-    return subprocess.run(
-        arguments, capture_output=True, text=True, timeout=TIMEOUT_S, env=ENVIRONMENT, check=False
-    )
-
-
-def ask(cluster: Highwater, arguments: str) -> subprocess.CompletedProcess[str]:
-    return attempt(binary("highwater"), "--brokers", cluster.grpc, *arguments.split())
+from harness.processes import TIMEOUT_S, Process, attempt, run, wait_for
+from harness.rdkafka import Client, retried, values
 
 
 def reasons(cluster: Highwater) -> set[str]:
@@ -109,7 +82,7 @@ def test_three_brokers_grow_to_five(tmp_path: Path, group: str) -> None:
 
         def counted() -> int:
             name = f'highwater_topic_records_total{{topic="{topic}"}}'
-            return sum(metric(cluster, it, name, "/metrics/topics") or 0 for it in range(1, 6))
+            return sum(cluster.metric(it, name, "/metrics/topics") or 0 for it in range(1, 6))
 
         before = counted()
         assert before <= len(client.read(topic))
@@ -117,7 +90,7 @@ def test_three_brokers_grow_to_five(tmp_path: Path, group: str) -> None:
         assert counted() == before + 3
 
         cluster.cli("cluster decommission 5 --wait")
-        wait_for("no gauge", lambda: metric(cluster, 1, 'highwater_peer_up{broker="5"}') is None)
+        wait_for("no gauge", lambda: cluster.metric(1, 'highwater_peer_up{broker="5"}') is None)
 
 
 def test_what_was_made_without_a_rack_is_found_and_spread(tmp_path: Path, group: str) -> None:
@@ -126,13 +99,13 @@ def test_what_was_made_without_a_rack_is_found_and_spread(tmp_path: Path, group:
         client.commit(group, topic, 0)
         cluster.start(5)
         wait_for("the finding alone", lambda: reasons(cluster) == {"RACK_EXPOSED"})
-        assert (metric(cluster, 1, "highwater_rack_exposed_partitions") or 0) > 4
-        assert ask(cluster, "cluster may-stop 1 2").returncode == 1
+        assert (cluster.metric(1, "highwater_rack_exposed_partitions") or 0) > 4
+        assert cluster.attempt("cluster may-stop 1 2").returncode == 1
         cluster.cli("cluster balance")
         cluster.cli("cluster health --wait")
         brokers = cluster.cli_json("cluster brokers")
         assert sorted(broker["rack"] for broker in brokers if broker["voter"]) == ["a", "b", "c"]
-        crowding = ask(cluster, f"cluster move {topic} 0 --to 1,2,3 --dry-run")
+        crowding = cluster.attempt(f"cluster move {topic} 0 --to 1,2,3 --dry-run")
         assert "most replicas in one rack" in crowding.stderr
         for rack in [(1, 2), (3, 4), (5,)]:
             cluster.cli(f"cluster may-stop {' '.join(map(str, rack))} --wait")
@@ -151,16 +124,46 @@ def test_a_rolling_restart_waits_for_redundancy(tmp_path: Path) -> None:
                 assert cluster.cli(f"cluster may-stop {broker} --wait") == "yes\n"
                 cluster.stop(broker)
                 other = broker % 3 + 1
-                refused = ask(cluster, f"cluster may-stop {other}")
+                refused = cluster.attempt(f"cluster may-stop {other}")
                 assert (refused.returncode, refused.stdout) == (1, "no\n")
                 assert f"on broker {broker} is down" in refused.stderr
-                assert get(cluster, other, "/may-stop")[0] == 503
+                assert cluster.get(other, "/may-stop")[0] == 503
                 cluster.start(broker)
-        wait_for("readiness", lambda: get(cluster, 3, "/readyz")[0] == 200)
-        wait_for("permission", lambda: get(cluster, 1, "/may-stop") == (200, "may stop\n"))
+        wait_for("readiness", lambda: cluster.get(3, "/readyz")[0] == 200)
+        wait_for("permission", lambda: cluster.get(1, "/may-stop") == (200, "may stop\n"))
         cluster.stop(1)
-        wait_for("a refusal", lambda: "broker 1 is down" in ask(cluster, "cluster balance").stderr)
-        assert ask(cluster, "cluster health --wait --timeout 1s").returncode == 1
+        wait_for(
+            "a refusal", lambda: "broker 1 is down" in cluster.attempt("cluster balance").stderr
+        )
+        assert cluster.attempt("cluster health --wait --timeout 1s").returncode == 1
+
+
+def test_a_broker_in_maintenance_leads_nothing_even_after_a_restart(
+    tmp_path: Path, group: str
+) -> None:
+    with growing(tmp_path, "abc", 3) as (cluster, client):
+        topic = client.create_topic(6)
+        client.commit(group, topic, 0)
+        cluster.cli("cluster maintenance off 1")
+        assert cluster.attempt("cluster maintenance on 9").returncode == 1
+        assert cluster.cli_json("cluster info")["feature_level"] < 5
+        broker = cluster.cli_json("cluster info")["controller"]
+        cluster.cli("topic create alone -r 1 -p 3")
+        with checked_load(client, topic):
+            begun = cluster.attempt(f"cluster maintenance on {broker}")
+            assert (begun.returncode, "keeps 1 leadership " in begun.stderr) == (0, True)
+            wait_for("another", lambda: cluster.cli_json("cluster info")["controller"] != broker)
+            cluster.cli(f"cluster may-stop {broker} --wait")
+            cluster.stop(broker)
+            cluster.start(broker)
+            cluster.cli("cluster health --wait")
+        listed = cluster.cli_json("cluster brokers")
+        assert [it["broker"] for it in listed if it["maintenance"]] == [broker]
+        retried(lambda: broker not in {it.leader for it in client.partitions(topic).values()})
+        transfer = f"cluster transfer-leader {topic} 0 --to {broker}"
+        assert "is in maintenance" in cluster.attempt(transfer).stderr
+        cluster.cli(f"cluster maintenance off {broker}")
+        wait_for("a transfer", lambda: cluster.attempt(transfer).returncode == 0)
 
 
 def test_a_broker_is_not_ready_before_it_has_caught_up(tmp_path: Path) -> None:
@@ -173,14 +176,14 @@ def test_a_broker_is_not_ready_before_it_has_caught_up(tmp_path: Path) -> None:
         def stays_behind() -> bool:
             # For its first seconds a record is not missed.
             cluster.start(3)
-            status, text = get(cluster, 3, "/readyz")
+            status, text = cluster.get(3, "/readyz")
             cluster.stop(3)
             return status == 503 and "catching up" in text
 
         wait_for("a start that is not ready", stays_behind)
         cluster.configure(3, {})
         cluster.start(3)
-        wait_for("readiness", lambda: get(cluster, 3, "/readyz")[0] == 200)
+        wait_for("readiness", lambda: cluster.get(3, "/readyz")[0] == 200)
 
 
 def test_the_probe_asks_its_own_broker(tmp_path: Path) -> None:
@@ -198,7 +201,7 @@ def test_the_probe_asks_its_own_broker(tmp_path: Path) -> None:
         assert (absent.returncode, "no broker answers" in absent.stderr) == (1, True)
 
 
-def test_a_hangup_reads_the_log_level_again(tmp_path: Path) -> None:
+def test_a_hangup_reads_the_live_keys_again(tmp_path: Path) -> None:
     config = tmp_path / "broker.toml"
     config.write_text('log.level = "warn"\n')
     flags = ["--data-dir", tmp_path / "data", "--config", config]
@@ -209,6 +212,13 @@ def test_a_hangup_reads_the_log_level_again(tmp_path: Path) -> None:
         os.kill(broker.pid, signal.SIGHUP)
         broker.wait_for_output("the configuration is not read again")
         assert " INFO highwater" not in broker.output()
-        config.write_text('log.level = "info"\n')
+        config.write_text('log.level = "info"\ntopics.default_partitions = 2\nrack = "a"\n')
         os.kill(broker.pid, signal.SIGHUP)
-        broker.wait_for_output("log.level is read again")
+        broker.wait_for_output('these keys need a restart keys="rack"')
+        address = re.findall(r"ready (127\S+)", broker.output())[0]
+        highwater = [binary("highwater"), "--brokers", address]
+        run(*highwater, "topic", "create", "t")
+        broker.wait_for_output("topic created")
+        assert "partitions=2" in broker.output()
+        shown = run(*highwater, "cluster", "config", "get", "topics.default_partitions")
+        assert f"{config}:2" in shown

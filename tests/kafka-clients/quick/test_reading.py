@@ -1,0 +1,38 @@
+"""What `highwater consume` does when records are gone, or nobody takes them."""
+
+import select
+import signal
+import subprocess
+
+from harness.brokers import Highwater, binary
+from harness.processes import ENVIRONMENT, TIMEOUT_S, wait_for
+from harness.rdkafka import Client
+
+
+def test_a_group_hears_of_records_that_it_has_lost(
+    highwater: Highwater, client: Client, topic: str, group: str
+) -> None:
+    client.produce(topic, "abcdef")
+    client.commit(group, topic, 1)
+    highwater.cli(f"topic trim {topic} --before 5")
+    read = highwater.attempt(f"consume {topic} -g {group} -e")
+    assert read.stdout == "f\n"
+    assert "offsets 1 to 4 were deleted before they were read" in read.stderr
+
+
+def test_sigterm_ends_a_reader_whose_pipe_is_full(
+    highwater: Highwater, client: Client, topic: str
+) -> None:
+    client.send(topic, [{"value": "a" * 500_000}])
+    command = [str(binary("highwater")), "--brokers", highwater.grpc, "consume", topic, "-o=start"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, env=ENVIRONMENT) as reader:
+        assert reader.stdout
+        assert select.select([reader.stdout], [], [], TIMEOUT_S)[0]
+        reader.send_signal(signal.SIGTERM)
+        assert reader.wait(TIMEOUT_S) == 128 + signal.SIGTERM
+
+
+def test_a_small_size_limit_is_kept_whatever_the_size_of_segments(client: Client) -> None:
+    topic = client.create_topic(config={"retention.bytes": "1000000"})
+    client.send(topic, [{"value": bytes(50_000)}] * 200, {"batch.num.messages": 1})
+    wait_for("retention", lambda: len(client.read(topic)) <= 30)
