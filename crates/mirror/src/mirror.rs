@@ -13,6 +13,7 @@ use futures::{StreamExt, TryStreamExt};
 use tokio::time::sleep;
 
 pub use self::trust::Trust;
+use self::trust::Verdict;
 use crate::context::Context;
 use crate::groups::{GroupCopies, Partitions};
 use crate::partition::PartitionCopy;
@@ -33,6 +34,7 @@ pub struct Mirror<'a> {
     failed: RefCell<Vec<(TopicStatus, Instant)>>,
     /// Whether a topic that was followed has been finished.
     has_finished: Cell<bool>,
+    verdict: RefCell<Verdict>,
     started_at: Instant,
 }
 
@@ -57,6 +59,7 @@ impl<'a> Mirror<'a> {
             groups: GroupCopies::default(),
             failed: RefCell::default(),
             has_finished: Cell::new(false),
+            verdict: RefCell::default(),
             started_at: Instant::now(),
         }
     }
@@ -80,7 +83,10 @@ impl<'a> Mirror<'a> {
 
     async fn copy(&self, topics: &[String], is_wanted: Option<&dyn Fn(&str) -> bool>) {
         let options = &self.context.options;
-        self.follow_earlier_runs(topics).await;
+        if self.look_at_earlier_runs(topics).await && is_wanted.is_some() {
+            self.doubt_if_all_finished(topics).await;
+        }
+        let is_wanted = is_wanted.filter(|_| self.doubt().is_none());
         let copies = async {
             let mut known = BTreeSet::from_iter(topics.iter().cloned());
             let copy = |name| self.copy_or_report(name);
@@ -116,19 +122,25 @@ impl<'a> Mirror<'a> {
         self.copy_groups().await;
     }
 
-    /// If a topic has kept its offsets so far, so does what this run begins beside it.
-    async fn follow_earlier_runs(&self, topics: &[String]) {
+    /// If a topic has kept its offsets so far, so does what this run begins beside it. Returns
+    /// whether a copy was finished.
+    async fn look_at_earlier_runs(&self, topics: &[String]) -> bool {
         let context = &*self.context;
-        if context.keeps_offsets.get() {
-            return;
-        }
         // No retries: one topic must not hold up the others, and its copy reports what is wrong.
         let looks = topics
             .iter()
-            .map(|name| topic::keeps_offsets(context, name));
-        let kept = futures::stream::iter(looks).buffer_unordered(PARALLEL_LOOKS);
-        let is_kept = kept.any(async |kept| kept.unwrap_or(false)).await;
-        context.keeps_offsets.set(is_kept);
+            .map(|name| topic::last_checkpoint(context, name));
+        let mut looks = futures::stream::iter(looks).buffer_unordered(PARALLEL_LOOKS);
+        let mut is_any_final = false;
+        while let Some(look) = looks.next().await {
+            if let Ok(Some(last)) = look {
+                context
+                    .keeps_offsets
+                    .update(|any| any || last.keeps_offsets);
+                is_any_final |= last.is_final;
+            }
+        }
+        is_any_final
     }
 
     /// How far each topic is, by name. Topics that are still being prepared are not listed. One
@@ -182,7 +194,7 @@ impl<'a> Mirror<'a> {
             // The copies of the other topics report a source that is away.
             let mut names = context.source.topic_names().await.unwrap_or_default();
             names.retain(|name| !known.contains(name) && is_wanted(name));
-            if !names.is_empty() {
+            if !names.is_empty() && self.confirm_source().await.is_ok() {
                 context.note(format!("new in the source: {}", names.join(", ")));
                 return names;
             }
@@ -213,7 +225,10 @@ impl<'a> Mirror<'a> {
     async fn copy_topic(&self, name: &str) -> Result<()> {
         let context = &*self.context;
         let prepare = async || match context.source.topic(name).await? {
-            Some(source) => topic::prepare(context, &source).await,
+            Some(source) => match self.doubt() {
+                Some(refusal) => topic::standing(context, &source).await.and(Err(refusal)),
+                None => topic::prepare(context, &source).await,
+            },
             None => Err(Error::permanent("the source has no such topic")),
         };
         let mut route = context.retry.run(prepare).await?;

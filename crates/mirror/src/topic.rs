@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
 use crate::context::Context;
 use crate::way_back::{Origin, finished, unless_refused};
@@ -107,15 +108,17 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
     })
 }
 
-/// Whether an earlier run has begun to copy a topic with its offsets.
-pub(crate) async fn keeps_offsets(context: &Context<'_>, source: &str) -> Result<bool> {
+/// The last checkpoint that an earlier run has left in any partition of a topic.
+pub(crate) async fn last_checkpoint(
+    context: &Context<'_>,
+    source: &str,
+) -> Result<Option<Checkpoint>> {
     let cluster = context.target;
     let name = checkpoint_topic(&format!("{}{source}", context.options.prefix));
-    let Some(checkpoints) = cluster.topic(&name).await? else {
-        return Ok(false);
-    };
-    let any = CheckpointLog::any_last(cluster, &checkpoints).await?;
-    Ok(any.is_some_and(|last| last.keeps_offsets))
+    match cluster.topic(&name).await? {
+        Some(checkpoints) => CheckpointLog::any_last(cluster, &checkpoints).await,
+        None => Ok(None),
+    }
 }
 
 /// The error for a target topic that cannot take, or continue, the copy.

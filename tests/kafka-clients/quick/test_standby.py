@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from harness.brokers import Highwater, binary
-from harness.processes import Process, run, wait_for
+from harness.processes import Process, attempt, run, wait_for
 
 
 class Site:
@@ -54,6 +54,9 @@ class Site:
     def records(self, options: str = "-o start") -> list[str]:
         return self.cli(f"consume orders -e {options}").split()
 
+    def topics(self) -> list[str]:
+        return [topic["topic"] for topic in self.json("topic list")]
+
     def access(self) -> list[Any]:
         users = [user["name"] for user in self.json("user list") if user["name"] != self.name]
         return [users, self.json("rules"), self.json("quota list")]
@@ -87,9 +90,10 @@ def test_fail_over_and_back(tmp_path: Path) -> None:
         east.cli("produce orders", stdin="stranded\n")
         west.cli("user delete ada --yes")
         before = west.access()
-        with Process(tmp_path / "restarted.log", *follow, "--prune") as restarted:
-            assert restarted.wait() == 1
-        assert west.access() == before
+        east.cli("topic create later")
+        for restarted in ([*follow, "--prune"], [word for word in follow if word != "--access"]):
+            assert attempt(*restarted).returncode == 1
+        assert (west.access(), "later" in west.topics()) == (before, False)
         (ending,) = east.json("import --from profile:west orders --finish")
         assert (ending["source_offset"], ending["target_offset"], ending["missing"]) == (4, 5, 0)
         assert east.records() == ["a", "b", "stranded", "c", "d"]
@@ -112,8 +116,29 @@ def test_a_source_that_is_rebuilt_empty_removes_nothing(tmp_path: Path) -> None:
             shutil.rmtree(tmp_path / "east" / "data-1")
             east.cluster.start(1)
             east.create_administrator()
+            east.cli("topic create canary")
+            east.cli("produce canary", stdin="a\n")
             follower.wait_for_output("may be another cluster")
+        # A copy of the new topic would vouch for the source in the next run.
+        for _ in range(2):
+            refused = attempt(*follow, "--prune")
+            assert (refused.returncode, "the source is in doubt" in refused.stderr) == (1, True)
         assert west.access()[1:] == before[1:]
+        assert "canary" not in west.topics()
+
+
+def test_the_wrong_direction_changes_nothing_however_often_it_is_run(tmp_path: Path) -> None:
+    with Site(tmp_path, "east").running() as east, Site(tmp_path, "west").running() as west:
+        east.cli("topic create orders")
+        east.cli("produce orders", stdin="a\n")
+        west.cli("import --from profile:east orders --access")
+        west.cli("topic create probe")
+        west.cli("produce probe", stdin="b\n")
+        east.cli("grant recent read topic orders")
+        before = east.access()
+        wrong = east.command("import --from profile:west --regex .* --follow --access --prune")
+        assert [attempt(*wrong).returncode for _ in range(2)] == [1, 1]
+        assert (east.access(), east.topics()) == (before, ["orders"])
 
 
 def test_rules_and_quotas_come_over_kafkas_protocol(tmp_path: Path) -> None:
