@@ -10,8 +10,8 @@ pub use highwater_proto::batch::TimestampType;
 
 /// Segments are made of whole pages.
 pub(crate) const PAGE_BYTES: u64 = 4096;
-/// The least `segment.bytes`.
-pub(crate) const MIN_SEGMENT_BYTES: i32 = 64 << 10;
+/// A size limit makes segments no smaller than this: a busy topic would need many files a second.
+const SMALL_SEGMENT_BYTES: u64 = 512 << 10;
 
 /// The largest batch that a topic takes. With its framing it stays within the 64 MiB that every
 /// version's consumers, followers and logs accept.
@@ -77,7 +77,7 @@ impl TopicConfig {
     /// The size at which a segment ends. Retention removes whole segments, so one has at most half
     /// of the size limit.
     pub fn max_segment_bytes(&self) -> u64 {
-        let half = |limit: u64| (limit / 2 / PAGE_BYTES * PAGE_BYTES).max(MIN_SEGMENT_BYTES as u64);
+        let half = |limit: u64| (limit / 2 / PAGE_BYTES * PAGE_BYTES).max(SMALL_SEGMENT_BYTES);
         let most = self.size_limit_bytes().map_or(u64::MAX, half);
         self.segment_bytes.min(most)
     }

@@ -7,7 +7,7 @@ use highwater_proto::batch::Compression;
 
 use super::value::{Kind, Value};
 use super::{Effect, Key};
-use crate::config::{MIN_SEGMENT_BYTES, PAGE_BYTES};
+use crate::config::PAGE_BYTES;
 use crate::{CleanupPolicy, MAX_BATCH_BYTES, TimestampType};
 
 /// The values of `max.message.bytes` that brokers of feature level 1 know.
@@ -165,7 +165,7 @@ pub static KEYS: &[Key] = &[
         broker_name: Some("log.segment.bytes"),
         documentation: "Largest size of a segment in bytes, rounded down to whole 4 KiB pages. \
                         Retention deletes whole segments.",
-        kind: Kind::Int(MIN_SEGMENT_BYTES, i32::MAX),
+        kind: Kind::Int(64 << 10, i32::MAX),
         effect: Effect::Honoured {
             get: |config| Value::of(config.segment_bytes),
             set: |config, value| config.segment_bytes = value.natural() / PAGE_BYTES * PAGE_BYTES,
