@@ -10,6 +10,7 @@ mod client;
 mod data;
 mod feature_level_2;
 mod feature_level_4;
+mod feature_level_5;
 mod format_2;
 mod lists;
 mod passing_states;
