@@ -369,7 +369,9 @@ async fn with_reloads(
             Some(()) = hangups.recv() => reload(options, live),
             () = live.wait_for(|config| config.log != log) => {
                 log = live.get().log.clone();
-                set_level(&log)?;
+                if let Err(error) = set_level(&log) {
+                    warn!(%error, "the log keeps its level");
+                }
             }
         }
     }

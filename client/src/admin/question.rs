@@ -46,6 +46,9 @@ impl Silence {
             Some(error) if error.reason() == Reason::ClusterAuthorizationFailed => {
                 Self::Forbidden(error.to_string())
             }
+            Some(error) if error.reason() == Reason::Unsupported => {
+                Self::Failed("its version is too old for this question: upgrade it".to_owned())
+            }
             _ if takes_connections => Self::Mute,
             Some(Error::Api(error)) => {
                 Self::Failed(without_error_number(&error.message).to_owned())

@@ -59,6 +59,15 @@ pub(super) fn is_stranger(error: &ApiError) -> bool {
     error.reason == Reason::InconsistentClusterId
 }
 
+/// The last attempt often meets a broker that is down, or has no time left. What another broker
+/// said about the controller tells more.
+fn with_cause(mut last: ApiError, without_controller: Option<String>) -> ApiError {
+    if let Some(cause) = without_controller.filter(|_| last.reason != Reason::NotController) {
+        last.message = format!("{cause} (the last attempt: {})", last.message);
+    }
+    last
+}
+
 impl Cluster {
     /// Makes a request that any broker can answer: tries them in turn, repeatedly if that is safe,
     /// until the request timeout has passed.
@@ -99,6 +108,7 @@ impl Cluster {
         Box::pin(async move {
             let give_up_at = Instant::now() + self.settings.request_timeout;
             let addresses = self.own_addresses().await?;
+            let mut without_controller = None;
             for (failures, address) in (1_u32..).zip(addresses.iter().cycle()) {
                 let limit = repeat.share(give_up_at.saturating_duration_since(Instant::now()));
                 let asked = within(limit, address, async {
@@ -120,8 +130,14 @@ impl Cluster {
                 // A topic or group that does not exist is an answer, even if it may appear later.
                 let absent = error.code() == tonic::Code::NotFound;
                 let wait = backoff.wait_after(&error, failures, crate::random::number());
-                if !again || absent || Instant::now() + wait > give_up_at {
+                if !again || absent {
                     return Err(Error::Api(error));
+                }
+                if Instant::now() + wait > give_up_at {
+                    return Err(Error::Api(with_cause(error, without_controller)));
+                }
+                if error.reason == Reason::NotController {
+                    without_controller = Some(error.message.clone());
                 }
                 tokio::time::sleep(wait).await;
             }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use toml::Value;
+use tracing::level_filters::LevelFilter;
 use tracing::{info, warn};
 
 use super::error::{Error, Problem, Source};
@@ -176,12 +177,13 @@ impl LiveConfig {
             return Err(refused("it must have at most 4096 bytes"));
         }
         let config = with_value(&self.get(), name, value.trim())?;
-        match config.log.read_level().note {
-            Some(_) if name == "log.level" => Err(refused(
-                "it must be error, warn, info, debug or trace, or a list with MODULE=LEVEL",
-            )),
-            _ => Ok(Some(text(keys::value(&keys::table_of(&config), key)))),
+        if name == "log.level" && !is_whole_level(&config) {
+            return Err(refused(
+                "it must be error, warn, info, debug or trace, which may be followed by \
+                 ,MODULE=LEVEL",
+            ));
         }
+        Ok(Some(text(keys::value(&keys::table_of(&config), key))))
     }
 
     /// Every key, in the order of the reference.
@@ -232,6 +234,14 @@ impl State {
         }
         self.in_force = Arc::new(config);
     }
+}
+
+/// Whether `log.level` has no doubtful word, and a level for the modules that it does not name.
+fn is_whole_level(config: &Config) -> bool {
+    let level = config.log.read_level();
+    let mut parts = level.directives.split(',');
+    let has_level = parts.any(|part| part.parse::<LevelFilter>().is_ok());
+    has_level && level.note.is_none() && !config.log.level.is_empty()
 }
 
 /// A value as it is written in a flag.
@@ -320,6 +330,8 @@ mod tests {
             ("log.levl", None, "did you mean `log.level`?"),
             ("rack", Some("a"), "only at its start"),
             ("log.level", Some("degub"), "it must be error, warn"),
+            ("log.level", Some("raft=debug"), "it must be error, warn"),
+            ("log.level", Some(""), "it must be error, warn"),
             ("log.level", Some(&"x".repeat(5000)), "at most 4096 bytes"),
             ("scrub.interval_ms", Some("1h"), "written without a unit"),
             (

@@ -86,6 +86,12 @@ impl Cluster {
             .iter()
             .map(|(key, value)| Ok((key.clone(), check(key, Some(value))?.unwrap_or_default())));
         *set = checked.collect::<Result<_, ApiError>>()?;
-        Ok(())
+        let (key, brokers) = ("topics.default_replication_factor", image.brokers().len());
+        match set.get(key).and_then(|value| value.parse::<usize>().ok()) {
+            Some(replicas) if replicas > brokers => Err(invalid(format!(
+                "`{key}` is {replicas}: it must be at most the number of brokers, {brokers}"
+            ))),
+            _ => Ok(()),
+        }
     }
 }

@@ -302,7 +302,7 @@ impl Placement {
                 "broker {wanted} is in maintenance, and would hand {name} on at once: end that \
                  with `highwater cluster maintenance off {wanted}`"
             );
-            return Err(ApiError::new(Reason::NotEnoughReplicas, problem));
+            return Err(ApiError::new(Reason::PolicyViolation, problem));
         }
         if in_sync.contains(&replica.id) {
             return Ok(replica.id);

@@ -16,7 +16,7 @@ from harness.processes import wait_for
 from harness.rdkafka import GROUP_PROTOCOLS, Client, Member, result, retried, unique_name, values
 from harness.wire import Connection, Fields
 
-REQUEST_TIMED_OUT, OFFSET_NOT_AVAILABLE = 7, 78
+NOT_LEADER_OR_FOLLOWER, REQUEST_TIMED_OUT = 6, 7
 Cluster = Highwater | ApacheKafkaCluster
 # Offsets expire as soon as each allows.
 OURS = {"groups.offsets_retention_ms": 1000, "groups.offsets_check_ms": 100}
@@ -147,7 +147,7 @@ def test_a_follower_leaves_an_offset_beyond_its_log_to_the_leader(
         return dict(found["Partitions"][0])
 
     wait_for("the record", lambda: from_follower(0)["Records"])
-    assert from_follower(1000)["ErrorCode"] == OFFSET_NOT_AVAILABLE
+    assert from_follower(1000)["ErrorCode"] == NOT_LEADER_OR_FOLLOWER
 
 
 def test_the_offsets_of_a_topic_that_a_running_group_has_left_expire(

@@ -27,7 +27,7 @@ def in_force(cluster: Highwater, key: str) -> list[tuple[str, str]]:
 
 def partitions_of_new(cluster: Highwater, topic: str) -> int:
     cluster.cli(f"topic create {topic}")
-    return len(cluster.cli_json(f"topic describe {topic}")["partitions"])
+    return len(cluster.cli_json(f"topic describe {topic}")[0]["partitions"])
 
 
 def test_a_value_acts_on_all_brokers_and_on_one_that_was_down(cluster: Highwater) -> None:
@@ -48,6 +48,7 @@ def test_a_refused_change_changes_nothing(cluster: Highwater) -> None:
     for arguments, reason in [
         ("set log.level=debug rack=a", "only at its start"),
         ("set log.level=debug cluster.moves_at_once=0", "must lie between"),
+        ("set topics.default_replication_factor=4", "at most the number of brokers"),
         ("unset log.levl", "did you mean `log.level`?"),
         ("get log.levl", "did you mean log.level?"),
     ]:
@@ -56,6 +57,16 @@ def test_a_refused_change_changes_nothing(cluster: Highwater) -> None:
     cluster.cli("cluster config unset log.level")
     assert in_force(cluster, "log.level") == [("info", "default")] * 3
     assert cluster.cli_json("cluster info")["can_downgrade"]
+
+
+def test_without_a_majority_values_are_shown_and_a_change_says_why_it_fails(
+    cluster: Highwater,
+) -> None:
+    cluster.kill(2)
+    cluster.kill(3)
+    refused = cluster.attempt("cluster config set log.level=debug")
+    assert (refused.returncode, "controller" in refused.stderr) == (1, True), refused.stderr
+    assert in_force(cluster, "log.level") == [("info", "default")]
 
 
 def test_a_scrubber_that_was_off_begins(tmp_path: Path) -> None:
@@ -94,6 +105,7 @@ def test_a_bundle_has_what_answers_and_names_the_rest(cluster: Highwater, tmp_pa
     assert any("broker is ready" in line for line in logs[0])
     assert logs[2] is None
     assert any(part.startswith("the log of broker 3") for part in bundle["missing"])
+    assert [placed["partition"] for placed in bundle["placement"]] == [0, 1]
     assert cluster.attempt(f"cluster bundle {file}").returncode == 1
 
 

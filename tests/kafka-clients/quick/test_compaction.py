@@ -44,7 +44,7 @@ def test_librdkafka_reads_a_compacted_topic(cleaned: Highwater) -> None:
 
 def test_the_lag_on_a_compacted_topic_is_called_a_bound(cleaned: Highwater, group: str) -> None:
     Client(cleaned.bootstrap).commit(group, "table", 0)
-    described = cleaned.cli_json(f"group describe {group}")
+    (described,) = cleaned.cli_json(f"group describe {group}")
     assert (described["lag"], described["lag_accuracy"]) == (LAST[0] + 1, "at_most")
 
 

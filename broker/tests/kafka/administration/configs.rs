@@ -164,10 +164,15 @@ async fn alter_configs_resets_what_it_leaves_out() {
 }
 
 #[tokio::test]
-async fn a_broker_describes_its_own_configs_and_changes_none() {
+async fn a_broker_describes_its_own_configs_and_changes_none_for_itself_alone() {
     let (_broker, mut kafka) = start().await;
     let configs = describe_configs(&mut kafka, BROKER, "1").await.configs;
-    assert!(configs.iter().all(|one| one.read_only));
+    let alterable = configs.iter().filter(|one| !one.read_only);
+    assert_eq!(
+        Vec::from_iter(alterable.map(|one| &*one.name)).join(" "),
+        "auto.create.topics.enable default.replication.factor num.partitions \
+         offsets.retention.minutes"
+    );
     let partitions = configs
         .iter()
         .find(|one| one.name == "num.partitions")

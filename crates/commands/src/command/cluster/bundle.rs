@@ -63,6 +63,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         collector.in_time("groups", admin.groups()),
         collector.in_time("moves", admin.reassignments(None)),
     );
+    let placement = placement(topology);
     let missing = collector.missing.take();
     let bundle = json!({
         "collected": format!("{now:.0}"),
@@ -72,6 +73,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         "health": Health::from(&health),
         "brokers": cluster::brokers(health),
         "reports": reports,
+        "placement": placement,
         "topics": topics,
         "groups": groups.map(|all| Vec::from_iter(all.into_iter().map(Listed::from))),
         "moves": moves.map(|all| Vec::from_iter(all.into_iter().map(Moving::from))),
@@ -88,6 +90,22 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         || format!("{file}\n"),
         || json!({"file": file, "missing": missing}),
     )
+}
+
+/// Where the partitions are, which one broker knows even without the controller.
+fn placement(topology: &Topology) -> Value {
+    let partitions = topology.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|placed| {
+            json!({
+                "topic": topic.name,
+                "partition": placed.partition,
+                "leader": placed.leader,
+                "leader_epoch": placed.leader_epoch,
+                "replicas": placed.replicas,
+            })
+        })
+    });
+    partitions.collect()
 }
 
 fn write(path: &Path, bundle: &Value) -> std::io::Result<()> {

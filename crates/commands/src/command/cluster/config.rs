@@ -75,13 +75,30 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
     };
     let set = Vec::from_iter(set.iter().map(|(key, value)| (&**key, &**value)));
     let unset = Vec::from_iter(unset.iter().map(String::as_str));
+    let by_key = BTreeMap::from_iter(set.iter().copied());
+    if let Some((key, _)) = set.iter().find(|(key, value)| by_key[key] != *value) {
+        return Err(Failure::misuse(WHAT, format!("{key} is given two values")));
+    }
     let admin = context.connect(WHAT).await?.admin();
     let altered = admin.alter_cluster_config(&set, &unset).await;
     altered.map_err(|error| explain(WHAT, &error))?;
-    context.answer(
-        String::new,
-        || json!({"set": BTreeMap::from_iter(set.clone()), "unset": unset}),
-    )
+    note_left_out(&admin, &by_key, context).await;
+    context.answer(String::new, || json!({"set": by_key, "unset": unset}))
+}
+
+/// Names the brokers that cannot use a value which was `set`.
+async fn note_left_out(admin: &Admin, set: &BTreeMap<&str, &str>, context: &CommandContext) {
+    let brokers = admin.topology(&[]).await.unwrap_or_default().brokers;
+    let up = brokers.iter().filter(|broker| broker.is_up);
+    let answers = join_all(up.map(|broker| ask(admin, broker))).await;
+    for own in answers.into_iter().flatten().flatten() {
+        if set.contains_key(&*own.key) && own.source != "cluster" {
+            let (broker, key, value) = (own.broker, own.key, own.value);
+            context.note(&format!(
+                "broker {broker} keeps {key}={value}: its log says why"
+            ));
+        }
+    }
 }
 
 fn parse_assignment(text: &str) -> Result<(String, String), &'static str> {

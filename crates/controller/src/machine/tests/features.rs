@@ -95,7 +95,8 @@ fn configuration_and_maintenance_need_level_5_and_outlast_a_snapshot() {
         enabled: true,
     };
     let mut controller = mixed();
-    controller.done(configure(&[], &["a"]));
+    let needless = controller.handle(configure(&[], &["a"]));
+    assert!(matches!(needless, Ok(Decision::Answer { .. })));
     for command in [configure(&["a", "b"], &["c"]), maintain(2)] {
         assert_eq!(
             Command::decode(command.encode().unwrap()),
