@@ -74,7 +74,14 @@ fn roll_forth_and_back(mut scene: Scene, use_features: impl Fn(&Scene, &str)) {
             run.wait_for_acks(RECORDS).unwrap();
             scene.start(number, version);
             readers.catch_up(run.history().note(|ledger| ledger.acked_records()));
-            wanderer.move_to(number);
+            wanderer.send_to(number);
+            // In both releases, the only voter that a move leaves can go on following the leader
+            // that has removed itself, until a restart.
+            if matches!(version, Version::Released) && !wanderer.arrives() {
+                scene.cluster.terminate(number).unwrap();
+                scene.start(number, version);
+            }
+            wanderer.assert_arrives_at(number);
             // The controller's current leader writes what the others must understand.
             let step = format!("{version:?}-{number}");
             scene.topic(&step, 1);

@@ -31,17 +31,32 @@ impl Wanderer {
         Self { runtime, client }
     }
 
-    /// Moves it to a broker, and looks whether all of it arrives.
-    pub(crate) fn move_to(&self, broker: u32) {
+    /// Begins its move to a broker.
+    pub(crate) fn send_to(&self, broker: u32) {
+        let moves = Moves::new().partition(TOPIC, 0, &[broker]);
+        let admin = self.client.admin();
+        self.runtime.block_on(admin.reassign(moves)).unwrap();
+    }
+
+    /// Whether the move ends in time.
+    pub(crate) fn arrives(&self) -> bool {
         self.runtime.block_on(async {
-            let admin = self.client.admin();
-            let moves = Moves::new().partition(TOPIC, 0, &[broker]);
-            admin.reassign(moves).await.unwrap();
-            let deadline = Instant::now() + PATIENCE;
+            let (admin, deadline) = (self.client.admin(), Instant::now() + PATIENCE);
             while !admin.raw().moves(Some(TOPIC)).await.unwrap().is_empty() {
-                assert!(Instant::now() < deadline, "it does not get to {broker}");
+                if Instant::now() > deadline {
+                    return false;
+                }
                 tokio::time::sleep(LOOK_AGAIN_AFTER).await;
             }
+            true
+        })
+    }
+
+    /// Looks whether all of it arrives at a broker.
+    pub(crate) fn assert_arrives_at(&self, broker: u32) {
+        assert!(self.arrives(), "it does not get to {broker}");
+        self.runtime.block_on(async {
+            let admin = self.client.admin();
             let topic = admin.raw().describe_topic(TOPIC).await.unwrap();
             assert_eq!(topic.partitions[0].leader_broker_id, Some(broker));
             self.read().await.unwrap();
