@@ -14,7 +14,7 @@ use tracing::{info, warn};
 
 use super::error::{Error, Problem, Source};
 use super::layers::with_value;
-use super::{Config, Effective, keys};
+use super::{AUDIT_TARGET, Config, Effective, keys};
 
 /// The keys that act at once. The bounds of none depend on another of them.
 const LIVE_KEYS: &[&str] = &[
@@ -183,6 +183,12 @@ impl LiveConfig {
                  ,MODULE=LEVEL",
             ));
         }
+        // Whoever may change configs is among those whom the audit log watches.
+        if name == "log.level" && value.contains(AUDIT_TARGET) {
+            return Err(refused(
+                "only a broker's own configuration may filter the audit log",
+            ));
+        }
         Ok(Some(text(keys::value(&keys::table_of(&config), key))))
     }
 
@@ -331,6 +337,7 @@ mod tests {
             ("rack", Some("a"), "only at its start"),
             ("log.level", Some("degub"), "it must be error, warn"),
             ("log.level", Some("raft=debug"), "it must be error, warn"),
+            ("log.level", Some("info,audit=off"), "filter the audit log"),
             ("log.level", Some(""), "it must be error, warn"),
             ("log.level", Some(&"x".repeat(5000)), "at most 4096 bytes"),
             ("scrub.interval_ms", Some("1h"), "written without a unit"),
