@@ -51,7 +51,7 @@ impl Cluster {
             }
         });
         let changing = async {
-            let image = self.controller.newest_image(caller.deadline()).await?;
+            let image = self.controller.image_to_change().await?;
             // An older controller would not understand even a command that changes nothing.
             if set.is_empty() && !image.has_feature(Feature::ClusterConfig) {
                 return Ok(());

@@ -40,6 +40,10 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(50);
 /// How long a describe request waits for the controller before it uses local metadata.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 
+/// How long a change waits for the controller before it begins: longer than an election, and short
+/// enough that the client still listens when it is told that there is none.
+const ELECTION_WAIT: Duration = Duration::from_secs(5);
+
 /// Sends commands to the active controller.
 #[derive(Clone)]
 pub struct ControllerClient {
@@ -157,6 +161,15 @@ impl ControllerClient {
         self.with_timeout(limit).read_barrier().await
     }
 
+    /// The image on which to plan a change.
+    ///
+    /// # Errors
+    /// As [`read_barrier`](Self::read_barrier), within a few seconds.
+    pub async fn image_to_change(&self) -> Result<Arc<ClusterImage>, ApiError> {
+        let limit = self.timeout.min(ELECTION_WAIT);
+        self.with_timeout(limit).read_barrier().await
+    }
+
     /// Waits briefly until this broker knows all acknowledged changes, so that a client reads here
     /// what it wrote through another broker. Without a controller, reads use the local metadata.
     pub async fn catch_up(&self) {
@@ -226,10 +239,23 @@ impl ControllerClient {
             };
             let pause = tokio::time::sleep(SEARCH_PAUSE);
             tokio::select! {
-                () = tokio::time::sleep_until(deadline) => return Err(error),
+                () = tokio::time::sleep_until(deadline) => return Err(self.explained(error)),
                 () = pause => {}
                 changed = role.changed() => drop(changed),
             }
+        }
+    }
+
+    /// A replica that hears of no new leader keeps pointing to the one that is gone.
+    fn explained(&self, error: ApiError) -> ApiError {
+        match self.place() {
+            ControllerLocation::At(broker) if self.brokers_down().contains(&broker) => {
+                let cause = error.message;
+                not_controller(&format!(
+                    "broker {broker} is down, and no majority has elected another ({cause})"
+                ))
+            }
+            _ => error,
         }
     }
 

@@ -24,7 +24,7 @@ impl Placement {
     /// `POLICY_VIOLATION` while a broker is down or leaving; what the controller refuses.
     pub async fn balance(&self, caller: &Caller, dry_run: bool) -> Result<Balancing, ApiError> {
         may_alter(caller)?;
-        let image = self.controller.newest_image(caller.deadline()).await?;
+        let image = self.controller.image_to_change().await?;
         self.check_settled(&image)?;
         let planning = tokio::task::spawn_blocking(move || (image.balancing_moves(), image));
         let planned = planning.await;

@@ -26,7 +26,7 @@ impl Placement {
         };
         let audit = caller.change(name, |event| event.with("broker", broker));
         let changing = async {
-            let image = self.controller.newest_image(caller.deadline()).await?;
+            let image = self.controller.image_to_change().await?;
             check_known(&image, broker)?;
             // Only a change raises the feature level.
             if image.is_in_maintenance(broker) == enabled {
