@@ -1,6 +1,7 @@
 """Burrow computes a group's lag from `__consumer_offsets`."""
 
 import json
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 from urllib.error import URLError
@@ -8,7 +9,7 @@ from urllib.request import urlopen
 
 from harness.brokers import write_properties
 from harness.java import java
-from harness.processes import TIMEOUT_S, Process, free_address, require, wait_for
+from harness.processes import TIMEOUT_S, Process, connect, free_address, require, wait_for
 from harness.rdkafka import Client
 
 CONFIG = """
@@ -43,6 +44,14 @@ expire-cache = 1
 """
 
 
+def is_serving(zookeeper: str) -> bool:
+    """ZooKeeper listens before it serves, and Burrow ends if it is turned away."""
+    with suppress(OSError), connect(zookeeper) as connection:
+        connection.sendall(b"srvr")
+        return b"Mode: standalone" in connection.makefile("rb").read()
+    return False
+
+
 def test_burrow_shows_lag(bootstrap: str, client: Client, group: str, tmp_path: Path) -> None:
     require("Burrow")
     topic = client.create_topic()
@@ -65,8 +74,8 @@ def test_burrow_shows_lag(bootstrap: str, client: Client, group: str, tmp_path: 
     # Burrow needs ZooKeeper for its own locks, and Spark's jars have one.
     server = java("org.apache.zookeeper.server.ZooKeeperServerMain", "spark")
     server.insert(1, "-Djava.net.preferIPv4Stack=true")
-    with Process(tmp_path / "zookeeper.log", *server, zoo_config) as locks:
-        wait_for("ZooKeeper", lambda: int(port) in locks.listening_ports())
+    with Process(tmp_path / "zookeeper.log", *server, zoo_config):
+        wait_for("ZooKeeper", lambda: is_serving(zookeeper))
         with Process(tmp_path / "burrow.log", "Burrow", "-config-dir", tmp_path):
             wait_for("the topic's end", lambda: ask(f"topic/{topic}").get("offsets") == [10])
             client.commit(group, topic, 3)
