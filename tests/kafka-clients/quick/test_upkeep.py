@@ -144,14 +144,15 @@ def test_a_broker_in_maintenance_leads_nothing_even_after_a_restart(
     with growing(tmp_path, "abc", 3) as (cluster, client):
         topic = client.create_topic(6)
         client.commit(group, topic, 0)
+        cluster.cli("cluster health --wait")
         cluster.cli("cluster maintenance off 1")
         assert cluster.attempt("cluster maintenance on 9").returncode == 1
         assert cluster.cli_json("cluster info")["feature_level"] < 5
-        broker = cluster.cli_json("cluster info")["controller"]
+        broker = retried(lambda: cluster.cli_json("cluster info")["controller"] or 0)
         cluster.cli("topic create alone -r 1 -p 3")
         with checked_load(client, topic):
             begun = cluster.attempt(f"cluster maintenance on {broker}")
-            assert (begun.returncode, "keeps 1 leadership " in begun.stderr) == (0, True)
+            assert (begun.returncode, "without another replica" in begun.stderr) == (0, True)
             wait_for("another", lambda: cluster.cli_json("cluster info")["controller"] != broker)
             cluster.cli(f"cluster may-stop {broker} --wait")
             cluster.stop(broker)
