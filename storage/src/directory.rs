@@ -309,7 +309,7 @@ impl Directory {
     ///
     /// # Errors
     /// The write's error; out of space only once the reserve is used up.
-    pub(crate) fn with_reserve(&self, write: impl Fn() -> fs::Result<()>) -> fs::Result<()> {
+    pub(crate) fn with_reserve<T>(&self, write: impl Fn() -> fs::Result<T>) -> fs::Result<T> {
         loop {
             match write() {
                 Err(error) if error.is_no_space() && self.pool.shrink()? => {}

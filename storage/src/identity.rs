@@ -34,6 +34,8 @@ pub enum Format {
     V1 = 1,
     /// May hold compacted logs, which the first release would take for damaged.
     V2 = 2,
+    /// May also hold differential checkpoints.
+    V3 = 3,
 }
 
 impl Format {
@@ -44,7 +46,7 @@ impl Format {
 }
 
 /// The versions that this crate reads.
-const KNOWN_VERSIONS: RangeInclusive<u32> = Format::V1.version()..=Format::V2.version();
+const KNOWN_VERSIONS: RangeInclusive<u32> = Format::V1.version()..=Format::V3.version();
 
 /// Names a data directory. It is written once; the cluster and the broker's number are added when
 /// they are known.

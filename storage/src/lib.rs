@@ -43,9 +43,9 @@ pub use inspect::{Detail, inspect};
 pub use journal::{Ticket, Turn};
 pub use log::{
     AppliedState, Batches, Cleaned, Compaction, Damage, DamageKind, DamagedRange, ExportedFrames,
-    FileOrder, HardState, Log, LogReader, LogSpec, LostTail, MissingFrames, Preparation,
-    RangeRepair, Refill, Refilled, Rewrite, Rewritten, Scrub, SegmentInfo, Staged, StagedFrom,
-    Staging, Unsynced,
+    FileOrder, HardState, Log, LogReader, LogSpec, LostTail, MAX_SNAPSHOT_BYTES, MissingFrames,
+    Preparation, RangeRepair, Refill, Refilled, Rewrite, Rewritten, Scrub, SegmentInfo, Staged,
+    StagedFrom, Staging, Unsynced,
 };
 pub use new_cluster_id::{NewClusterId, Part};
 pub use random::SplitMix64;

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use super::{Checkpoint, DIRECTORY, FILES};
+use super::{Checkpoint, DIRECTORY, FILES, base};
 use crate::directory::Deleted;
 use crate::error::Result;
 use crate::fs;
@@ -29,7 +29,7 @@ impl Checkpoint {
             self.remove_deleted(number)?;
         }
         directory.files.collect()?;
-        self.remove_snapshots()?;
+        self.remove_unnamed_files()?;
         directory.restore_reserve();
         Ok(())
     }
@@ -78,29 +78,28 @@ impl Checkpoint {
         Ok(())
     }
 
-    /// Removes the snapshot files that neither this checkpoint nor the one before names.
-    fn remove_snapshots(&self) -> Result<()> {
+    /// Removes the snapshots and bases that neither this checkpoint nor the one before names.
+    fn remove_unnamed_files(&self) -> Result<()> {
         let named: BTreeSet<PathBuf> = {
             let registry = self.directory.registry();
             let logs = registry.logs.values();
             logs.filter_map(|log| log.snapshot_file.clone()).collect()
         };
         let before = self.progress.swap_snapshots(named.clone());
-        remove_unnamed_snapshots(&*self.directory.fs, |path| {
-            named.contains(path) || before.contains(path)
+        let bases = self.progress.base_files();
+        remove_unnamed(&*self.directory.fs, |path| {
+            named.contains(path) || before.contains(path) || bases.contains(path)
         })?;
         Ok(())
     }
 }
 
-/// Removes the snapshot files for which `is_named` is false.
-fn remove_unnamed_snapshots(
-    fs: &dyn fs::Fs,
-    is_named: impl Fn(&PathBuf) -> bool,
-) -> fs::Result<()> {
+/// Removes the snapshots and bases for which `is_named` is false.
+fn remove_unnamed(fs: &dyn fs::Fs, is_named: impl Fn(&PathBuf) -> bool) -> fs::Result<()> {
     for entry in fs.list(Path::new(DIRECTORY))? {
         let path = Path::new(DIRECTORY).join(&entry.name);
-        if entry.name.ends_with(".snapshot") && !is_named(&path) {
+        let is_part = entry.name.ends_with(".snapshot") || entry.name.ends_with(base::EXTENSION);
+        if is_part && !is_named(&path) {
             fs.remove_file(&path)?;
         }
     }

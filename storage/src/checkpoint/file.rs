@@ -19,6 +19,10 @@
 //! ([`super::entry`]), then one for each deleted log whose directory may still be there (log id
 //! u64, directory). All CRCs are CRC-32 (IEEE). The file ends with the last section.
 //!
+//! A [differential](super::base) checkpoint has version 2. Its first section, which the counts
+//! leave out, has the number and the CRC of its base, then the id of each log of the base that is
+//! gone (u64 each).
+//!
 //! A file gets its name only once it is complete and durable. An incomplete file is therefore
 //! damaged, and the previous checkpoint is used instead.
 
@@ -27,6 +31,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::base::{self, BaseName};
 use crate::cursor::{Cursor, put_string};
 use crate::error::{Error, Result};
 use crate::fs::{self, File, Fs};
@@ -44,7 +49,8 @@ pub(crate) const FILES: NumberedFiles = NumberedFiles {
 const TEMPORARY: &str = "new";
 
 const MAGIC: [u8; 8] = *b"HWCHKPNT";
-const VERSION: u32 = 1;
+const WHOLE: u32 = 1;
+const DIFFERENTIAL: u32 = 2;
 const HEADER_BYTES: usize = 56;
 const SECTION_HEADER_BYTES: usize = 8;
 /// Checkpoints are read into memory. A larger file is rejected.
@@ -63,10 +69,40 @@ pub(crate) struct Contents {
     pub(crate) logs: Vec<Bytes>,
     /// Deleted logs, with the directories to remove.
     pub(crate) deleted: Vec<(LogId, String)>,
+    /// Of a differential checkpoint. [`read`] adds the logs of the base.
+    pub(crate) difference: Option<Difference>,
+}
+
+/// How a differential checkpoint relates to its base.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Difference {
+    pub(crate) base: BaseName,
+    /// The logs of the base that it does not have.
+    pub(crate) gone: Vec<LogId>,
+}
+
+impl Difference {
+    fn encode(&self) -> Vec<u8> {
+        let base = [self.base.number, self.base.crc.into()].into_iter();
+        let numbers = base.chain(self.gone.iter().map(|log| log.0));
+        numbers.flat_map(u64::to_le_bytes).collect()
+    }
+
+    fn decode(mut body: Cursor) -> Option<Self> {
+        let base = BaseName {
+            number: body.u64()?,
+            crc: body.u64()?.try_into().ok()?,
+        };
+        let mut gone = vec![];
+        while body.remaining() > 0 {
+            gone.push(LogId(body.u64()?));
+        }
+        Some(Self { base, gone })
+    }
 }
 
 impl Contents {
-    fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let bytes: usize = self
             .logs
             .iter()
@@ -74,7 +110,8 @@ impl Contents {
             .sum();
         let mut out = Vec::with_capacity(HEADER_BYTES + bytes);
         out.extend_from_slice(&MAGIC);
-        out.extend_from_slice(&VERSION.to_le_bytes());
+        let version = self.difference.as_ref().map_or(WHOLE, |_| DIFFERENTIAL);
+        out.extend_from_slice(&version.to_le_bytes());
         out.extend_from_slice(&[0; 4]);
         for number in [
             self.number,
@@ -88,6 +125,9 @@ impl Contents {
         crate::cursor::put_count(&mut out, self.deleted.len());
         let crc = header_crc(&out);
         out[12..16].copy_from_slice(&crc.to_le_bytes());
+        if let Some(difference) = &self.difference {
+            put_section(&mut out, &difference.encode());
+        }
         self.logs.iter().for_each(|log| put_section(&mut out, log));
         for (log, directory) in &self.deleted {
             let mut body = log.0.to_le_bytes().to_vec();
@@ -105,10 +145,11 @@ impl Contents {
         let magic = cursor.bytes(8).ok_or("it has no header")?;
         let version = cursor.u32().ok_or("it has no header")?;
         let crc = cursor.u32().ok_or("it has no header")?;
-        if magic != MAGIC[..] || version != VERSION || crc != header_crc(header) {
+        let is_known = matches!(version, WHOLE | DIFFERENTIAL);
+        if magic != MAGIC[..] || !is_known || crc != header_crc(header) {
             return Err("its header is corrupt or of another version");
         }
-        let contents = Self::decode_rest(&mut cursor).ok_or("a section is corrupt")?;
+        let contents = Self::decode_rest(&mut cursor, version).ok_or("a section is corrupt")?;
         if cursor.remaining() == 0 {
             Ok(contents)
         } else {
@@ -116,7 +157,7 @@ impl Contents {
         }
     }
 
-    fn decode_rest(cursor: &mut Cursor) -> Option<Self> {
+    fn decode_rest(cursor: &mut Cursor, version: u32) -> Option<Self> {
         let number = cursor.u64()?;
         let journal = Start {
             file: cursor.u64()?,
@@ -124,6 +165,10 @@ impl Contents {
         };
         let synced_group = cursor.u64()?;
         let (log_count, deleted_count) = (cursor.u32()?, cursor.u32()?);
+        let difference = match version {
+            DIFFERENTIAL => Some(Difference::decode(Cursor::new(take_section(cursor)?))?),
+            _ => None,
+        };
         let mut logs = vec![];
         for _ in 0..log_count {
             logs.push(take_section(cursor)?);
@@ -139,6 +184,7 @@ impl Contents {
             synced_group,
             logs,
             deleted,
+            difference,
         })
     }
 }
@@ -167,12 +213,17 @@ fn take_section(cursor: &mut Cursor) -> Option<Bytes> {
 /// # Errors
 /// [`Error::Corrupt`] if it is damaged or unreadable.
 pub(crate) fn read(fs: &dyn Fs, number: u64) -> Result<Contents> {
-    let path = FILES.path(number);
+    let mut contents = read_file(fs, &FILES.path(number), number)?;
+    base::complete(fs, &mut contents)?;
+    Ok(contents)
+}
+
+pub(super) fn read_file(fs: &dyn Fs, path: &Path, number: u64) -> Result<Contents> {
     let corrupt = |reason: String| Error::Corrupt {
         path: path.display().to_string(),
         reason,
     };
-    let bytes = read_whole(fs, &path).map_err(|error| corrupt(error.to_string()))?;
+    let bytes = read_whole(fs, path).map_err(|error| corrupt(error.to_string()))?;
     let contents = Contents::decode(&bytes).map_err(|reason| corrupt(reason.to_owned()))?;
     if contents.number != number {
         return Err(corrupt(format!("it is checkpoint {}", contents.number)));
@@ -239,6 +290,7 @@ mod tests {
             synced_group: 6,
             logs: vec![Bytes::from_static(b"log")],
             deleted: vec![(LogId(9), "t/9".to_owned())],
+            difference: None,
         }
     }
 
@@ -260,6 +312,23 @@ mod tests {
         expected.extend(deleted);
         assert_eq!(bytes, expected);
         assert_eq!(Contents::decode(&bytes.into()), Ok(contents()));
+    }
+
+    #[test]
+    fn a_differential_checkpoint_names_its_base_in_the_first_section() {
+        let differential = Contents {
+            difference: Some(Difference {
+                base: BaseName { number: 1, crc: 2 },
+                gone: vec![LogId(4)],
+            }),
+            ..contents()
+        };
+        let bytes = differential.encode();
+        assert_eq!(bytes[8..12], [2, 0, 0, 0]);
+        let (section, rest) = bytes[HEADER_BYTES..].split_at(SECTION_HEADER_BYTES + 24);
+        assert_eq!(section[8..], [1_u64, 2, 4].map(u64::to_le_bytes).concat());
+        assert_eq!(*rest, contents().encode()[HEADER_BYTES..]);
+        assert_eq!(Contents::decode(&bytes.into()), Ok(differential));
     }
 
     #[test]

@@ -11,10 +11,12 @@
 //!   positions, generations and terms only grow.
 //! - Only checkpoints delete segments, once neither retained checkpoint nor the journal references
 //!   them.
+//! - A store may write only what differs from an earlier checkpoint ([`base`]).
 //! - If a segment cannot be synced, its journaled frames are journaled again after J ([`carry`]).
 //! - A retry after a failure reuses J instead of starting another journal file, unless a checkpoint
 //!   interval's worth of bytes was written since.
 
+mod base;
 mod carry;
 mod clean_up;
 mod entry;
@@ -28,6 +30,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
+use base::Base;
 use carry::Carried;
 pub(crate) use clean_up::remove_log_directory;
 pub(crate) use entry::{Applied, LogEntry, LogStart, NO_LIMIT, SegmentEntry, Snapshot};
@@ -197,7 +200,7 @@ impl Checkpoint {
             self.contents(&mut registry, number, journal)
         };
         let directory = &self.directory;
-        write_with_reserve(directory, || file::write(&*directory.fs, &contents))?;
+        self.write(&contents)?;
         self.begun = None;
         for log in directory.registry().logs.values() {
             log.shared
@@ -213,6 +216,21 @@ impl Checkpoint {
             // The next start removes the leftover files.
             tracing::warn!(%error, "files that are not needed any more could not be removed");
         }
+        Ok(())
+    }
+
+    /// Makes the checkpoint durable, as a difference if the store allows that.
+    fn write(&self, whole: &Contents) -> Result<()> {
+        let (directory, fs) = (&self.directory, &*self.directory.fs);
+        let base = match self.progress.base_for(whole.number) {
+            _ if !self.progress.is_differential() => None,
+            Some(base) if base.is_close_to(whole) => Some(base),
+            _ => Some(write_with_reserve(directory, || Base::write(fs, whole))?),
+        };
+        let difference = base.as_ref().map(|base| base.difference(whole));
+        let contents = difference.as_ref().unwrap_or(whole);
+        write_with_reserve(directory, || file::write(fs, contents))?;
+        self.progress.set_base(whole.number, base);
         Ok(())
     }
 
@@ -294,6 +312,7 @@ impl Checkpoint {
                 .iter()
                 .map(|deleted| (deleted.log, deleted.directory.clone()))
                 .collect(),
+            difference: None,
         }
     }
 }
@@ -331,7 +350,7 @@ impl Begun {
 
 /// Writes a new file, using reserved space if needed. After a transient error the file is ignored
 /// and written again later; any other error poisons the directory.
-fn write_with_reserve(directory: &Directory, write: impl Fn() -> fs::Result<()>) -> Result<()> {
+fn write_with_reserve<T>(directory: &Directory, write: impl Fn() -> fs::Result<T>) -> Result<T> {
     directory.with_reserve(write).map_err(|error| {
         if error.is_no_space() {
             let reason = error.to_string();

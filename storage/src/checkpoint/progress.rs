@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use super::Begun;
+use super::base::Base;
+use super::{Begun, Contents};
 use crate::directory::Directory;
 use crate::error::{Error, Result};
 use crate::journal::Start;
@@ -31,15 +32,22 @@ struct ProgressState {
     snapshots: BTreeSet<PathBuf>,
     /// The progress of the last attempt, if it was aborted.
     abandoned: Option<Begun>,
+    is_differential: bool,
+    /// The bases of the retained checkpoints: of the even one, and of the odd one.
+    bases: [Option<Base>; 2],
 }
 
 impl Progress {
-    /// Checkpoint `newest`, whose journal begins at `journal` and which names these snapshot files,
-    /// is the only one that counts.
-    pub(crate) fn new(newest: u64, journal: Start, snapshots: BTreeSet<PathBuf>) -> Self {
+    /// Checkpoint `newest`, which names these snapshot files, is the only one that counts.
+    pub(crate) fn new(newest: &Contents, snapshots: BTreeSet<PathBuf>) -> Self {
+        let mut bases = [None, None];
+        let base = newest.difference.as_ref().map(|it| it.base);
+        bases[parity(newest.number)] = base.map(Base::of_earlier_run);
         let state = ProgressState {
-            newest,
-            journal,
+            newest: newest.number,
+            journal: newest.journal,
+            is_differential: false,
+            bases,
             is_running: false,
             covered_bytes: 0,
             full_since: None,
@@ -125,8 +133,35 @@ impl Progress {
         std::mem::replace(&mut self.state().snapshots, named)
     }
 
+    pub(crate) fn set_differential(&self, is_differential: bool) {
+        self.state().is_differential = is_differential;
+    }
+
+    pub(super) fn is_differential(&self) -> bool {
+        self.state().is_differential
+    }
+
+    /// The base of the checkpoint whose place `number` takes.
+    pub(super) fn base_for(&self, number: u64) -> Option<Base> {
+        self.state().bases[parity(number)].clone()
+    }
+
+    pub(super) fn set_base(&self, number: u64, base: Option<Base>) {
+        self.state().bases[parity(number)] = base;
+    }
+
+    /// The files of the bases that the retained checkpoints need.
+    pub(super) fn base_files(&self) -> Vec<PathBuf> {
+        let state = self.state();
+        Vec::from_iter(state.bases.iter().flatten().map(|base| base.name.path()))
+    }
+
     fn state(&self) -> MutexGuard<'_, ProgressState> {
         // Only plain stores change the state, so it is consistent even after a panic.
         lock(&self.state)
     }
+}
+
+fn parity(number: u64) -> usize {
+    usize::from(number % 2 == 1)
 }

@@ -7,6 +7,9 @@ use crate::error::{Error, Result};
 use crate::journal::{Record, Turn};
 use crate::{Offset, RaftIndex, Term};
 
+/// The largest snapshot that is installed. It passes through memory and the journal in one piece.
+pub const MAX_SNAPSHOT_BYTES: usize = 256 << 20;
+
 impl Log {
     /// Replaces all that the log holds by the state of its group at `applied`: the next frame is
     /// the one after `applied.index`, its record the one at `next_offset`, and records below
@@ -17,7 +20,7 @@ impl Log {
     ///
     /// # Errors
     /// [`Error::Invalid`]: it is not above the commit index, so that it could take something back,
-    /// or it is larger than a frame may be; nothing changed. [`Error::Damaged`],
+    /// or it is above [`MAX_SNAPSHOT_BYTES`]; nothing changed. [`Error::Damaged`],
     /// [`Error::Poisoned`].
     pub fn install_snapshot(
         &mut self,
@@ -63,9 +66,8 @@ impl Log {
         if log_start < self.log_start || log_start > next_offset {
             return refuse("its log start decreases, or is above its next offset");
         }
-        let bytes = applied.conf_state.len() as u64 + applied.snapshot.len() as u64;
-        if bytes > self.directory.config.max_payload_bytes {
-            return refuse("it is larger than max_payload_bytes");
+        if applied.snapshot.len() > MAX_SNAPSHOT_BYTES {
+            return refuse("it is larger than 256 MiB");
         }
         Ok(())
     }

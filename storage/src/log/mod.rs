@@ -33,6 +33,7 @@ pub use damaged_ranges::{DamageKind, DamagedRange};
 pub use export::{Compaction, ExportedFrames};
 pub(crate) use frontiers::{Frontiers, sync_or_poison};
 pub(crate) use head::{Head, take_frame};
+pub use install::MAX_SNAPSHOT_BYTES;
 pub use log::Log;
 pub(crate) use log::{LogParts, Sealed};
 pub use lost_tail::LostTail;

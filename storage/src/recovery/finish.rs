@@ -87,7 +87,7 @@ impl Restored {
             .collect();
         let recovered = Recovered {
             directory,
-            progress: Arc::new(Progress::new(contents.number, contents.journal, snapshots)),
+            progress: Arc::new(Progress::new(&contents, snapshots)),
             logs,
             unknown_directories: vec![],
             damage: damaged_group.map(|group| format!("group {group} of the journal is damaged")),

@@ -113,6 +113,7 @@ pub(crate) fn found(fs: &dyn Fs, random: &Random) -> Result<Identity> {
         synced_group: 0,
         logs: vec![],
         deleted: vec![],
+        difference: None,
     };
     checkpoint::write(fs, &contents)?;
     RunMark::default().set_clean(fs)?;

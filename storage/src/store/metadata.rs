@@ -53,6 +53,19 @@ impl Store {
         self.directory.require_format(format)
     }
 
+    /// Lets checkpoints write only the logs that differ from an earlier one, or not. The first
+    /// raises the directory to [`Format::V3`]. A store that is opened writes whole ones. Blocks.
+    ///
+    /// # Errors
+    /// As [`Store::require_format`].
+    pub fn set_differential_checkpoints(&self, is_differential: bool) -> Result<()> {
+        if is_differential {
+            self.require_format(Format::V3)?;
+        }
+        self.progress.set_differential(is_differential);
+        Ok(())
+    }
+
     /// Durably increments the broker's start counter. Blocks.
     ///
     /// # Errors

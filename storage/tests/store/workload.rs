@@ -66,6 +66,8 @@ impl Workload {
         let fs = SimFs::new(seed);
         let opened = recovery::open(&fs, seed).expect("an empty disk");
         assert!(opened.logs.is_empty());
+        let differential = opened.store.set_differential_checkpoints(seed % 3 == 1);
+        differential.expect("an empty disk");
         Self {
             fs,
             store: opened.store,

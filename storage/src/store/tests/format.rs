@@ -79,11 +79,11 @@ fn a_raise_that_failed_is_tried_again() {
 fn a_directory_of_an_unknown_version_is_refused() {
     let fs = SimFs::new(1);
     let mut identity = used_store(&fs).identity();
-    identity.format_version = 3;
+    identity.format_version = 4;
     identity.write(&fs).unwrap();
     let error = try_open(&fs).unwrap_err();
     assert!(
-        matches!(error, Error::UnsupportedFormat { found: 3, known: 2 }),
+        matches!(error, Error::UnsupportedFormat { found: 4, known: 3 }),
         "{error}"
     );
 }

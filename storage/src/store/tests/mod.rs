@@ -2,6 +2,7 @@
 
 mod caching;
 mod damage;
+mod differential;
 mod disk;
 mod format;
 mod inspect;

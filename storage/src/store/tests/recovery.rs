@@ -579,7 +579,7 @@ fn snapshot_never_takes_back_what_was_committed() {
     let before = entries(&log);
     let mut turn = store.turn();
     let too_large = AppliedState {
-        snapshot: vec![0; 65 << 20].into(),
+        snapshot: vec![0; crate::MAX_SNAPSHOT_BYTES + 1].into(),
         ..state_at(30, 3)
     };
     for (applied, next_offset, log_start) in [
