@@ -40,7 +40,7 @@ pub struct Config {
     pub catch_ups: usize,
     /// The largest machine snapshot that is sent or accepted, in bytes.
     pub snapshot_bytes: usize,
-    /// Ticks after which an unanswered snapshot counts as lost.
+    /// Ticks after which an unanswered snapshot counts as lost. A large one gets more.
     pub snapshot_ticks: u32,
     /// Ticks without a progress report after which a follower's log copy counts as failed.
     pub log_copy_ticks: u32,
@@ -87,7 +87,7 @@ impl Default for Config {
             apply_bytes: 16 * MIB,
             handovers: 32,
             catch_ups: 4,
-            snapshot_bytes: 32 << 20,
+            snapshot_bytes: highwater_storage::MAX_SNAPSHOT_BYTES,
             snapshot_ticks: 30,
             log_copy_ticks: 100,
             log_copy_bytes: 256 * MIB,
@@ -144,8 +144,8 @@ impl Config {
                 "must be at least entry_bytes, which must be at least 1",
             );
         }
-        if self.snapshot_bytes == 0 || self.mailbox_bytes < self.snapshot_bytes {
-            return refuse("snapshot_bytes", "must be in 1..=mailbox_bytes");
+        if !(1..=highwater_storage::MAX_SNAPSHOT_BYTES).contains(&self.snapshot_bytes) {
+            return refuse("snapshot_bytes", "must be in 1..=MAX_SNAPSHOT_BYTES");
         }
         if self.handovers == 0 {
             return refuse("handovers", "must be at least 1");

@@ -134,7 +134,11 @@ impl<M: Machine> Mailbox<M> {
     /// Queues a peer's message, or drops it if the mailbox is full; Raft retransmits.
     pub(super) fn send_message(&self, message: PeerMessage) {
         let mut state = self.state();
-        if !state.is_closed && self.hold(&mut state, message.bytes()) {
+        // A snapshot may be larger than the mailbox. It is admitted while there is any room.
+        let bytes = message.bytes();
+        let beyond = if message.is_snapshot() { bytes } else { 0 };
+        if !state.is_closed && self.hold(&mut state, bytes - beyond) {
+            state.held_bytes += beyond;
             state.waiting.messages.push(message);
             self.notify(state);
         }

@@ -76,6 +76,11 @@ impl PeerMessage {
         ReplicaId(self.message.from)
     }
 
+    /// Whether it carries a snapshot.
+    pub fn is_snapshot(&self) -> bool {
+        self.message.get_msg_type() == MessageType::MsgSnapshot
+    }
+
     /// Memory that it holds, in bytes.
     pub fn bytes(&self) -> usize {
         let entries: usize = self

@@ -24,8 +24,8 @@ use super::{Error, membership};
 /// Bytes of the data before the machine's.
 const PREFIX_BYTES: usize = 16;
 
-/// The most members accepted in a snapshot.
-const MAX_MEMBERS: usize = 64;
+/// The most members accepted in a snapshot. The controller has one on each broker.
+const MAX_MEMBERS: usize = 256;
 
 /// An index that no log reaches.
 const INDEX_LIMIT: u64 = 1 << 62;

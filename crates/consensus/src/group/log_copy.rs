@@ -12,6 +12,9 @@ use crate::ReplicaId;
 use crate::config::Config;
 use crate::log_copy::LogCopyProgress;
 
+/// A snapshot gets one more tick to arrive for so many of its bytes.
+const SNAPSHOT_BYTES_PER_TICK: usize = 256 << 10;
+
 /// A leader's state for followers that need snapshots. Empty on other replicas.
 #[derive(Debug, Default)]
 pub(super) struct LogCopy {
@@ -26,6 +29,8 @@ struct Sent {
     index: RaftIndex,
     /// Ticks since anything was heard of it.
     quiet_ticks: u32,
+    /// Ticks that its size adds to the patience.
+    extra_ticks: u32,
     progress: LogCopyProgress,
 }
 
@@ -126,11 +131,12 @@ impl Group {
     }
 
     /// Records that a snapshot at `index` went to a follower, unless Raft declined to send it.
-    pub(super) fn snapshot_sent(&mut self, to: ReplicaId, index: RaftIndex) {
+    pub(super) fn snapshot_sent(&mut self, to: ReplicaId, index: RaftIndex, bytes: usize) {
         if self.awaits_snapshot(to.0) {
             let sent = Sent {
                 index,
                 quiet_ticks: 0,
+                extra_ticks: u32::try_from(bytes / SNAPSHOT_BYTES_PER_TICK).unwrap_or(u32::MAX),
                 progress: LogCopyProgress::default(),
             };
             self.log_copy.sent.insert(to.0, sent);
@@ -182,7 +188,7 @@ impl Group {
         let mut lost = Vec::new();
         for (id, sent) in &mut self.log_copy.sent {
             sent.quiet_ticks += 1;
-            if sent.quiet_ticks > limit {
+            if sent.quiet_ticks > limit.saturating_add(sent.extra_ticks) {
                 lost.push(ReplicaId(*id));
             }
         }

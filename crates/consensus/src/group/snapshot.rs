@@ -50,7 +50,7 @@ impl Group {
         self.node.mut_store().offer(Some(made));
         self.node.raft.send_append(to.0);
         self.node.mut_store().offer(None);
-        self.snapshot_sent(to, self.applied.0);
+        self.snapshot_sent(to, self.applied.0, machine.len());
     }
 
     /// Installs a received snapshot in place of the log.
