@@ -53,7 +53,10 @@ pub(super) async fn shake_hands(
         Ok(Err(error)) => error.to_string(),
         Err(_) => "it takes too long (server.tls.handshake_timeout_ms)".to_owned(),
     };
-    info!(%client, problem, "a TLS handshake failed");
+    match acceptor.tls().count_failure(&problem) {
+        Some(count) => info!(%client, problem, count, "a TLS handshake failed"),
+        None => debug!(%client, problem, "a TLS handshake failed again"),
+    }
     None
 }
 

@@ -12,6 +12,7 @@ mod error;
 mod material;
 mod names;
 mod refusal;
+mod repeats;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod validity;
@@ -19,7 +20,7 @@ mod verifier;
 
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -53,6 +54,7 @@ pub struct Tls {
     /// The parts whose files differ from those in use, and why they are not taken up.
     unused: Arc<ArcSwap<Vec<(Part, String)>>>,
     recorder: Arc<OnceLock<Recorder>>,
+    repeats: Arc<Mutex<repeats::Repeats>>,
     directory: Arc<Directory>,
     reload_interval: Duration,
     handshake_timeout: Duration,
@@ -107,6 +109,7 @@ impl Tls {
             current: Arc::new(ArcSwap::from_pointee(material)),
             unused: Arc::default(),
             recorder: Arc::default(),
+            repeats: Arc::default(),
             directory: Arc::default(),
             reload_interval: millis(server.tls.reload_interval_ms),
             handshake_timeout: millis(server.tls.handshake_timeout_ms),
@@ -166,6 +169,11 @@ impl Tls {
         if let Some(recorder) = self.recorder.get() {
             recorder.record(refusal, listener, from);
         }
+    }
+
+    /// Counts a failed handshake. If it is to be logged, returns how many the line stands for.
+    pub(crate) fn count_failure(&self, problem: &str) -> Option<u64> {
+        highwater_storage::mutex::lock(&self.repeats).note(problem, std::time::Instant::now())
     }
 
     /// Looks for changed files until `stop`.
