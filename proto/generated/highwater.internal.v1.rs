@@ -401,6 +401,9 @@ pub struct ClusterFounded {
     /// UUID of the cluster, 16 bytes.
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
+    /// Whether it balances itself unless it is told not to. Older versions ignore this, and move nothing unasked.
+    #[prost(bool, tag = "2")]
+    pub balances: bool,
 }
 /// The feature level says which forms of events and requests the brokers may use; every broker must understand it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2226,6 +2229,9 @@ pub struct ControllerSnapshot {
     /// Brokers in maintenance, by id.
     #[prost(uint32, repeated, tag = "16")]
     pub maintenance_broker_ids: ::prost::alloc::vec::Vec<u32>,
+    /// As ClusterFounded.balances.
+    #[prost(bool, tag = "17")]
+    pub was_founded_balancing: bool,
 }
 /// A replica that is a member of no group any more and that its broker may still hold.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2821,6 +2827,334 @@ pub struct CoordinatedMemberState {
     #[prost(message, optional, tag = "3")]
     pub held: ::core::option::Option<MemberHeldSet>,
 }
+/// Asks about a disk.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeDiskRequest {
+    /// UUID of the cluster, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    /// The number of the broker that asks.
+    #[prost(uint32, tag = "2")]
+    pub asking_broker_id: u32,
+}
+/// A broker's disk.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeDiskResponse {
+    /// Bytes that records can still take.
+    #[prost(uint64, tag = "1")]
+    pub free_bytes: u64,
+    /// The Raft groups of its replicas.
+    #[prost(uint64, repeated, tag = "2")]
+    pub group_ids: ::prost::alloc::vec::Vec<u64>,
+    /// The bytes of each of them, in the same order.
+    #[prost(uint64, repeated, tag = "3")]
+    pub log_bytes: ::prost::alloc::vec::Vec<u64>,
+}
+/// Generated client implementations.
+pub mod disk_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// What a broker that plans moves asks the others, on the listener for brokers.
+    #[derive(Debug, Clone)]
+    pub struct DiskServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl DiskServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> DiskServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> DiskServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            DiskServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Answers what the broker's disk holds, and how much of it is free.
+        pub async fn describe_disk(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeDiskRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeDiskResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.DiskService/DescribeDisk",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.internal.v1.DiskService", "DescribeDisk"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod disk_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with DiskServiceServer.
+    #[async_trait]
+    pub trait DiskService: std::marker::Send + std::marker::Sync + 'static {
+        /// Answers what the broker's disk holds, and how much of it is free.
+        async fn describe_disk(
+            &self,
+            request: tonic::Request<super::DescribeDiskRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeDiskResponse>,
+            tonic::Status,
+        >;
+    }
+    /// What a broker that plans moves asks the others, on the listener for brokers.
+    #[derive(Debug)]
+    pub struct DiskServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> DiskServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for DiskServiceServer<T>
+    where
+        T: DiskService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.internal.v1.DiskService/DescribeDisk" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeDiskSvc<T: DiskService>(pub Arc<T>);
+                    impl<
+                        T: DiskService,
+                    > tonic::server::UnaryService<super::DescribeDiskRequest>
+                    for DescribeDiskSvc<T> {
+                        type Response = super::DescribeDiskResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeDiskRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as DiskService>::describe_disk(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeDiskSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for DiskServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.internal.v1.DiskService";
+    impl<T> tonic::server::NamedService for DiskServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// Events of a partition, in an entry of kind events.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartitionEvents {
@@ -3391,6 +3725,13 @@ pub struct RaftSnapshot {
     /// Offset of the next record (8 bytes, little-endian), first offset held (the same), then the state of the group's machine.
     #[prost(bytes = "bytes", tag = "9")]
     pub data: ::prost::bytes::Bytes,
+    /// Of a snapshot above 32 MiB, which comes in pieces on one stream: the bytes of all of them. Each piece repeats the other
+    /// fields, and the checksum is that of the whole. 0: this is the whole.
+    #[prost(uint64, tag = "10")]
+    pub total_bytes: u64,
+    /// The bytes of the pieces before this one.
+    #[prost(uint64, tag = "11")]
+    pub position: u64,
 }
 /// One entry of a log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1516,6 +1516,9 @@ pub struct DescribeClusterResponse {
     /// Brokers that vote in the controller group. Brokers of older versions leave this empty.
     #[prost(uint32, repeated, tag = "22")]
     pub controller_voter_broker_ids: ::prost::alloc::vec::Vec<u32>,
+    /// Whether the cluster moves replicas unasked while the answering broker leads the controller.
+    #[prost(bool, tag = "23")]
+    pub balancing: bool,
 }
 /// A broker that another one counts as down.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5301,6 +5304,9 @@ pub struct GroupMember {
     /// Several connections send heartbeats with this member id. Each of them reads all of its partitions.
     #[prost(bool, tag = "17")]
     pub id_is_shared: bool,
+    /// The IP address that it joined from; empty if that is not known.
+    #[prost(string, tag = "18")]
+    pub client_host: ::prost::alloc::string::String,
 }
 /// A partition that a member has paused.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

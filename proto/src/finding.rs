@@ -69,6 +69,7 @@ finding_reasons! {
     UnknownDirectory "UNKNOWN_DIRECTORY"
     UnknownReplica "UNKNOWN_REPLICA"
     RackExposed "RACK_EXPOSED"
+    SeedsGone "SEEDS_GONE"
 }
 
 impl FindingReason {

@@ -409,6 +409,9 @@ fn run_traced(
         .with(exporter.layer())
         .with(lines)
         .init();
+    if config.otlp.endpoint.starts_with("https://") {
+        tracing::warn!("otlp.endpoint needs TLS, which the exporter lacks: no span will arrive");
+    }
     let served = runtime.block_on(with_reloads(options, live, &set_level, serve(live, clock)));
     exporter.stop();
     served

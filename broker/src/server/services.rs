@@ -102,6 +102,7 @@ impl Services<'_> {
 
     fn placement(&self) -> ops::Placement {
         ops::Placement {
+            disks: self.node.disks.clone(),
             config: Arc::clone(self.config),
             controller: self.node.controller.clone(),
             partitions: self.partitions.clone(),

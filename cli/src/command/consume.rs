@@ -74,6 +74,10 @@ pub(crate) struct Options {
     )]
     group: Option<String>,
 
+    /// The name under which `group describe` lists this member [default: highwater]
+    #[arg(long, value_name = "NAME", requires = "group")]
+    client_id: Option<String>,
+
     /// Stop after this many records
     #[arg(
         short = 'n',
@@ -124,6 +128,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     if let Some(group) = &options.group {
         let job = Job {
             group,
+            client_id: options.client_id.as_deref().unwrap_or("highwater"),
             topic,
             offset: options.offset,
             count: options.count,

@@ -36,6 +36,7 @@ use highwater_commands::output_pipe::reader_gone;
 /// What is read, and how.
 pub(super) struct Job<'a> {
     pub(super) group: &'a str,
+    pub(super) client_id: &'a str,
     pub(super) topic: &'a str,
     /// Where to start in partitions without a committed offset.
     pub(super) offset: OffsetSpec,
@@ -171,7 +172,7 @@ async fn join(
     let consumer = builder
         .group(job.group)
         .topics([job.topic])
-        .client_id("highwater")
+        .client_id(job.client_id)
         .commit_done()
         .on_rebalance(move |rebalance, _| {
             if !is_leaving.load(Ordering::Relaxed) {

@@ -22,6 +22,9 @@ pub struct ClusterDescription {
     pub version: String,
     /// Feature level of the cluster, which decides what brokers of different versions use.
     pub feature_level: u32,
+    /// Whether it balances itself and replaces dead brokers, while the broker that answered leads
+    /// the controller.
+    pub is_balancing: bool,
     /// What needs attention, as far as the broker that answered knows. [`Admin::health`] asks
     /// all brokers, and also finds missing leaders and brokers.
     pub findings: Vec<Finding>,
@@ -235,6 +238,7 @@ impl From<v1::DescribeClusterResponse> for ClusterDescription {
             controller_voters: cluster.controller_voter_broker_ids,
             version: cluster.version,
             feature_level: cluster.feature_level,
+            is_balancing: cluster.balancing,
             findings: findings.collect(),
         }
     }

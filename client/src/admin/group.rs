@@ -73,6 +73,8 @@ pub struct MemberDescription {
     /// The name that the program gave itself; see
     /// [`GroupConsumerBuilder::client_id`](crate::GroupConsumerBuilder::client_id).
     pub client_id: String,
+    /// The IP address that it joined from, if the broker says.
+    pub host: Option<String>,
     /// The partitions that the member owns.
     pub partitions: BTreeSet<GroupPartition>,
     /// The partitions that it has yet to give up.
@@ -322,6 +324,7 @@ impl From<v1::GroupMember> for MemberDescription {
             id: member.member_id,
             instance_id: non_empty(member.instance_id),
             client_id: member.client_id,
+            host: non_empty(member.client_host),
             partitions: places(member.assigned),
             revoking: places(member.revoking),
             target: places(member.target),

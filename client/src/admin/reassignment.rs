@@ -246,7 +246,8 @@ impl From<v1::Move> for OngoingMove {
             removing: ongoing.removing_broker_ids,
             is_cancelled: ongoing.is_cancelled,
             progress: ongoing.progress.map(|progress| CopyProgress {
-                entries_copied: progress.entries_copied,
+                // A replica may have entries that are not committed yet.
+                entries_copied: progress.entries_copied.min(progress.entries),
                 entries: progress.entries,
             }),
         }

@@ -2,6 +2,7 @@
 
 mod controller_client;
 mod coordination;
+mod disks;
 mod leaders;
 mod leaderships;
 mod member_owners;
@@ -18,6 +19,7 @@ mod watermarks;
 
 pub use controller_client::{ControllerClient, unexpected};
 pub use coordination::{Coordination, coordinator_of};
+pub use disks::DiskSurvey;
 pub use leaders::Leaders;
 pub use leaderships::LeadershipCount;
 pub use member_owners::MemberOwners;

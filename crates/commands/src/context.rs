@@ -190,7 +190,8 @@ impl CommandContext {
                 let problem = format!("no answer within {seconds} s");
                 let why = format!("no broker answers at {addresses} ({problem})");
                 Err(Failure::new(what, why)
-                    .remedy("name more brokers of the cluster: --brokers HOST:PORT,.."))
+                    .remedy(crate::explain::MAY_BE_STARTING)
+                    .remedy("or name more brokers of the cluster: --brokers HOST:PORT,.."))
             }
         }
     }

@@ -22,6 +22,15 @@ pub fn explain(what: impl Into<String>, error: &Error) -> Failure {
     }
 }
 
+/// The remedy for an address that takes a connection and says nothing.
+pub(crate) const MAY_BE_STARTING: &str = "a broker answers only when it has started: its log and \
+                                          `highwater-broker probe` say what it waits for";
+
+/// Whether nothing answered in time.
+pub(crate) fn is_silence(error: &Error) -> bool {
+    error.reason() == Reason::RequestTimedOut || error.to_string().contains("time")
+}
+
 /// The failure to do `what` because no broker could be talked to at `addresses`.
 pub(crate) fn explain_connect(what: impl Into<String>, addresses: &str, error: &Error) -> Failure {
     const NAME_ONE: &str =
@@ -40,6 +49,12 @@ pub(crate) fn explain_connect(what: impl Into<String>, addresses: &str, error: &
         .remedy(NAME_ONE);
     }
     match error {
+        _ if is_silence(error) => Failure::new(
+            what,
+            format!("no broker answers at {addresses} ({problem})"),
+        )
+        .remedy(MAY_BE_STARTING)
+        .remedy(format!("or {NAME_ONE}")),
         Error::Connect { .. } => Failure::new(
             what,
             format!("no broker answers at {addresses} ({problem})"),

@@ -8,6 +8,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::context::PATIENCE;
+use crate::explain::is_silence;
 use crate::failure::Failure;
 
 /// More than the whole answer to `/livez`.
@@ -16,8 +17,7 @@ const ANSWER_BYTES_MAX: u64 = 1024;
 /// The failure to do `what` if `error` came from connecting to another port of a broker.
 pub(crate) async fn explain(what: &str, address: &str, error: &Error) -> Option<Failure> {
     // An address that stayed silent is not waited for a second time.
-    let was_silent =
-        error.reason() == Reason::RequestTimedOut || error.to_string().contains("time");
+    let was_silent = is_silence(error);
     let port = match error {
         Error::Api(api) if api.is_foreign() && api.reason == Reason::Unsupported => {
             "speaks gRPC but serves no clients, like a broker's port for other brokers"

@@ -1,6 +1,7 @@
 //! Which brokers a cluster begins with.
 
 use highwater_proto::BrokerId;
+use serde::{Deserialize, Serialize};
 
 use super::check::Check;
 use super::server::split_host_port;
@@ -27,6 +28,19 @@ settings! {
         /// How long a broker's sync, or one of its shards, may stall before the broker counts as
         /// down. A broker that cannot acknowledge writes must not lead.
         pub stall_timeout_ms: u32 = 5_000, in 100..=600_000;
+        /// Whether the cluster moves replicas unasked, to balance itself and to replace dead
+        /// brokers. `auto` is `on`, except in a cluster that was founded by a version which could
+        /// not do that. The value of the broker that leads the controller counts.
+        pub balancing: Balancing = Balancing::Auto;
+        /// How long the brokers must have been up, with no move by hand, before the cluster
+        /// balances itself. Also the interval at which it checks the balance.
+        pub balance_after_ms: u64 = 60_000, in 100..=86_400_000;
+        /// The share of a broker's space for logs, in percent, above which balancing moves replicas
+        /// off it, and none to it. That space is what its logs take and what is free.
+        pub balance_disk_percent: u32 = 80, in 10..=100;
+        /// How long no broker must have heard from one before its replicas are built anew on
+        /// others. A broker in maintenance is not replaced. 0: none is.
+        pub replace_dead_after_ms: u64 = 900_000, in 0..=31_536_000_000;
         /// Partitions led by one broker whose records are copied to new replicas at the same time.
         /// A higher value finishes sooner, but leaves less disk and network bandwidth for producers
         /// and consumers.
@@ -48,6 +62,19 @@ settings! {
         /// limit.
         pub seeding_bytes_per_second: u64 = 128 << 20, in 0..=1 << 40;
     }
+}
+
+/// Whether a cluster moves replicas unasked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Balancing {
+    /// If it was founded by a version that does.
+    Auto,
+    /// It does.
+    On,
+    /// It does not.
+    Off,
 }
 
 /// A broker that is asked at start.

@@ -39,7 +39,7 @@ use std::path::PathBuf;
 pub use auth::{AuditConfig, AuthConfig, TokenConfig};
 pub use auth::{AuthMethod, is_loopback_url, safe_url};
 use check::Check;
-pub use cluster::{ClusterConfig, Seed};
+pub use cluster::{Balancing, ClusterConfig, Seed};
 pub use compaction::CompactionConfig;
 pub use effective::Effective;
 pub use error::{Error, Problem, Source};

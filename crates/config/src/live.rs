@@ -18,7 +18,11 @@ use super::{AUDIT_TARGET, Config, Effective, keys};
 
 /// The keys that act at once. The bounds of none depend on another of them.
 const LIVE_KEYS: &[&str] = &[
+    "cluster.balance_after_ms",
+    "cluster.balance_disk_percent",
+    "cluster.balancing",
     "cluster.moves_at_once",
+    "cluster.replace_dead_after_ms",
     "cluster.seeding_bytes_per_second",
     "compaction.active_segment_ms",
     "compaction.bytes_per_second",
@@ -31,6 +35,7 @@ const LIVE_KEYS: &[&str] = &[
     "scrub.bytes_per_second",
     "scrub.interval_ms",
     "server.kafka.auto_create_topics",
+    "storage.differential_checkpoints",
     "topics.default_partitions",
     "topics.default_replication_factor",
 ];

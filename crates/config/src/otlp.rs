@@ -8,7 +8,7 @@ settings! {
     /// feature `otlp`.
     pub struct OtlpConfig {
         /// URL of the collector's gRPC endpoint, such as `http://127.0.0.1:4317`; empty: calls are
-        /// not traced.
+        /// not traced. The exporter has no TLS: run a collector beside the broker.
         pub endpoint: String = String::new();
         /// Percentage of calls that are traced, among those that are not part of a caller's trace.
         /// Tracing each call costs some microseconds.

@@ -168,6 +168,7 @@ key_types! {
     bool => Kind::Switch;
     String => Kind::Text;
     PathBuf => Kind::Text;
+    super::Balancing => Kind::Choice(&["auto", "on", "off"]);
     super::LogFormat => Kind::Choice(&["text", "json"]);
 }
 

@@ -129,6 +129,9 @@ settings! {
         /// wait. Bounds how long a start takes.
         pub checkpoint_interval_bytes: u64 =
             highwater_storage::Config::default().checkpoint_interval_bytes, in 4096..=1 << 40;
+        /// Whether a checkpoint writes only the logs that differ from an earlier one. It pays with
+        /// thousands of replicas on a broker, and raises the data directory to format 3.
+        pub differential_checkpoints: bool = false;
         /// Free bytes of the disk below which produce is refused. Reads, trims and deletes still
         /// work, so space can be freed. Files kept for reuse count as free. At least a quarter of
         /// the reserve or of a journal file, whichever is less, stays free for checkpoints.

@@ -1,192 +1,216 @@
-//! Plans the moves that spread replicas over racks, and then replicas and preferred leaders evenly
-//! over brokers. Pure.
+//! Plans the moves that replace dead brokers, spread replicas over racks and disks, and spread
+//! replicas and preferred leaders evenly over brokers. Pure.
 //!
 //! Replicas always leave the broker that has the most for the one that has the fewest and fits, so
-//! few of them move. No step puts more of a partition into one rack. Coordinators are spread among
-//! themselves, because they would be lost in the count of all partitions.
+//! few of them move. Coordinators are spread among themselves, because they would be lost in the
+//! count of all partitions.
 
+mod balancer;
+mod disks;
+mod planner;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use highwater_proto::BrokerId;
+pub use balancer::Balancer;
+pub use disks::Disks;
+use disks::Usage;
+use highwater_proto::{BrokerId, PartitionIndex};
+use planner::{Load, Placed, Planner, count};
 
-use crate::command::PartitionMove;
+use crate::command::{Command, MoveReplicas, PartitionMove};
 use crate::image::{BrokerState, ClusterImage, Topic};
-use crate::racks::Racks;
+use crate::machine::MOVES_UNDER_WAY;
 
-/// A partition while it is planned.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Placed {
-    /// The preferred leader first.
-    brokers: Vec<BrokerId>,
-    /// It counts towards the load of its brokers, and stays.
-    is_fixed: bool,
+/// Counts are nearly even if a plan changes none by more than one in so many.
+const TOLERANCE: usize = 20;
+
+/// The brokers that do not answer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Absence {
+    /// All of them.
+    pub down: BTreeSet<BrokerId>,
+    /// Those that are not expected back, so that their replicas are to be replaced.
+    pub dead: BTreeSet<BrokerId>,
 }
 
-/// What is spread over brokers.
-#[derive(Clone, Copy)]
-enum Load {
-    Replicas,
-    Leaders,
+/// Why a plan would have to be undone or made again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    /// A broker is about to leave.
+    #[error("broker {0} is being decommissioned: wait until it is gone")]
+    Draining(BrokerId),
+    /// A broker may come back.
+    #[error("broker {0} is down: start it or decommission it first")]
+    Down(BrokerId),
 }
 
-impl Load {
-    fn of(self, partition: &Placed) -> &[BrokerId] {
-        match self {
-            Self::Replicas => &partition.brokers,
-            Self::Leaders => &partition.brokers[..partition.brokers.len().min(1)],
-        }
+/// What a plan mends, the most urgent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    /// Replicas are on a dead broker. Such a plan does nothing else.
+    DeadBroker,
+    /// Replicas of a partition share a rack without need.
+    Racks,
+    /// A disk is beyond its limit.
+    Disk,
+    /// The counts of replicas or preferred leaders are uneven.
+    Counts,
+}
+
+/// The moves that balance a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct BalancePlan {
+    /// Those that copy records come first.
+    pub moves: Vec<PartitionMove>,
+    /// `None` if the cluster is balanced, or nearly so.
+    pub cause: Option<Cause>,
+}
+
+impl BalancePlan {
+    /// The command that begins as many moves as may be under way, and the number of the others.
+    pub fn begin(mut self, image: &ClusterImage) -> (Command, usize) {
+        let room = MOVES_UNDER_WAY.saturating_sub(image.reassigned().len());
+        let postponed = self.moves.len().saturating_sub(room);
+        self.moves.truncate(room);
+        let command = Command::MoveReplicas(MoveReplicas {
+            moves: self.moves,
+            allow_resize: false,
+            validate_only: false,
+        });
+        (command, postponed)
     }
+}
+
+/// Partitions that are spread among themselves.
+struct Pool<'a> {
+    names: Vec<(&'a Topic, PartitionIndex)>,
+    before: Vec<Placed>,
+    after: Vec<Placed>,
 }
 
 impl ClusterImage {
-    /// The moves that balance the cluster; none if it is balanced. Those that copy records come
-    /// first. Partitions that are being changed count where they will be.
-    pub fn balancing_moves(&self) -> Vec<PartitionMove> {
+    /// What keeps the cluster from being balanced now. Dead brokers are replaced nevertheless.
+    pub fn obstacle_to_balancing(&self, absence: &Absence) -> Option<Obstacle> {
+        let draining = self.draining().first().copied().map(Obstacle::Draining);
+        let mut expected = absence.down.difference(&absence.dead).copied();
+        draining.or_else(|| expected.next().map(Obstacle::Down))
+    }
+
+    /// Plans the moves that balance the cluster. Partitions that are being changed count where they
+    /// will be. It visits every partition.
+    pub fn plan_balance(&self, absence: &Absence, disks: &Disks) -> BalancePlan {
         let active = self.brokers().filter(|it| it.state == BrokerState::Active);
-        let brokers = active.map(|broker| broker.id).collect();
-        let (coordinators, others): (Vec<_>, Vec<_>) = (self.topics())
-            .map(AsRef::as_ref)
-            .partition(|topic| topic.is_internal());
-        let racks = self.racks();
-        let mut moves = plan_topics(&coordinators, &brokers, &racks);
-        moves.extend(plan_topics(&others, &brokers, &racks));
-        moves.sort_by_key(|(copies, _)| !copies);
-        moves.into_iter().map(|(_, planned)| planned).collect()
-    }
-}
-
-/// Each move, and whether it copies records.
-fn plan_topics(
-    topics: &[&Topic],
-    brokers: &BTreeSet<BrokerId>,
-    racks: &Racks,
-) -> Vec<(bool, PartitionMove)> {
-    let mut partitions = Vec::new();
-    for topic in topics {
-        partitions.extend(topic.numbered().map(|(index, it)| (*topic, index, it)));
-    }
-    // Moves take from the front. In this order each topic gives in proportion to its size.
-    partitions.sort_by_cached_key(|(topic, index, _)| {
-        ((2 * u64::from(index.0) + 1) << 20) / topic.partitions.len() as u64
-    });
-    let placed = partitions.iter().map(|(topic, _, partition)| {
-        let on = Vec::from_iter(partition.coming().iter().map(|replica| replica.broker));
-        let is_whole = partition.lost.is_empty()
-            && on.len() == topic.replication_factor as usize
-            && on.iter().all(|id| brokers.contains(id));
-        Placed {
-            is_fixed: partition.is_changing() || !is_whole,
-            brokers: on,
-        }
-    });
-    let before = Vec::from_iter(placed);
-    let after = plan(before.clone(), brokers, racks);
-    let all = partitions.into_iter().zip(before.into_iter().zip(after));
-    let changed = all.filter(|(_, (before, after))| before != after);
-    let moves = changed.map(|((topic, partition, _), (before, after))| {
-        let copies = after.brokers.iter().any(|id| !before.brokers.contains(id));
-        let planned = PartitionMove {
-            topic: topic.name.clone(),
-            topic_id: Some(topic.id),
-            partition,
-            brokers: after.brokers,
+        let active = BTreeSet::from_iter(active.map(|broker| broker.id));
+        let mut planner = Planner {
+            brokers: &active - &absence.down,
+            racks: self.racks(),
+            usage: Usage::within(disks.limits.clone()),
         };
-        (copies, planned)
-    });
-    moves.collect()
-}
-
-fn plan(mut partitions: Vec<Placed>, brokers: &BTreeSet<BrokerId>, racks: &Racks) -> Vec<Placed> {
-    let mut loads = count(&partitions, brokers, Load::Replicas);
-    for partition in partitions.iter_mut().filter(|it| !it.is_fixed) {
-        while spread_once(&mut partition.brokers, &mut loads, racks) {}
-    }
-    let replace = |on: &mut [BrokerId], from, to| {
-        let fits = on.contains(&from) && !on.contains(&to) && crowding(racks, on, from, to).is_le();
-        let place = on.iter_mut().find(|id| fits && **id == from);
-        place.map(|place| *place = to).is_some()
-    };
-    while level(&mut partitions, brokers, Load::Replicas, replace) {}
-    let prefer = |on: &mut [BrokerId], from, to| {
-        let rank = on.iter().position(|id| *id == to).filter(|_| on[0] == from);
-        rank.map(|rank| on[..=rank].rotate_right(1)).is_some()
-    };
-    while level(&mut partitions, brokers, Load::Leaders, prefer) {}
-    partitions
-}
-
-type Loads = BTreeMap<BrokerId, usize>;
-
-fn count(partitions: &[Placed], brokers: &BTreeSet<BrokerId>, load: Load) -> Loads {
-    let mut loads = Loads::from_iter(brokers.iter().map(|id| (*id, 0)));
-    for id in partitions.iter().flat_map(|partition| load.of(partition)) {
-        loads.entry(*id).and_modify(|count| *count += 1);
-    }
-    loads
-}
-
-fn shift(loads: &mut Loads, from: BrokerId, to: BrokerId) {
-    loads.entry(from).and_modify(|count| *count -= 1);
-    loads.entry(to).and_modify(|count| *count += 1);
-}
-
-/// Compares how many other replicas share a rack with one on `to`, and with the one on `from` that
-/// it replaces.
-fn crowding(racks: &Racks, on: &[BrokerId], from: BrokerId, to: BrokerId) -> std::cmp::Ordering {
-    let then = racks.neighbours(to, on) - racks.neighbours(to, &[from]);
-    then.cmp(&racks.neighbours(from, on))
-}
-
-/// Moves one replica of a partition from its fullest rack to its emptiest, if that is better.
-fn spread_once(on: &mut [BrokerId], loads: &mut Loads, racks: &Racks) -> bool {
-    let weight = |id: BrokerId| (racks.neighbours(id, on), loads[&id]);
-    let ranks = (0..on.len()).filter(|rank| racks.neighbours(on[*rank], on) > 0);
-    let Some(rank) = ranks.max_by_key(|rank| weight(on[*rank])) else {
-        return false;
-    };
-    let others = loads.keys().copied().filter(|id| !on.contains(id));
-    let better = others.filter(|to| crowding(racks, on, on[rank], *to).is_lt());
-    let Some(to) = better.min_by_key(|id| weight(*id)) else {
-        return false;
-    };
-    shift(loads, on[rank], to);
-    on[rank] = to;
-    true
-}
-
-/// Hands load from brokers to those with at least two less, where `hand_over` can. It tries each
-/// partition once for each pair of brokers, and returns whether anything has changed.
-fn level(
-    partitions: &mut [Placed],
-    brokers: &BTreeSet<BrokerId>,
-    load: Load,
-    hand_over: impl Fn(&mut [BrokerId], BrokerId, BrokerId) -> bool,
-) -> bool {
-    let mut loads = count(partitions, brokers, load);
-    let mut held = BTreeMap::<BrokerId, Vec<usize>>::new();
-    for (number, partition) in partitions.iter().enumerate().filter(|(_, it)| !it.is_fixed) {
-        for id in load.of(partition) {
-            held.entry(*id).or_default().push(number);
-        }
-    }
-    let mut untried = BTreeMap::new();
-    let mut has_changed = false;
-    while let Some((&from, numbers)) = held.iter().max_by_key(|(id, _)| loads[id]) {
-        let lighter = brokers.iter().filter(|to| loads[to] + 2 <= loads[&from]);
-        let mut lighter = Vec::from_iter(lighter.copied());
-        lighter.sort_by_key(|to| loads[to]);
-        let taker = lighter.into_iter().find(|to| {
-            let places = untried.entry((from, *to)).or_insert(0..numbers.len());
-            places.any(|place| hand_over(&mut partitions[numbers[place]].brokers, from, *to))
+        let dead = &absence.dead - &self.draining();
+        let (coordinators, others) = self.topics().partition(|topic| topic.is_internal());
+        let mut pools = [coordinators, others].map(|topics: Vec<_>| {
+            let topics = Vec::from_iter(topics.into_iter().map(AsRef::as_ref));
+            Pool::of(&topics, &mut planner, &dead, disks)
         });
-        match taker {
-            Some(to) => shift(&mut loads, from, to),
-            None => drop(held.remove(&from)),
+        for pool in pools.iter_mut().filter(|_| !dead.is_empty()) {
+            planner.replace_dead(&mut pool.after);
         }
-        has_changed |= taker.is_some();
+        let mut cause = Some(Cause::DeadBroker);
+        if pools.iter().all(|pool| pool.before == pool.after) {
+            if self.obstacle_to_balancing(absence).is_some() {
+                return BalancePlan::default();
+            }
+            let causes = pools.iter_mut().map(|pool| pool.balance(&mut planner));
+            cause = causes.flatten().min();
+        }
+        let mut moves = Vec::from_iter(pools.into_iter().flat_map(Pool::into_moves));
+        moves.sort_by_key(|(copies, _)| !copies);
+        BalancePlan {
+            moves: moves.into_iter().map(|(_, planned)| planned).collect(),
+            cause,
+        }
     }
-    has_changed
+}
+
+impl<'a> Pool<'a> {
+    /// Adds the bytes of these topics to the planner's.
+    fn of(
+        topics: &[&'a Topic],
+        planner: &mut Planner,
+        dead: &BTreeSet<BrokerId>,
+        disks: &Disks,
+    ) -> Self {
+        let mut partitions = Vec::new();
+        for topic in topics {
+            partitions.extend(topic.numbered().map(|(index, it)| (*topic, index, it)));
+        }
+        // Moves take from the front. In this order each topic gives in proportion to its size.
+        partitions.sort_by_cached_key(|(topic, index, _)| {
+            ((2 * u64::from(index.0) + 1) << 20) / topic.partitions.len() as u64
+        });
+        let (mut names, mut before) = (Vec::new(), Vec::new());
+        for (topic, index, partition) in partitions {
+            let on = Vec::from_iter(partition.coming().iter().map(|replica| replica.broker));
+            let among =
+                |brokers: &BTreeSet<BrokerId>| on.iter().filter(|id| brokers.contains(id)).count();
+            let live = among(&planner.brokers);
+            // Without a majority it has no leader that could move it.
+            let is_movable = !partition.is_changing()
+                && partition.lost.is_empty()
+                && on.len() == topic.replication_factor as usize
+                && live + among(dead) == on.len()
+                && 2 * live > on.len();
+            let bytes = disks.size_of(partition.group);
+            on.iter().for_each(|id| planner.usage.add(*id, bytes));
+            names.push((topic, index));
+            before.push(Placed {
+                brokers: on,
+                bytes,
+                is_fixed: !is_movable,
+            });
+        }
+        Self {
+            names,
+            after: before.clone(),
+            before,
+        }
+    }
+
+    fn balance(&mut self, planner: &mut Planner) -> Option<Cause> {
+        for partition in &mut self.after {
+            let mut on = partition.brokers.iter();
+            partition.is_fixed |= on.any(|id| !planner.brokers.contains(id));
+        }
+        let (for_racks, for_disks) = planner.balance(&mut self.after);
+        let is_uneven = [Load::Replicas, Load::Leaders].into_iter().any(|load| {
+            let [before, after] = [&self.before, &self.after];
+            let [before, after] = [before, after].map(|it| count(it, &planner.brokers, load));
+            (after.iter()).any(|(id, then)| then.abs_diff(before[id]) * TOLERANCE > *then)
+        });
+        let causes = [
+            for_racks.then_some(Cause::Racks),
+            for_disks.then_some(Cause::Disk),
+            is_uneven.then_some(Cause::Counts),
+        ];
+        causes.into_iter().flatten().next()
+    }
+
+    /// Each move, and whether it copies records.
+    fn into_moves(self) -> impl Iterator<Item = (bool, PartitionMove)> {
+        let placed = self.before.into_iter().zip(self.after);
+        let all = self.names.into_iter().zip(placed);
+        let changed = all.filter(|(_, (before, after))| before.brokers != after.brokers);
+        changed.map(|((topic, partition), (before, after))| {
+            let copies = after.brokers.iter().any(|id| !before.brokers.contains(id));
+            let planned = PartitionMove {
+                topic: topic.name.clone(),
+                topic_id: Some(topic.id),
+                partition,
+                brokers: after.brokers,
+            };
+            (copies, planned)
+        })
+    }
 }

@@ -150,6 +150,9 @@ pub enum Command {
     ContinueMoves {
         /// As [`CreateTopic::avoid`].
         avoid: BTreeSet<BrokerId>,
+        /// Those of them that have been down for so long that they get nothing. Moves to them are
+        /// undone. Callers leave this empty.
+        dead: BTreeSet<BrokerId>,
     },
     /// Remove a broker that is being decommissioned and holds nothing any more.
     RemoveBroker {

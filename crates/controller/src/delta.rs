@@ -31,19 +31,14 @@ impl Delta {
                 != (old.cluster_id(), old.feature_level()),
             ..Self::default()
         };
-        if new.shares_topics(old) {
-            return delta;
-        }
-        for topic in new.topics() {
-            let before = old.topic(topic.id);
+        for (topic, before) in new.topics.unshared(&old.topics) {
             if before.is_none_or(|before| !Arc::ptr_eq(before, topic) && before != topic) {
                 delta.changed.push(Arc::clone(topic));
             }
         }
-        let missing = |topic: &&Arc<Topic>| new.topic(topic.id).is_none();
-        delta
-            .gone
-            .extend(old.topics().filter(missing).map(|topic| topic.id));
+        let gone = old.topics.unshared(&new.topics);
+        let gone = gone.filter(|(_, now)| now.is_none());
+        delta.gone.extend(gone.map(|(topic, _)| topic.id));
         delta
     }
 

@@ -21,7 +21,7 @@ use super::partition::{Partition, Recovery, ReplicaAssignment};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Event {
     /// The cluster exists from now on.
-    ClusterFounded { cluster_id: Uuid },
+    ClusterFounded { cluster_id: Uuid, balances: bool },
     /// What every broker must understand.
     FeatureLevelSet { level: u32 },
     /// A new or changed broker.
@@ -154,7 +154,7 @@ pub(super) fn decode(data: &[u8]) -> Result<Vec<Event>, String> {
 
 variants! {
     Event as WireEvent {
-        ClusterFounded { cluster_id: cluster_id } as ClusterFounded;
+        ClusterFounded { cluster_id: cluster_id, balances: balances } as ClusterFounded;
         FeatureLevelSet { level: feature_level } as FeatureLevelSet;
         BrokerRegistered(broker);
         TopicCreated(topic);
@@ -251,6 +251,7 @@ mod tests {
         vec![
             Event::ClusterFounded {
                 cluster_id: Uuid::from_u128(1),
+                balances: false,
             },
             Event::FeatureLevelSet { level: 1 },
             Event::BrokerRegistered(Broker {

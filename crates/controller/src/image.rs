@@ -1,13 +1,15 @@
 //! The cluster as one immutable value.
 //!
 //! A new image is a cheap clone of the old one with events applied. Maps and topics are copied only
-//! when they change while an older image still holds them.
+//! when they change while an older image still holds them, so a change costs in proportion to its
+//! topic, not to the cluster.
 
 mod broker;
 mod events;
 mod moves;
 mod new_cluster_id;
 mod recovery;
+mod tally;
 mod topic;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,9 +25,11 @@ use uuid::Uuid;
 use super::feature::Feature;
 use super::name::folded;
 use super::partition::{Partition, RemovedReplica, ReplicaAssignment};
+use super::shared_map::SharedMap;
 
 pub use broker::{Broker, BrokerState, Listener, Start};
 pub(super) use moves::is_to_begin_anew;
+use tally::Tally;
 pub use topic::{DeletedTopic, Topic};
 
 /// The controller's group.
@@ -44,13 +48,6 @@ pub(super) struct NextIds {
     pub(super) producer: ProducerId,
 }
 
-/// Live topics. Both maps hold the same topics; no two share a folded name.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Topics {
-    by_folded_name: BTreeMap<String, Arc<Topic>>,
-    by_id: BTreeMap<TopicId, Arc<Topic>>,
-}
-
 /// The cluster at one index of the controller's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterImage {
@@ -58,9 +55,12 @@ pub struct ClusterImage {
     pub(super) cluster_id: Option<Uuid>,
     pub(super) feature_level: u32,
     pub(super) next: NextIds,
-    partition_count: usize,
+    pub(super) was_founded_balancing: bool,
+    pub(super) tally: Arc<Tally>,
     brokers: Arc<BTreeMap<BrokerId, Arc<Broker>>>,
-    topics: Arc<Topics>,
+    pub(super) topics: SharedMap<TopicId, Arc<Topic>>,
+    /// The same topics by their folded names, which no two of them share.
+    names: SharedMap<String, TopicId>,
     deleted: Arc<BTreeMap<TopicId, Arc<DeletedTopic>>>,
     removed: Arc<BTreeMap<ReplicaId, RemovedReplica>>,
     reassigned: Arc<BTreeSet<(TopicId, PartitionIndex)>>,
@@ -83,9 +83,11 @@ impl Default for ClusterImage {
                 replica: ReplicaId(FOUNDING_REPLICA.0 + 1),
                 producer: ProducerId(0),
             },
-            partition_count: 0,
+            was_founded_balancing: false,
+            tally: Arc::default(),
             brokers: Arc::default(),
-            topics: Arc::default(),
+            topics: SharedMap::default(),
+            names: SharedMap::default(),
             deleted: Arc::default(),
             removed: Arc::default(),
             reassigned: Arc::default(),
@@ -103,6 +105,11 @@ impl ClusterImage {
     /// level; equal versions are equal metadata.
     pub fn version(&self) -> u64 {
         self.metadata_version.0
+    }
+
+    /// Its bytes in a snapshot; equal images give equal bytes.
+    pub fn snapshot(&self) -> bytes::Bytes {
+        super::snapshot::encode(self)
     }
 
     /// The cluster; `None` before it is founded.
@@ -147,6 +154,12 @@ impl ClusterImage {
         self.maintenance.contains(&broker)
     }
 
+    /// Whether a version that balances by itself founded the cluster. Older versions drop this from
+    /// their snapshots.
+    pub fn was_founded_balancing(&self) -> bool {
+        self.was_founded_balancing
+    }
+
     /// The brokers, by id.
     pub fn brokers(&self) -> impl ExactSizeIterator<Item = &Arc<Broker>> {
         self.brokers.values()
@@ -166,13 +179,13 @@ impl ClusterImage {
     }
 
     /// The topics by id, including internal ones.
-    pub fn topics(&self) -> impl ExactSizeIterator<Item = &Arc<Topic>> {
-        self.topics.by_id.values()
+    pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.topics.values()
     }
 
     /// The topic of this id.
     pub fn topic(&self, id: TopicId) -> Option<&Arc<Topic>> {
-        self.topics.by_id.get(&id)
+        self.topics.get(&id)
     }
 
     /// The topic with exactly this name, unless it is internal.
@@ -189,7 +202,7 @@ impl ClusterImage {
 
     /// The topic of this name or of one that differs in `.` and `_` only.
     pub(super) fn topic_colliding(&self, name: &str) -> Option<&Arc<Topic>> {
-        self.topics.by_folded_name.get(&folded(name))
+        self.topic(*self.names.get(&folded(name))?)
     }
 
     /// Deleted topics of which some broker may still hold records, by id.
@@ -204,12 +217,7 @@ impl ClusterImage {
 
     /// Partitions of all live topics.
     pub fn partition_count(&self) -> usize {
-        self.partition_count
-    }
-
-    /// Whether both images share their topics, without comparing contents.
-    pub(super) fn shares_topics(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.topics, &other.topics)
+        self.tally.partitions
     }
 
     /// Whether both images share their brokers, without comparing contents.
@@ -217,16 +225,21 @@ impl ClusterImage {
         Arc::ptr_eq(&self.brokers, &other.brokers)
     }
 
+    /// `change` must leave alone what the tally counts.
     fn change_topic(&mut self, id: TopicId, change: impl FnOnce(&mut Topic)) -> Result<(), String> {
-        let topics = Arc::make_mut(&mut self.topics);
-        let mut topic = topics.by_id.remove(&id).ok_or_else(|| no_topic(id))?;
-        topics.by_folded_name.remove(&folded(&topic.name));
-        // Both maps have released the topic, so it is copied only if an older image holds it.
-        change(Arc::make_mut(&mut topic));
-        topics
-            .by_folded_name
-            .insert(folded(&topic.name), Arc::clone(&topic));
-        topics.by_id.insert(id, topic);
+        let topic = self.topics.get_mut(&id).ok_or_else(|| no_topic(id))?;
+        change(Arc::make_mut(topic));
+        Ok(())
+    }
+
+    fn insert_topic(&mut self, topic: &Arc<Topic>) -> Result<(), String> {
+        if let Some(other) = self.names.insert(folded(&topic.name), topic.id) {
+            return Err(format!("topic {} collides with {other}", topic.id));
+        }
+        if self.topics.insert(topic.id, Arc::clone(topic)).is_some() {
+            return Err(format!("topic {} appears twice", topic.id));
+        }
+        Arc::make_mut(&mut self.tally).add(&topic.partitions);
         Ok(())
     }
 
@@ -255,22 +268,8 @@ impl ClusterImage {
 
     /// The image with these parts: how a snapshot is read.
     pub(super) fn from_parts(parts: Parts) -> Result<Self, String> {
-        let mut topics = Topics::default();
-        let mut partition_count = 0;
-        for topic in parts.topics {
-            partition_count += topic.partitions.len();
-            let name = folded(&topic.name);
-            if topics
-                .by_folded_name
-                .insert(name, Arc::clone(&topic))
-                .is_some()
-                || topics.by_id.insert(topic.id, Arc::clone(&topic)).is_some()
-            {
-                return Err(format!("topic {} appears twice", topic.id));
-            }
-        }
         let mut reassigned = BTreeSet::new();
-        for topic in topics.by_id.values() {
+        for topic in &parts.topics {
             let moving = topic.numbered().filter(|(_, at)| at.reassignment.is_some());
             reassigned.extend(moving.map(|(index, _)| (topic.id, index)));
         }
@@ -286,14 +285,13 @@ impl ClusterImage {
                 return Err(format!("broker {} appears twice", twice.id));
             }
         }
-        Ok(Self {
+        let mut image = Self {
             metadata_version: parts.metadata_version,
             cluster_id: parts.cluster_id,
             feature_level: parts.feature_level,
             next: parts.next,
-            partition_count,
+            was_founded_balancing: parts.was_founded_balancing,
             brokers: Arc::new(brokers),
-            topics: Arc::new(topics),
             deleted: Arc::new(parts.deleted.into_iter().map(by_id).collect()),
             removed: Arc::new(parts.removed),
             reassigned: Arc::new(reassigned),
@@ -302,7 +300,12 @@ impl ClusterImage {
             policy_index: parts.policy_index,
             cluster_config: Arc::new(parts.cluster_config),
             maintenance: Arc::new(parts.maintenance),
-        })
+            ..Self::default()
+        };
+        for topic in &parts.topics {
+            image.insert_topic(topic)?;
+        }
+        Ok(image)
     }
 }
 
@@ -312,6 +315,7 @@ pub(super) struct Parts {
     pub(super) cluster_id: Option<Uuid>,
     pub(super) feature_level: u32,
     pub(super) next: NextIds,
+    pub(super) was_founded_balancing: bool,
     pub(super) brokers: Vec<Broker>,
     pub(super) topics: Vec<Arc<Topic>>,
     pub(super) deleted: Vec<DeletedTopic>,

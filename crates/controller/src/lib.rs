@@ -21,16 +21,22 @@ mod feature;
 mod image;
 mod logs;
 mod machine;
+pub mod membership;
 mod name;
 mod partition;
 mod placement;
 mod racks;
+pub mod reassignment;
 pub mod reconcile;
 mod registrations;
 mod replica;
+mod shared_map;
 mod snapshot;
+#[cfg(test)]
+mod testing;
 pub mod wire;
 
+pub use balance::{Absence, BalancePlan, Balancer, Cause, Disks, Obstacle};
 pub use command::{
     AddPartitions, AlterTopic, CancelMoves, Command, CreateTopic, Decommission, DeleteTopic,
     MembersReport, MoveReplicas, PartitionMove, PlannedMove, RecoverPartition, RecoveryReport,
@@ -54,4 +60,5 @@ pub use partition::{Partition, Reassignment, Recovery, RemovedReplica, ReplicaAs
 pub use racks::Racks;
 pub use registrations::Registrations;
 pub use replica::{ClusterView, ControllerReplica};
+pub use shared_map::{Key, SharedMap};
 pub use snapshot::BadSnapshot;

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_consensus::machine::{CommittedEntry, Decision, EntryKind, InvalidEntry, NewEntry};
 use highwater_proto::{BrokerId, TopicId};
-use highwater_storage::RaftIndex;
+use highwater_storage::{LazySnapshot, RaftIndex};
 use highwater_topic::TopicConfig;
 use uuid::Uuid;
 
@@ -132,7 +132,7 @@ impl ControllerMachine {
                 avoid,
                 validate_only,
             } => self.allow_replacement(broker, &avoid, validate_only),
-            Command::ContinueMoves { avoid } => Ok(self.continue_moves(&avoid)),
+            Command::ContinueMoves { avoid, dead } => Ok(self.continue_moves(&avoid, &dead)),
             Command::AlterPolicy {
                 change,
                 by,
@@ -164,7 +164,10 @@ impl ControllerMachine {
         let view = self.view();
         let mut events = Vec::new();
         match view.cluster_id() {
-            None => events.push(Event::ClusterFounded { cluster_id }),
+            None => events.push(Event::ClusterFounded {
+                cluster_id,
+                balances: true,
+            }),
             Some(actual) if actual == cluster_id => {}
             Some(actual) => {
                 return Err(Error::OtherCluster {
@@ -323,7 +326,13 @@ impl ControllerMachine {
 
     /// See [`Machine::snapshot`](highwater_consensus::machine::Machine::snapshot).
     pub fn snapshot(&self) -> Bytes {
-        snapshot::encode(&self.applied)
+        self.applied.snapshot()
+    }
+
+    /// See [`Machine::lazy_snapshot`](highwater_consensus::machine::Machine::lazy_snapshot).
+    pub fn lazy_snapshot(&self) -> LazySnapshot {
+        let image = Arc::clone(&self.applied);
+        LazySnapshot::new(move || image.snapshot())
     }
 }
 

@@ -34,22 +34,13 @@ impl Placement {
         let place = |broker: &super::Broker| BrokerLoad {
             is_down: avoid.contains(&broker.id),
             rack: broker.rack.clone(),
-            ..BrokerLoad::default()
+            replicas: image.tally.of(broker.id).coming,
+            preferred_leaders: image.tally.of(broker.id).preferred_leaders,
         };
-        let mut places: BTreeMap<_, _> = image
-            .brokers()
-            .filter(|broker| broker.state == BrokerState::Active)
-            .map(|broker| (broker.id, place(broker)))
-            .collect();
-        for partition in image.topics().flat_map(|topic| &topic.partitions) {
-            for (rank, replica) in partition.coming().iter().enumerate() {
-                if let Some(place) = places.get_mut(&replica.broker) {
-                    place.replicas += 1;
-                    place.preferred_leaders += usize::from(rank == 0);
-                }
-            }
+        let active = image.brokers().filter(|it| it.state == BrokerState::Active);
+        Self {
+            places: active.map(|broker| (broker.id, place(broker))).collect(),
         }
-        Self { places }
     }
 
     /// From here on these brokers get nothing.

@@ -15,6 +15,7 @@ use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::{BrokerId, PartitionIndex, TopicId};
 use highwater_topic::TopicConfig;
 
+use super::delta::Delta;
 use super::image::{ClusterImage, DeletedTopic, Topic};
 use super::partition::Partition;
 
@@ -112,20 +113,78 @@ pub struct Plan {
     pub unknown: Vec<Location>,
 }
 
-/// Compares the image `new` with the local replicas. `old` is the image that was reconciled last,
-/// `None` at the start; it only says which configurations are in force already.
+/// The topics that a broker compares with its replicas.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// All of them.
+    All,
+    /// These, which may be deleted ones.
+    Only(BTreeSet<TopicId>),
+}
+
+impl Scope {
+    /// What is enough for a broker that has carried out the whole plan for `old`, and has no
+    /// replica that `old` does not know.
+    pub fn since(old: &ClusterImage, new: &ClusterImage, me: BrokerId) -> Self {
+        let delta = Delta::between(old, new);
+        let mut ids = BTreeSet::from_iter(delta.gone);
+        ids.extend(delta.changed.iter().map(|topic| topic.id));
+        let deleted = new.deleted_topics().filter(|it| it.waiting.contains(&me));
+        ids.extend(deleted.map(|deleted| deleted.topic.id));
+        let removed = new.removed_replicas().filter(|(_, it)| it.broker == me);
+        ids.extend(removed.map(|(_, removed)| removed.topic_id));
+        Self::Only(ids)
+    }
+
+    /// Its live topics.
+    pub fn topics<'a>(&self, image: &'a ClusterImage) -> Vec<&'a Arc<Topic>> {
+        match self {
+            Self::All => image.topics().collect(),
+            Self::Only(ids) => ids.iter().filter_map(|id| image.topic(*id)).collect(),
+        }
+    }
+
+    /// Its deleted topics.
+    pub fn deleted_topics<'a>(&self, image: &'a ClusterImage) -> Vec<&'a Arc<DeletedTopic>> {
+        match self {
+            Self::All => image.deleted_topics().collect(),
+            Self::Only(ids) => Vec::from_iter(ids.iter().filter_map(|id| image.deleted_topic(*id))),
+        }
+    }
+
+    /// Those of a broker's replicas that belong to its topics.
+    pub fn replicas<T>(&self, replicas: &BTreeMap<Location, T>) -> Vec<Location> {
+        let Self::Only(ids) = self else {
+            return replicas.keys().copied().collect();
+        };
+        let of_topic = |topic_id: &TopicId| {
+            let at = |partition, replica| Location {
+                topic_id: *topic_id,
+                partition: PartitionIndex(partition),
+                replica: ReplicaId(replica),
+            };
+            replicas.range(at(0, 0)..=at(u32::MAX, u64::MAX))
+        };
+        ids.iter().flat_map(of_topic).map(|(at, _)| *at).collect()
+    }
+}
+
+/// Compares the topics of `scope` in the image `new` with their local replicas. `old` is the image
+/// that was reconciled last, `None` at the start; it only says which configurations are in force
+/// already.
 pub fn reconcile(
     old: Option<&ClusterImage>,
     new: &ClusterImage,
+    scope: &Scope,
     me: BrokerId,
     present: &BTreeMap<Location, Presence>,
 ) -> Plan {
     let mut plan = Plan::default();
-    for deleted in new.deleted_topics() {
+    for deleted in scope.deleted_topics(new) {
         plan.delete(deleted, me, present);
     }
     plan.delete_removed(new, me, present);
-    for topic in new.topics() {
+    for topic in scope.topics(new) {
         plan.keep(old, topic, me, present);
     }
     for location in present.keys() {
@@ -145,8 +204,13 @@ pub fn reconcile(
 /// them as lost. Each ends no later than the replica that was kept, and is a spare copy until the
 /// partition has its replicas again.
 pub fn spare_replicas(old: &ClusterImage, new: &ClusterImage, me: BrokerId) -> Vec<Location> {
-    let spares = new.recovered().filter_map(|(topic, index, recovery)| {
-        let (before, now) = (old.partition(topic.id, index)?, topic.partition(index)?);
+    let changed = Delta::between(old, new).changed;
+    let partitions = changed.iter().flat_map(|topic| {
+        let numbered = topic.numbered();
+        numbered.map(move |(index, now)| (topic, index, now))
+    });
+    let spares = partitions.filter_map(|(topic, index, now)| {
+        let (recovery, before) = (now.recovery.as_ref()?, old.partition(topic.id, index)?);
         // More changes than the recovery and its report could hide an earlier recovery.
         let is_next = before.group != now.group && now.epoch <= before.epoch.saturating_add(2);
         let here = before.replicas.iter().find(|at| at.broker == me)?;
@@ -410,7 +474,13 @@ mod tests {
         new: &ClusterImage,
         present: &[(Location, Presence)],
     ) -> Vec<Action> {
-        let plan = reconcile(old, new, ME, &present.iter().copied().collect());
+        let plan = reconcile(
+            old,
+            new,
+            &Scope::All,
+            ME,
+            &present.iter().copied().collect(),
+        );
         assert_eq!(plan.unknown, []);
         plan.actions
     }
@@ -473,7 +543,13 @@ mod tests {
             ..here(1)
         };
         let present = |presence| BTreeMap::from([(given_up, presence)]);
-        let plan = reconcile(None, &image, OTHER, &present(Presence::Running));
+        let plan = reconcile(
+            None,
+            &image,
+            &Scope::All,
+            OTHER,
+            &present(Presence::Running),
+        );
         let detach = Action::Detach {
             location: given_up,
             group: GroupId(900),
@@ -492,7 +568,13 @@ mod tests {
         );
         assert_eq!(plan.actions.len(), 2);
         assert_eq!(plan.unknown, [given_up]);
-        let plan = reconcile(None, &image, OTHER, &present(Presence::Stopped));
+        let plan = reconcile(
+            None,
+            &image,
+            &Scope::All,
+            OTHER,
+            &present(Presence::Stopped),
+        );
         assert_eq!((plan.actions.len(), plan.unknown), (1, vec![given_up]));
     }
 
@@ -621,7 +703,7 @@ mod tests {
             .map(|location| (*location, Presence::Stopped))
             .collect();
         present.insert(here(1), Presence::Running);
-        let plan = reconcile(Some(&image), &image, ME, &present);
+        let plan = reconcile(Some(&image), &image, &Scope::All, ME, &present);
         assert_eq!(
             plan.actions,
             [Action::ReportDeletion {
@@ -733,7 +815,14 @@ mod tests {
     fn a_replica_that_came_for_nothing_is_deleted() {
         let mut image = image(&moving(&[(110, ME), (500, OTHER)]));
         let other = |image: &ClusterImage, present: &[(Location, Presence)]| {
-            reconcile(None, image, OTHER, &present.iter().copied().collect()).actions
+            reconcile(
+                None,
+                image,
+                &Scope::All,
+                OTHER,
+                &present.iter().copied().collect(),
+            )
+            .actions
         };
         // On the other broker the new one runs, beside its replica of partition 1.
         let present = [(at(111), Presence::Running)];
@@ -775,7 +864,7 @@ mod tests {
     #[test]
     fn an_empty_image_deletes_nothing() {
         let present = BTreeMap::from([(here(1), Presence::Running)]);
-        let plan = reconcile(None, &ClusterImage::default(), ME, &present);
+        let plan = reconcile(None, &ClusterImage::default(), &Scope::All, ME, &present);
         assert_eq!((plan.actions, plan.unknown), (vec![], vec![here(1)]));
     }
 }

@@ -10,7 +10,7 @@ use highwater_consensus::ReplicaId;
 use highwater_consensus::machine::{
     CommittedEntry, Decision, InvalidEntry, Machine, NewEntry, Role, Timestamp,
 };
-use highwater_storage::RaftIndex;
+use highwater_storage::{LazySnapshot, RaftIndex};
 use tokio::sync::watch;
 
 use super::command::{Command, Response};
@@ -166,6 +166,10 @@ impl Machine for ControllerReplica {
 
     fn snapshot(&self) -> Bytes {
         self.machine.snapshot()
+    }
+
+    fn lazy_snapshot(&self) -> LazySnapshot {
+        self.machine.lazy_snapshot()
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), String> {

@@ -54,6 +54,7 @@ pub(super) fn encode(image: &ClusterImage) -> Bytes {
             .filter(|broker| image.is_in_maintenance(broker.id))
             .map(|broker| broker.id.0)
             .collect(),
+        was_founded_balancing: image.was_founded_balancing,
         policy_index: image.policy_index().0,
         policy: Some(image.policy().snapshot())
             .filter(|all| !all.is_empty())
@@ -103,6 +104,7 @@ fn image_of(snapshot: &[u8]) -> Result<ClusterImage, String> {
         metadata_version: RaftIndex(snapshot.metadata_version),
         cluster_id,
         feature_level: snapshot.feature_level,
+        was_founded_balancing: snapshot.was_founded_balancing,
         next: NextIds {
             group: GroupId(snapshot.next_group_id),
             replica: ReplicaId(snapshot.next_replica_id),
@@ -187,6 +189,7 @@ mod tests {
             broker: BrokerId(2),
         };
         let parts = Parts {
+            was_founded_balancing: false,
             cluster_config: Default::default(),
             maintenance: Default::default(),
             metadata_version: RaftIndex(90),

@@ -135,7 +135,7 @@ variants! {
             validate_only: validate_only;
             without avoid
         } as AllowReplacementCommand;
-        ContinueMoves { ; without avoid } as ContinueMovesCommand;
+        ContinueMoves { ; without avoid, dead } as ContinueMovesCommand;
         RemoveBroker { broker: broker_id } as RemoveBrokerCommand;
         AlterPolicy { change: change, by: by, mask_key: mask_key } as AlterPolicyCommand;
         AlterClusterConfig { set: set, unset: unset } as ClusterConfigAltered;
@@ -441,6 +441,7 @@ mod tests {
                 validate_only: true,
             },
             Command::ContinueMoves {
+                dead: BTreeSet::new(),
                 avoid: BTreeSet::new(),
             },
             Command::RemoveBroker {

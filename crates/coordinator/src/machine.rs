@@ -60,7 +60,8 @@ impl Default for Limits {
         Self {
             max_groups: 100_000,
             max_members: 5_000,
-            max_bytes: highwater_consensus::Config::default().snapshot_bytes / 4 * 3,
+            // Older brokers take no snapshot above 32 MiB.
+            max_bytes: 24 << 20,
             initial_rebalance_delay_ms: 3_000,
             max_owners: 50_000,
             max_participants: 5_000,

@@ -81,6 +81,7 @@ fn cluster_description(cluster: ClusterDescription) -> v1::DescribeClusterRespon
         cluster_id: cluster_id(cluster.cluster_id),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         feature_level: cluster.feature_level,
+        balancing: cluster.is_balancing,
         brokers: cluster.brokers.into_iter().map(broker_metadata).collect(),
         controller_broker_id: cluster.controller.map(|broker| broker.0),
         topic_count: count(cluster.topic_count),

@@ -1,6 +1,6 @@
 //! Lock-free lookup of this broker's partitions by name or id, for request handlers.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 use highwater_consensus::{
     Acks, Answer, GroupId, RepairStep, ReplicaId, Reply, Request, ShardOperation, Shards,
 };
+use highwater_controller::SharedMap;
 use highwater_coordinator::CoordinatorView;
 use highwater_partition::{
     self as partition, Leaderships, PartitionLog, PartitionRole, PartitionShared, ProducerBudget,
@@ -177,8 +178,8 @@ pub struct Hosted {
 /// A snapshot of the local partitions.
 #[derive(Clone, Debug, Default)]
 pub struct HostedPartitions {
-    by_name: HashMap<String, TopicId>,
-    topics: HashMap<TopicId, HostedEntry>,
+    by_name: SharedMap<String, TopicId>,
+    topics: SharedMap<TopicId, Arc<HostedEntry>>,
     coordinators: HashMap<PartitionIndex, HostedCoordinator>,
     /// The reason for each lost local replica of a partition or coordinator.
     lost: HashMap<TopicIdPartition, String>,
@@ -238,15 +239,17 @@ impl Hosted {
     /// Replaces the snapshot. A topic that the new one lacks was deleted.
     pub fn store(&self, partitions: HostedPartitions) {
         let new = Arc::new(partitions);
-        lock(&self.led_records)
-            .retain(|id, count| new.topics.contains_key(id) || Arc::strong_count(count) > 1);
         let old = self.current.swap(Arc::clone(&new));
-        let deleted = old
-            .topics
-            .iter()
-            .filter(|(id, _)| !new.topics.contains_key(id));
-        for partition in deleted.flat_map(|(_, topic)| topic.partitions.values()) {
-            partition.shared.set_deleted();
+        let deleted = old.topics.unshared(&new.topics);
+        let deleted = Vec::from_iter(deleted.filter(|(_, now)| now.is_none()));
+        for (topic, _) in &deleted {
+            for partition in topic.partitions.values() {
+                partition.shared.set_deleted();
+            }
+        }
+        if !deleted.is_empty() {
+            lock(&self.led_records)
+                .retain(|id, count| new.topics.get(id).is_some() || Arc::strong_count(count) > 1);
         }
         self.leaderships.changed();
     }
@@ -261,23 +264,33 @@ impl Hosted {
 }
 
 impl HostedPartitions {
-    /// Adds a topic, or sets its partition count.
+    /// A copy without these topics.
+    #[must_use]
+    pub fn without(&self, topics: &BTreeSet<TopicId>) -> Self {
+        let mut rest = self.clone();
+        for entry in topics.iter().filter_map(|id| rest.topics.remove(id)) {
+            rest.by_name.remove(&entry.topic.name);
+        }
+        (rest.coordinators).retain(|_, it| !topics.contains(&it.partition.topic.id));
+        rest.lost.retain(|place, _| !topics.contains(&place.topic));
+        rest
+    }
+
+    /// Adds a topic, without partitions yet.
     pub fn set_topic(&mut self, topic: &Arc<HostedTopic>, partition_count: u32) {
         self.by_name.insert(topic.name.clone(), topic.id);
-        self.topics
-            .entry(topic.id)
-            .or_insert_with(|| HostedEntry {
-                topic: Arc::clone(topic),
-                partition_count,
-                partitions: HashMap::new(),
-            })
-            .partition_count = partition_count;
+        let entry = HostedEntry {
+            topic: Arc::clone(topic),
+            partition_count,
+            partitions: HashMap::new(),
+        };
+        self.topics.insert(topic.id, Arc::new(entry));
     }
 
     /// Adds a partition of a topic that was set.
     pub fn insert(&mut self, partition: Arc<HostedPartition>) {
         if let Some(entry) = self.topics.get_mut(&partition.topic.id) {
-            entry.partitions.insert(partition.index, partition);
+            (Arc::make_mut(entry).partitions).insert(partition.index, partition);
         }
     }
 
@@ -388,7 +401,7 @@ impl HostedPartitions {
         })
     }
 
-    fn find_topic(&self, name: &str, id: Option<TopicId>) -> Result<&HostedEntry, ApiError> {
+    fn find_topic(&self, name: &str, id: Option<TopicId>) -> Result<&Arc<HostedEntry>, ApiError> {
         match id {
             Some(id) => {
                 let entry = self.topics.get(&id).ok_or_else(|| unknown_topic_id(id))?;

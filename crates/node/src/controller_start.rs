@@ -26,7 +26,7 @@ use highwater_consensus::machine::Role;
 use highwater_consensus::{FoundLog, LogSource, Members, ReplicaId, ShardOperation, Shards};
 use highwater_controller::{
     CONTROLLER_GROUP, ClusterView, Command, ControllerLogs, ControllerReplica, DIRECTORY,
-    FIRST_FEATURE_LEVEL, FOUNDING_REPLICA, Limits, Registration,
+    FIRST_FEATURE_LEVEL, FOUNDING_REPLICA, Limits, Registration, membership,
 };
 use highwater_machines::GroupMachine;
 use highwater_net::health::{HealthFinding, Readiness};
@@ -38,7 +38,7 @@ use uuid::Uuid;
 use self::replacing::Replaced;
 use super::founding::{self, Course, Myself};
 use super::joining::Registered;
-use super::{Error, controller_membership, joining};
+use super::{Error, joining};
 
 /// The controller's log is rolled at this size; its snapshot replaces what is older.
 const SEGMENT_BYTES: u64 = 4 << 20;
@@ -152,7 +152,7 @@ impl ControllerStart<'_> {
     /// cluster that reports ready must survive the loss of any one broker.
     async fn await_voters(&self, replaced: &[Replaced]) -> Result<(), Error> {
         let seeds = self.config.cluster.seeds().len();
-        let wanted = controller_membership::voters(self.config.cluster.controller_voters, seeds);
+        let wanted = membership::voters(self.config.cluster.controller_voters, seeds);
         let deadline = Instant::now() + VOTERS_TIMEOUT;
         loop {
             let status = self.shards.status(CONTROLLER_GROUP).await?;

@@ -7,7 +7,7 @@
 #![expect(missing_docs, reason = "only the broker's own crates use it")]
 
 mod auth_comparison;
-mod balance;
+mod balancing;
 mod cleaner;
 mod controller_membership;
 mod controller_service;
@@ -19,6 +19,7 @@ mod error;
 mod founding;
 mod group_upkeep;
 mod joining;
+mod leadership;
 mod live_config;
 mod reassignment;
 mod reconciler;
@@ -30,8 +31,6 @@ mod stale_directory;
 mod start;
 mod strangers;
 mod tasks;
-#[cfg(test)]
-mod testing;
 mod timekeeping;
 mod transaction_cleanup;
 mod transaction_upkeep;
@@ -44,7 +43,7 @@ use engine::Engine;
 pub use error::Error;
 use futures::future::BoxFuture;
 use highwater_cluster::peer::Peers;
-use highwater_cluster::{ControllerClient, Coordination, TransactionSteps};
+use highwater_cluster::{ControllerClient, Coordination, DiskSurvey, TransactionSteps};
 use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
 use highwater_consensus::Shards;
@@ -77,6 +76,7 @@ pub struct Node {
     pub shards: Shards<GroupMachine>,
     pub peers: Peers,
     pub transaction_steps: TransactionSteps,
+    pub disks: DiskSurvey,
     /// Cancelled when the cluster has removed this broker.
     removed: CancellationToken,
     /// The address of the process that took this broker's place, once one has.

@@ -1,20 +1,6 @@
-//! Executes partition reassignments on the partition's leader.
+//! Executes partition reassignments on the partition's leader. [`steps`] decides what to do.
 //!
-//! A change has two steps: the new replicas join the group as learners and catch up; one joint
-//! change then makes them voters and removes the old ones. So the number of voters never falls
-//! below the smaller of the old and new counts. The next step is always derived from the image and
-//! the group's members, never from earlier steps: leaders may change, crash and come back at any
-//! point.
-//!
-//! Voters leave only while a replica that stays knows of no damage. That holds also if all are
-//! damaged, because those that leave may have what the others lack. A new replica is whole, so only
-//! a change that adds none waits: for a scrub of a replica that stays, and if that finds damage,
-//! for a repair, an accepted loss, or its cancellation.
-//!
-//! A change whose target is out of reach because replicas are lost is undone like a cancelled one.
-//! The controller then starts it again with new replicas.
-//!
-//! Three rules keep a stale leader from doing harm:
+//! Two rules keep a stale leader from doing harm:
 //!
 //! - It acts on an image that it asked the controller for after it came to lead, and in that term
 //!   only. So it knows of every decision that an earlier leader acted on, and one that came before
@@ -22,9 +8,6 @@
 //! - It reports the members only after a majority confirmed that it still leads, with an image that
 //!   it saw before that. So its report of a cancelled change stays true: the next leader has seen
 //!   the cancellation, or the loss.
-//! - It reports a change as made when every voter knows that the joint configuration is left.
-//!   Otherwise a voter that does not could only be elected with votes of replicas that are deleted.
-//!   A lost voter is not waited for: it never runs again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,15 +18,13 @@ use futures::stream::FuturesUnordered;
 use highwater_cluster::peer::Peers;
 use highwater_cluster::{ControllerClient, is_verified_whole};
 use highwater_consensus::machine::Role;
-use highwater_consensus::{
-    FollowerStatus, GroupId, MemberChange, Members, ReplicaId, ReplicaStatus, ShardOperation,
-    Shards,
-};
-use highwater_controller::{ClusterView, Command, MembersReport, Partition};
+use highwater_consensus::{GroupId, MemberChange, ReplicaStatus, ShardOperation, Shards};
+use highwater_controller::reassignment::{Next, Step, steps};
+use highwater_controller::{ClusterView, Command, MembersReport};
 use highwater_machines::{GroupMachine, Hosted, HostedPartition};
 use highwater_partition as partition;
 use highwater_proto::{BrokerId, PartitionIndex, TopicId};
-use highwater_storage::{RaftIndex, Term};
+use highwater_storage::Term;
 use tonic::Code;
 use tracing::{debug, info, warn};
 
@@ -51,142 +32,8 @@ use tracing::{debug, info, warn};
 const INTERVAL: Duration = Duration::from_millis(250);
 /// How long to wait for one membership change or report before checking the group again.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum lag behind the commit index for promoting a learner, so that it catches up quickly.
-const CLOSE_ENTRIES: u64 = 1_000;
 /// Maximum number of groups that take a step concurrently.
 const STEPS_AT_ONCE: usize = 32;
-
-/// The leader's view of a partition that is being reassigned.
-struct ReassignmentView<'a> {
-    partition: &'a Partition,
-    members: &'a Members,
-    /// The entry that made them members.
-    members_since: RaftIndex,
-    /// Whether a membership change may be in flight.
-    is_changing: bool,
-    followers: &'a [FollowerStatus],
-    commit: RaftIndex,
-    /// Whether another partition may begin to copy its records.
-    may_begin: bool,
-}
-
-/// What to do next about a partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Step {
-    /// A change is in flight, or a replica must come back or catch up.
-    Wait,
-    /// Change the members.
-    Change(Vec<MemberChange>),
-    /// Tell the controller what the members are.
-    Report,
-}
-
-fn decide(role: &ReassignmentView<'_>) -> Step {
-    let partition = role.partition;
-    let Some(moving) = &partition.reassignment else {
-        return Step::Wait;
-    };
-    if role.is_changing {
-        return Step::Wait;
-    }
-    let target: BTreeSet<_> = moving.target.iter().map(|replica| replica.id).collect();
-    if role.are(&target) {
-        return if role.all_know() {
-            Step::Report
-        } else {
-            Step::Wait
-        };
-    }
-    let members = role.members;
-    if moving.is_cancelled || partition.needs_new_target() {
-        let before = partition
-            .replicas
-            .iter()
-            .map(|replica| replica.id)
-            .collect();
-        return match members.learners.first().copied() {
-            Some(learner) => Step::Change(vec![MemberChange::Remove(learner)]),
-            None if role.are(&before) => Step::Report,
-            None => Step::Wait,
-        };
-    }
-    let new: Vec<_> = target
-        .iter()
-        .copied()
-        .filter(|id| !members.voters.contains(id))
-        .collect();
-    if let Some(stranger) = new.iter().find(|id| !members.learners.contains(id)) {
-        let may_join = role.may_begin || role.has_begun();
-        return if may_join {
-            Step::Change(vec![MemberChange::AddLearner(*stranger)])
-        } else {
-            Step::Wait
-        };
-    }
-    if !new.iter().all(|id| role.has_caught_up(*id)) || !role.has_majority_of(&target) {
-        return Step::Wait;
-    }
-    let leaving = members.voters.iter().chain(&members.learners);
-    let leaving = leaving.filter(|id| !target.contains(id));
-    let promoted = new.iter().map(|id| MemberChange::AddVoter(*id));
-    let removed = leaving.map(|id| MemberChange::Remove(*id));
-    Step::Change(promoted.chain(removed).collect())
-}
-
-impl ReassignmentView<'_> {
-    /// Whether the members are exactly these voters.
-    fn are(&self, voters: &BTreeSet<ReplicaId>) -> bool {
-        let now: BTreeSet<_> = self.members.voters.iter().copied().collect();
-        now == *voters && self.members.learners.is_empty() && self.members.outgoing.is_empty()
-    }
-
-    /// Whether a replica that is added has joined: its records are being copied.
-    fn has_begun(&self) -> bool {
-        let mut adding = self.partition.adding();
-        adding.any(|replica| self.members.learners.contains(&replica.id))
-    }
-
-    /// Whether every other voter that is not lost knows that these are the members.
-    fn all_know(&self) -> bool {
-        let lost = &self.partition.lost;
-        let mut voters = self.followers.iter().filter(|other| !other.is_learner);
-        voters.all(|voter| voter.committed >= self.members_since || lost.contains(&voter.replica))
-    }
-
-    /// Whether most of these members are in sync. Otherwise a change to them would stop the group,
-    /// and could be neither finished nor undone.
-    fn has_majority_of(&self, voters: &BTreeSet<ReplicaId>) -> bool {
-        let followers = self.followers.iter();
-        let behind = followers.filter(|other| voters.contains(&other.replica) && !other.is_in_sync);
-        2 * behind.count() < voters.len()
-    }
-
-    /// If `step` removes voters: the brokers of the replicas that stay and are in sync.
-    fn heirs(&self, step: &Step) -> Option<Vec<BrokerId>> {
-        let Step::Change(changes) = step else {
-            return None;
-        };
-        let mut voters = self.members.voters.iter();
-        let removes = voters.any(|id| changes.contains(&MemberChange::Remove(*id)));
-        let moving = self.partition.reassignment.as_ref().filter(|_| removes)?;
-        let is_behind = |id| {
-            let mut followers = self.followers.iter();
-            followers.any(|other| other.replica == id && !other.is_in_sync)
-        };
-        let staying = moving.target.iter().filter(|at| !is_behind(at.id));
-        Some(staying.map(|at| at.broker).collect())
-    }
-
-    /// Whether a learner may become a voter. One that was never heard counts as in sync at first.
-    fn has_caught_up(&self, replica: ReplicaId) -> bool {
-        let learner = self.followers.iter().find(|other| other.replica == replica);
-        learner.is_some_and(|learner| {
-            learner.matched > RaftIndex(0)
-                && learner.is_in_sync
-                && learner.matched.0.saturating_add(CLOSE_ENTRIES) >= self.commit.0
-        })
-    }
-}
 
 /// A partition that is led here and whose replicas are changed.
 #[derive(Clone, Copy, Debug)]
@@ -236,28 +83,22 @@ impl Reassigner {
                 return held.clone();
             }
         };
-        let mut begun = 0;
-        let mut role = Vec::new();
+        let mut moving = Vec::new();
         for led in led {
             let partition = image.partition(led.topic_id, led.partition);
             let partition = partition.filter(|at| at.reassignment.is_some());
             if let (Some(partition), Some(status)) = (partition, self.status(led).await) {
-                begun += usize::from(ReassignmentView::of(partition, &status, false).has_begun());
-                role.push((led, partition, status));
+                moving.push((led, partition, status));
             }
         }
+        let states = Vec::from_iter(moving.iter().map(|(_, at, status)| (*at, status)));
         let at_once = self.controller.config().cluster.moves_at_once;
-        let mut steps = Vec::new();
-        for (led, partition, status) in role {
-            let before = ReassignmentView::of(partition, &status, begun < at_once);
-            let step = decide(&before);
-            if matches!(&step, Step::Change(changes) if joins(changes)) && !before.has_begun() {
-                begun += 1;
-            }
-            let heirs = before.heirs(&step);
-            steps.push(self.clone().make_or_hold(led, partition.epoch, step, heirs));
+        let next = steps(&states, at_once, &self.controller.brokers_away());
+        let mut making = Vec::new();
+        for ((led, partition, _), next) in moving.iter().zip(next) {
+            making.push(self.clone().make_or_hold(*led, partition.epoch, next));
         }
-        let mut steps = futures::stream::iter(steps).buffer_unordered(STEPS_AT_ONCE);
+        let mut steps = futures::stream::iter(making).buffer_unordered(STEPS_AT_ONCE);
         let mut waiting = BTreeSet::new();
         while let Some(made) = steps.next().await {
             let Err(led) = made else { continue };
@@ -310,13 +151,8 @@ impl Reassigner {
     }
 
     /// Makes a step, unless it has `heirs` and none of them is whole.
-    async fn make_or_hold(
-        self,
-        led: Led,
-        epoch: u64,
-        step: Step,
-        heirs: Option<Vec<BrokerId>>,
-    ) -> Result<(), Led> {
+    async fn make_or_hold(self, led: Led, epoch: u64, next: Next) -> Result<(), Led> {
+        let Next { step, heirs } = next;
         if let Some(heirs) = heirs {
             let asked = tokio::time::timeout(STEP_TIMEOUT, self.is_any_whole(led, &heirs)).await;
             if asked != Ok(true) {
@@ -437,26 +273,3 @@ impl Reassigner {
         }
     }
 }
-
-/// Whether the changes add a replica.
-fn joins(changes: &[MemberChange]) -> bool {
-    let joins = |change: &MemberChange| matches!(change, MemberChange::AddLearner(_));
-    changes.iter().any(joins)
-}
-
-impl<'a> ReassignmentView<'a> {
-    fn of(partition: &'a Partition, status: &'a ReplicaStatus, may_begin: bool) -> Self {
-        Self {
-            partition,
-            members: &status.members,
-            members_since: status.members_since,
-            is_changing: status.is_changing,
-            followers: &status.followers,
-            commit: status.commit,
-            may_begin,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests;

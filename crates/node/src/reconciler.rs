@@ -5,6 +5,7 @@
 
 mod deleting;
 mod detaching;
+mod presence;
 mod publishing;
 mod unclean_recovery;
 
@@ -18,10 +19,9 @@ use highwater_cluster::ControllerClient;
 use highwater_cluster::peer::LeaderTable;
 use highwater_config::Config;
 use highwater_consensus::{
-    self as raft, BuildMachine, FoundLog, GroupId, LogSource, Members, ReplicaId, ShardOperation,
-    Shards,
+    self as raft, BuildMachine, FoundLog, GroupId, LogSource, Members, ShardOperation, Shards,
 };
-use highwater_controller::reconcile::{Action, Location, Presence, StartReplica, reconcile};
+use highwater_controller::reconcile::{Action, Location, Scope, StartReplica};
 use highwater_controller::{ClusterImage, ClusterView, Command};
 use highwater_coordinator::{self as coordinator, CoordinatorReplica, CoordinatorView};
 use highwater_machines::{GroupMachine, Hosted};
@@ -58,9 +58,9 @@ pub(super) struct Reconciler {
     me: BrokerId,
     limits: partition::Limits,
     coordinator_limits: coordinator::Limits,
-    running: HashMap<Location, Running>,
+    running: BTreeMap<Location, Running>,
     /// Replicas that were detached in favour of their replacements.
-    detached: HashMap<Location, Running>,
+    detached: BTreeMap<Location, Running>,
     /// Whole replicas that a recovery left out.
     spares: HashSet<Location>,
     /// The start errors of replicas whose logs are lost.
@@ -68,6 +68,9 @@ pub(super) struct Reconciler {
     done: watch::Sender<Arc<ClusterImage>>,
     /// The image that was reconciled last.
     last: Option<Arc<ClusterImage>>,
+    /// Whether the logs here are exactly those of that image. Only then is it enough to look at the
+    /// topics that have changed.
+    is_in_step: bool,
 }
 
 /// A replica that runs.
@@ -143,12 +146,13 @@ impl Reconciler {
             },
             parts,
             limits,
-            running: HashMap::new(),
-            detached: HashMap::new(),
+            running: BTreeMap::new(),
+            detached: BTreeMap::new(),
             spares: HashSet::new(),
             lost: HashMap::new(),
             done,
             last: None,
+            is_in_step: false,
         };
         (reconciler, reconciled)
     }
@@ -160,6 +164,7 @@ impl Reconciler {
         loop {
             let image = Arc::clone(&images.borrow_and_update());
             let is_done = self.follow(&image).await;
+            self.is_in_step &= is_done;
             if is_done {
                 self.last = Some(Arc::clone(&image));
                 retry = FIRST_RETRY;
@@ -181,12 +186,11 @@ impl Reconciler {
         if let Some(last) = &self.last {
             self.parts.leaders.note_deleted(last, image);
         }
-        let present = self.present(image);
-        let mut plan = reconcile(self.last.as_deref(), image, self.me, &present);
-        self.plan_spares(image, &mut plan);
-        self.parts
-            .health
-            .set_unknown_replicas(self.unknown(&plan.unknown, &present));
+        let scope = match &self.last {
+            Some(last) if self.is_in_step => Scope::since(last, image, self.me),
+            _ => Scope::All,
+        };
+        let actions = self.plan(image, &scope);
         let Work {
             deletions,
             detachments,
@@ -195,10 +199,10 @@ impl Reconciler {
             mut starts,
             reconfigurations,
             reports,
-        } = Work::of(plan.actions, self.me);
+        } = Work::of(actions, self.me);
         if !deletions.is_empty() || !detachments.is_empty() {
             // Hide them from readers first.
-            self.publish(image);
+            self.publish(image, &scope);
         }
         // A group's old replica must be gone before its new one starts.
         let mut is_done = self.delete_all(deletions).await;
@@ -230,71 +234,12 @@ impl Reconciler {
             }
         }
         is_done &= self.start_all(starts).await;
-        self.publish(image);
+        self.publish(image, &scope);
         is_done &= self.report_unclean_recovery(&begun).await;
         for (location, group, config) in reconfigurations {
             is_done &= succeeded(self.reconfigure(location, group, config).await);
         }
         is_done & self.report_deletions(reports).await
-    }
-
-    /// The state of each local replica whose location is known.
-    fn present(&self, image: &ClusterImage) -> BTreeMap<Location, Presence> {
-        let mut present: BTreeMap<_, _> = self
-            .running
-            .keys()
-            .map(|location| (*location, Presence::Running))
-            .collect();
-        let detached = self.detached.keys();
-        present.extend(detached.map(|location| (*location, Presence::Detached)));
-        let mut note = |topic_id, partition, replica: ReplicaId| {
-            if self.parts.recovered.contains_key(&LogId(replica.0)) {
-                let location = Location {
-                    topic_id,
-                    partition,
-                    replica,
-                };
-                present.insert(location, Presence::Stopped);
-            }
-        };
-        for (id, removed) in image.removed_replicas() {
-            if removed.broker == self.me {
-                note(removed.topic_id, removed.partition, id);
-            }
-        }
-        let deleted = image.deleted_topics().map(|deleted| &deleted.topic);
-        for topic in image.topics().chain(deleted) {
-            for (index, partition) in topic.numbered() {
-                for replica in partition.everybody() {
-                    if replica.broker == self.me {
-                        note(topic.id, index, replica.id);
-                    }
-                }
-            }
-        }
-        present
-    }
-
-    /// Names the local logs and replicas that the image does not assign to this broker.
-    fn unknown(
-        &self,
-        running: &[Location],
-        present: &BTreeMap<Location, Presence>,
-    ) -> BTreeMap<LogId, String> {
-        let known: HashSet<_> = present
-            .keys()
-            .map(|location| LogId(location.replica.0))
-            .filter(|log| self.parts.recovered.contains_key(log))
-            .collect();
-        let stopped = self
-            .parts
-            .recovered
-            .keys()
-            .filter(|log| !known.contains(log));
-        let stopped = stopped.map(|log| (*log, format!("log {log}")));
-        let running = running.iter();
-        let running = running.map(|location| (LogId(location.replica.0), name_of(location)));
-        stopped.chain(running).collect()
     }
 
     async fn start_all(&mut self, starts: Vec<StartReplica>) -> bool {

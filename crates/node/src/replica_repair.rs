@@ -10,6 +10,7 @@
 mod lost_cache;
 mod prospect;
 mod range_repair;
+mod recovered;
 mod repair_plan;
 mod segment_repair;
 
@@ -99,7 +100,7 @@ impl ReplicaRepair {
             }
         }
         self.health.set_failed_replicas(findings);
-        let mut told = self.recoveries(&image);
+        let mut told = recovered::findings(&image, self.me);
         told.extend(controller);
         let hosted = self.hosted.load();
         for here in hosted.replicas() {
@@ -242,45 +243,6 @@ impl ReplicaRepair {
             findings.insert(told.log, told.into());
         }
         findings
-    }
-
-    /// Findings about data lost in unclean recoveries from local replicas.
-    fn recoveries(&self, image: &ClusterImage) -> Vec<HealthFinding> {
-        let recovered = image.recovered().filter_map(|(topic, index, recovery)| {
-            let partition = topic.partition(index)?;
-            partition.replica_on(self.me)?;
-            let brokers: Vec<_> = recovery
-                .lost
-                .iter()
-                .map(|broker| broker.0.to_string())
-                .collect();
-            let (name, count) = (&topic.name, topic.replication_factor);
-            let began = format!(
-                "partition {index} of topic {name} began again without brokers {}",
-                brokers.join(", ")
-            );
-            let message = if topic.is_internal() {
-                format!(
-                    "{began}: the last commits of its consumer groups may be lost, so they may \
-                     read records again. This finding stays until the partition has its other \
-                     replicas again. They are added automatically when three brokers are up"
-                )
-            } else {
-                format!(
-                    "{began}: if records had been acknowledged from offset {} on, they are lost. \
-                     A transaction that was open there is aborted unless its coordinator knows it \
-                     as committed; the broker's log names each. This stays until the partition \
-                     has its {count} replicas again: `highwater topic alter {name} -r {count}`",
-                    recovery.log_end_offset
-                )
-            };
-            Some(finding(
-                HealthState::Warning,
-                FindingReason::PartitionRecovered,
-                message,
-            ))
-        });
-        recovered.collect()
     }
 
     /// The failed local replicas.

@@ -2,7 +2,7 @@
 //!
 //! Shards check for space themselves before accepting records. This task reports a full disk in the
 //! log and the health findings, frees the space kept for reuse, and notifies the peers.
-//! [`balance`](super::balance) then transfers leaderships to brokers with free space.
+//! [`leadership`](super::leadership) then transfers leaderships to brokers with free space.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -17,13 +17,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use highwater_cluster::peer::{Peers, describe};
 use highwater_consensus::Members;
-use highwater_controller::Registrations;
+use highwater_controller::{Registrations, membership};
 use highwater_proto::internal::v1::DescribeResponse;
 use highwater_proto::{ApiError, BrokerId};
 use tokio::time::Instant;
 use tracing::warn;
-
-use super::controller_membership;
 
 /// How long to wait for the peers.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -76,7 +74,7 @@ impl Inquiry {
         let voters = registrations.brokers();
         let voters = voters.filter(|broker| members.votes(broker.controller_replica));
         let mut asked: BTreeSet<_> = voters.map(|broker| broker.id).collect();
-        if asked.len() < controller_membership::voters(wanted_voters, all.len()) {
+        if asked.len() < membership::voters(wanted_voters, all.len()) {
             asked = all;
         }
         let needed = asked.len() / 2 + 1;

@@ -9,7 +9,8 @@ use highwater_cluster::api_error::REMOVED_BROKER;
 use highwater_cluster::peer::{self, LocalBroker, Peers, PeersSpec, RUNNING_AT, Throttle};
 use highwater_cluster::trusted_clock::TrustedClock;
 use highwater_cluster::{
-    ControllerClient, Coordination, MemberOwners, Partitions, Ranges, TransactionSteps, Watermarks,
+    ControllerClient, Coordination, DiskSurvey, MemberOwners, Partitions, Ranges, TransactionSteps,
+    Watermarks,
 };
 use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
@@ -22,6 +23,7 @@ use highwater_net::metrics::{self, Metrics};
 use highwater_partition::{Leaderships, ProducerBudget};
 use highwater_proto::BrokerId;
 use highwater_proto::internal::v1::controller_service_server::ControllerServiceServer;
+use highwater_proto::internal::v1::disk_service_server::DiskServiceServer;
 use highwater_proto::internal::v1::range_service_server::RangeServiceServer;
 use highwater_proto::internal::v1::transaction_service_server::TransactionServiceServer;
 use highwater_proto::internal::v1::watermark_service_server::WatermarkServiceServer;
@@ -30,13 +32,13 @@ use rand::Rng as _;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::balance::Balance;
 use super::cleaner::Cleaner;
 use super::controller_membership::ControllerMembership;
 use super::controller_start::{ControllerStart, fork};
 use super::copies::CopyCheck;
 use super::data_directory::Recovered;
 use super::engine::Engine;
+use super::leadership::Handovers;
 use super::reassignment::Reassigner;
 use super::reconciler::{self, Reconciler};
 use super::replica_repair::{RangeRepairs, ReplicaRepair};
@@ -46,8 +48,8 @@ use super::tasks::Tasks;
 use super::timekeeping::Timekeeping;
 use super::transaction_upkeep::TransactionUpkeep;
 use super::{
-    Error, Node, auth_comparison, controller_service, group_upkeep, live_config, note_displacement,
-    note_removal, removal, strangers, upkeep,
+    Error, Node, auth_comparison, balancing, controller_service, group_upkeep, live_config,
+    note_displacement, note_removal, removal, strangers, upkeep,
 };
 
 /// Bytes of one step of a transaction, which may carry all offsets of a commit.
@@ -149,6 +151,7 @@ impl Running {
             .services(Arc::new(self.shards.clone()))
             .add_service(ControllerServiceServer::new(answering))
             .add_service(transactions)
+            .add_service(DiskServiceServer::new(self.disk_survey()))
             .add_service(RangeServiceServer::new(Ranges {
                 hosted: Arc::clone(&self.hosted),
                 cluster: Arc::clone(&self.cluster),
@@ -176,6 +179,7 @@ impl Running {
         me: Registration,
         readiness: &Readiness,
     ) -> Result<(), Error> {
+        readiness.waits("it looks for its cluster, which needs a majority of its controllers");
         let copies = CopyCheck::new(&self.config, &self.peers, recovered);
         copies.enter_cluster().await?;
         let mut logs = std::mem::take(&mut recovered.controller);
@@ -262,8 +266,10 @@ impl Running {
         let compaction = Arc::new(Throttle::new(self.config.compaction.bytes_per_second));
         self.start_cleaner(Arc::clone(&compaction));
         let (controller, cluster) = (self.controller.clone(), Arc::clone(&self.cluster));
-        let following = live_config::follow(controller, cluster, self.peers.clone(), compaction);
-        self.tasks.spawn(following);
+        let (peers, store) = (self.peers.clone(), Arc::clone(&self.store));
+        self.tasks.spawn(live_config::follow(
+            controller, cluster, peers, compaction, store,
+        ));
         let removed = CancellationToken::new();
         self.look_after_broker(&health, &removed);
         let (told, displaced) = watch::channel(None);
@@ -272,6 +278,7 @@ impl Running {
             .spawn(note_displacement(config, peers, Arc::clone(&health), told));
         Node {
             transaction_steps: self.transaction_steps(),
+            disks: self.disk_survey(),
             hosted: self.hosted,
             coordination,
             cluster: self.cluster,
@@ -298,13 +305,15 @@ impl Running {
     }
 
     fn look_after_replicas(&self, health: &Arc<Health>, coordination: &Arc<Coordination>) {
-        let balance = Balance {
+        let handovers = Handovers {
             shards: self.shards.clone(),
             cluster: Arc::clone(&self.cluster),
             hosted: Arc::clone(&self.hosted),
             peers: self.peers.clone(),
         };
-        self.tasks.spawn(balance.run());
+        self.tasks.spawn(handovers.run());
+        self.tasks
+            .spawn(balancing::run(self.controller.clone(), self.disk_survey()));
         self.tasks.spawn(group_upkeep::run(
             self.controller.live_config().clone(),
             Arc::clone(&self.hosted),
@@ -354,6 +363,15 @@ impl Running {
             };
             repairs.run()
         });
+    }
+
+    fn disk_survey(&self) -> DiskSurvey {
+        DiskSurvey {
+            store: Arc::clone(&self.store),
+            hosted: Arc::clone(&self.hosted),
+            cluster: Arc::clone(&self.cluster),
+            peers: self.peers.clone(),
+        }
     }
 
     fn transaction_steps(&self) -> TransactionSteps {

@@ -52,6 +52,8 @@ pub struct Cluster {
 pub struct ClusterDescription {
     pub cluster_id: Option<Uuid>,
     pub feature_level: u32,
+    /// Whether it moves replicas unasked, if this broker leads the controller.
+    pub is_balancing: bool,
     pub brokers: Vec<BrokerMetadata>,
     pub controller: Option<BrokerId>,
     pub controller_voters: Vec<BrokerId>,
@@ -125,6 +127,7 @@ impl Cluster {
         findings.extend(disk_stalled(self.shards.sync_age(), patience));
         let redundancy = self.partitions.redundancy();
         findings.extend(partition_findings(&self.partitions, &redundancy));
+        findings.extend(self.seeds_gone());
         if let Err(error) = caller.authorizer().check_rule_age() {
             findings.push(finding(
                 HealthState::Critical,
@@ -140,6 +143,7 @@ impl Cluster {
             ClusterDescription {
                 cluster_id: image.cluster_id(),
                 feature_level: image.feature_level(),
+                is_balancing: self.controller.is_balancing(),
                 brokers: sources.brokers(caller.listener()),
                 controller: sources.controller(),
                 controller_voters: voters.iter().map(|voter| voter.broker).collect(),
@@ -154,6 +158,20 @@ impl Cluster {
                 missing: self.peers.missing(),
             }
         }))
+    }
+
+    /// The finding that this broker would not find the others again after the loss of its disk.
+    fn seeds_gone(&self) -> Option<HealthFinding> {
+        let (image, me) = (self.partitions.cluster.image(), self.partitions.me());
+        let seeds = self.config.cluster.seeds().into_iter();
+        let others = Vec::from_iter(seeds.map(|seed| seed.broker).filter(|id| *id != me));
+        let are_gone = others.iter().all(|id| image.broker(*id).is_none())
+            && image.retired().any(|(_, id)| others.contains(&id));
+        let message = "cluster.seeds names no other broker that is still in the cluster, so with \
+                       an empty disk this one would not find it. Put members there";
+        let reason = FindingReason::SeedsGone;
+        (are_gone && image.brokers().len() > 1)
+            .then(|| finding(HealthState::Warning, reason, message.to_owned()))
     }
 
     /// Whether these brokers may stop together now.

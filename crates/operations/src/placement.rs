@@ -11,7 +11,7 @@ use std::sync::Arc;
 use audit::{audit_transfer, audits};
 pub use balance::Balancing;
 use highwater_cluster::api_error;
-use highwater_cluster::{ControllerClient, Partitions, unexpected};
+use highwater_cluster::{ControllerClient, DiskSurvey, Partitions, unexpected};
 use highwater_config::Config;
 use highwater_consensus::ReplicaId;
 use highwater_consensus::machine::{Refusal, Role};
@@ -35,6 +35,7 @@ use super::metadata::replica_brokers;
 pub struct Placement {
     pub config: Arc<Config>,
     pub controller: ControllerClient,
+    pub disks: DiskSurvey,
     pub partitions: Partitions,
 }
 

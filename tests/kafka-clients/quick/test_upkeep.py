@@ -49,9 +49,14 @@ def checked_load(client: Client, topic: str) -> Iterator[None]:
 
 
 @contextmanager
-def growing(folder: Path, racks: str, running: int) -> Iterator[tuple[Highwater, Client]]:
-    """A broker for each letter of `racks`. Three are seeds, and the first so many run."""
-    cluster = Highwater(folder, len(racks), seeds=3)
+def growing(
+    folder: Path, racks: str, running: int, settings: dict[str, object] | None = None
+) -> Iterator[tuple[Highwater, Client]]:
+    """A broker for each letter of `racks`. Three are seeds, and the first so many run.
+
+    Without `settings`, the cluster moves nothing unasked.
+    """
+    cluster = Highwater(folder, len(racks), settings or {"cluster.balancing": "off"}, seeds=3)
     for broker, rack in enumerate(racks, 1):
         cluster.configure(broker, {"rack": rack})
     with ExitStack() as stack:
@@ -62,7 +67,79 @@ def growing(folder: Path, racks: str, running: int) -> Iterator[tuple[Highwater,
         yield cluster, client
 
 
-def test_three_brokers_grow_to_five(tmp_path: Path, group: str) -> None:
+def placement(client: Client, topic: str) -> list[list[int]]:
+    return [partition.replicas for _, partition in sorted(client.partitions(topic).items())]
+
+
+def replicas(client: Client, topic: str) -> Counter[int]:
+    return Counter(broker for on in placement(client, topic) for broker in on)
+
+
+def wait_for_rest(cluster: Highwater) -> None:
+    def is_at_rest() -> bool:
+        planned = cluster.attempt("cluster balance --dry-run --format json")
+        return planned.stdout.strip() == "[]" and not cluster.cli_json("cluster moves")
+
+    wait_for("a balanced cluster", is_at_rest)
+
+
+def test_new_brokers_fill_by_themselves(tmp_path: Path) -> None:
+    with growing(tmp_path, "abcde", 3, {"cluster.balance_after_ms": 1000}) as (cluster, client):
+        wait_for("balancing", lambda: cluster.cli_json("cluster info")["balancing"])
+        topic = client.create_topic(20)
+        with checked_load(client, topic):
+            # So that no plan is made between the two starts, however busy the machine is.
+            cluster.stop(3)
+            cluster.start(4, 5)
+            cluster.start(3)
+            wait_for("even counts", lambda: list(replicas(client, topic).values()) == [12] * 5)
+            wait_for_rest(cluster)
+        placed = placement(client, topic)
+        assert list(Counter(on[0] for on in placed).values()) == [4] * 5
+        assert cluster.cli_json("cluster info")["feature_level"] < 5
+
+        def deleted() -> int:
+            return sum(cluster.process(it).output().count("replica deleted") for it in range(1, 6))
+
+        wait_for("the old replicas to go", lambda: deleted() >= 24)
+        assert deleted() == 24, "more than the fewest replicas were copied"
+
+
+def test_a_dead_rack_is_replaced_unless_paused_and_used_again(tmp_path: Path, group: str) -> None:
+    settings: dict[str, object] = {
+        "cluster.balance_after_ms": 1000,
+        "cluster.replace_dead_after_ms": 3000,
+    }
+    with growing(tmp_path, "abcab", 5, settings) as (cluster, client):
+        topic = client.create_topic(6)
+        client.commit(group, topic, 0)
+        cluster.cli("cluster health --wait")
+        with checked_load(client, topic):
+            cluster.cli("cluster balance --pause")
+            assert "--resume" in cluster.cli("cluster info")
+            cluster.kill(3)
+            wait_for(
+                "a refusal", lambda: "broker 3 is down" in cluster.attempt("cluster balance").stderr
+            )
+            assert replicas(client, topic)[3] == 6
+            cluster.cli("cluster balance --resume")
+            wait_for("the replacement", lambda: replicas(client, topic)[3] == 0)
+            wait_for("redundancy", lambda: "UNDER_REPLICATED" not in reasons(cluster))
+            cluster.start(3)
+            wait_for("the rack's return", lambda: replicas(client, topic)[3] == 6)
+            cluster.cli("cluster health --wait")
+        assert client.committed(group) == 0
+
+
+def test_a_broker_whose_seeds_have_all_left_says_so(tmp_path: Path) -> None:
+    with growing(tmp_path, "abcd", 4) as (cluster, _):
+        cluster.cli("cluster decommission 3 --wait")
+        cluster.cli("cluster health --wait")
+        cluster.cli("cluster decommission 2 --wait")
+        wait_for("the finding alone", lambda: reasons(cluster) == {"SEEDS_GONE"})
+
+
+def test_three_brokers_grow_to_five_on_request(tmp_path: Path, group: str) -> None:
     with growing(tmp_path, "abcde", 3) as (cluster, client):
         topic = client.create_topic(10)
         client.commit(group, topic, 0)
@@ -76,9 +153,8 @@ def test_three_brokers_grow_to_five(tmp_path: Path, group: str) -> None:
         assert sum(len(set(move["to"]) - set(move["from"])) for move in moves) == 12
         assert "__consumer_groups" in {move["topic"] for move in planned}
         assert client.committed(group) == 0
-        placed = [partition.replicas for partition in client.partitions(topic).values()]
-        assert list(Counter(broker for on in placed for broker in on).values()) == [6] * 5
-        assert list(Counter(on[0] for on in placed).values()) == [2] * 5
+        assert list(replicas(client, topic).values()) == [6] * 5
+        assert list(Counter(on[0] for on in placement(client, topic)).values()) == [2] * 5
 
         def counted() -> int:
             name = f'highwater_topic_records_total{{topic="{topic}"}}'

@@ -125,17 +125,15 @@ fn partitions_begin_again_without_a_broker_that_is_gone_and_that_comes_back_too_
         assert!(again.is_err(), "it was looked at before it began again");
     }
     wait_for_acks_in(&load, &places, 50);
-    let told = wait_for("findings", || {
-        let told = findings(&scene, "PARTITION_RECOVERED");
-        (told.len() == doomed.len()).then_some(told)
-    });
     for partition in &doomed {
         let end = partition.survivor.as_ref().unwrap().log_end_offset;
-        let says = format!("from offset {end} on");
-        assert!(
-            told.iter().any(|finding| finding.message.contains(&says)),
-            "{told:?}"
-        );
+        let says = format!("in partition {} from offset {end} on", partition.partition);
+        wait_for(&says, || {
+            let told = findings(&scene, "PARTITION_RECOVERED");
+            told.iter()
+                .any(|it| it.message.contains(&says))
+                .then_some(())
+        });
     }
 
     // Its replicas belong to abandoned groups: they are kept and shown, and elect no leader.

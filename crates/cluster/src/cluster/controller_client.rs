@@ -5,6 +5,7 @@
 //! only if it definitely had no effect. The answer is returned once this broker's own metadata
 //! shows the change.
 
+mod absence;
 mod config;
 mod features;
 mod leadership;
@@ -20,7 +21,7 @@ use highwater_config::LiveConfig;
 use highwater_consensus::machine::Role;
 use highwater_consensus::{self as raft, Shards};
 use highwater_controller::{
-    AWAY_AFTER, CONTROLLER_GROUP, ClusterImage, ClusterView, Command, Response,
+    Absence, CONTROLLER_GROUP, ClusterImage, ClusterView, Command, Response,
 };
 use highwater_machines::{self as replica, GroupMachine, Hosted};
 use highwater_proto::internal::v1 as wire;
@@ -191,6 +192,10 @@ impl ControllerClient {
                 cancel.down = self.brokers_away();
                 Command::CancelMoves(cancel)
             }
+            Command::ContinueMoves { .. } => {
+                let Absence { down: avoid, dead } = self.absence();
+                Command::ContinueMoves { avoid, dead }
+            }
             command => avoiding(self.with_defaults(command), &self.brokers_down()),
         };
         let by = Instant::now() + self.timeout;
@@ -300,27 +305,6 @@ impl ControllerClient {
         let image = tokio::time::timeout_at(deadline, newer).await.ok()?.ok()?;
         Some(Arc::clone(&image))
     }
-
-    /// Brokers that are down as far as this one knows.
-    fn brokers_down(&self) -> BTreeSet<BrokerId> {
-        let up = self.peers.liveness();
-        let up = up.borrow();
-        let image = self.cluster.image();
-        let is_down = |id: &BrokerId| *id != self.peers.me().broker && !up.contains(id);
-        image
-            .brokers()
-            .map(|broker| broker.id)
-            .filter(is_down)
-            .collect()
-    }
-
-    /// Brokers that have been silent for too long to be merely slow.
-    fn brokers_away(&self) -> BTreeSet<BrokerId> {
-        let image = self.cluster.image();
-        let ids = image.brokers().map(|broker| broker.id);
-        ids.filter(|id| self.peers.silence(*id) >= AWAY_AFTER)
-            .collect()
-    }
 }
 
 /// Adds to the command the brokers that should get no new replicas.
@@ -331,9 +315,7 @@ fn avoiding(mut command: Command, down: &BTreeSet<BrokerId>) -> Command {
         Command::CreateCoordinators { avoid, .. } => avoid.clone_from(down),
         Command::SetReplicationFactor(set) => set.avoid.clone_from(down),
         Command::Decommission(decommission) => decommission.avoid.clone_from(down),
-        Command::AllowReplacement { avoid, .. } | Command::ContinueMoves { avoid } => {
-            avoid.clone_from(down);
-        }
+        Command::AllowReplacement { avoid, .. } => avoid.clone_from(down),
         _ => {}
     }
     command

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use highwater_controller::{ClusterView, Topic};
+use highwater_controller::{ClusterView, ReplicaAssignment, Topic};
 use highwater_machines::{
     Hosted, HostedPartition, PartitionName, no_topic, unknown_topic, unknown_topic_id,
 };
@@ -81,6 +81,12 @@ impl Partitions {
             let topic = image.topic(partition.topic.id)?;
             let placed = topic.partition(partition.index)?;
             let in_sync = self.leaders.in_sync(placed);
+            // Between the change of voters and its report, the replicas that left look behind.
+            let announced = self.leaders.table.in_sync(placed.group);
+            let is_there = |at: &ReplicaAssignment| announced.contains(&at.id);
+            if placed.adding().any(is_there) && placed.coming().iter().all(is_there) {
+                return None;
+            }
             let replicas = placed.replicas.iter().map(|replica| replica.broker);
             let behind: Vec<_> = replicas.filter(|on| !in_sync.contains(on)).collect();
             (!behind.is_empty()).then(|| UnderReplicated {

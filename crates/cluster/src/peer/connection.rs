@@ -24,6 +24,7 @@ use tracing::{debug, info, warn};
 
 use super::endpoint::Way;
 use super::outbox::{Lane, Outbox};
+use super::pieces::Pieces;
 use super::routes::Address;
 use super::shared::Shared;
 use super::wire;
@@ -158,7 +159,7 @@ impl PeerConnection {
         let mut control_client = PeerServiceClient::new(channel.clone());
         let mut data_client = PeerServiceClient::new(channel);
         let control = control_client.control(ControlLane(self.lane(Lane::Control, hello.clone())));
-        let data = data_client.data(DataLane(self.lane(Lane::Data, hello)));
+        let data = data_client.data(DataLane(self.lane(Lane::Data, hello), Pieces::default()));
         let opened = async { tokio::try_join!(control, data) };
         let (mut control, mut data) = match tokio::time::timeout(OPENING_TIMEOUT, opened).await {
             Ok(Ok((control, data))) => (control.into_inner(), data.into_inner()),
@@ -250,7 +251,7 @@ impl Stream for ControlLane {
     }
 }
 
-struct DataLane(LaneEnd);
+struct DataLane(LaneEnd, Pieces);
 
 impl Stream for DataLane {
     type Item = DataRequest;
@@ -262,12 +263,16 @@ impl Stream for DataLane {
                 messages: Vec::new(),
             }));
         }
-        self.0.outbox.poll_data(cx).map(|messages| {
-            Some(DataRequest {
-                hello: None,
-                messages: self.0.encode(messages),
-            })
-        })
+        let mut messages = match self.0.outbox.poll_data(cx) {
+            Poll::Ready(messages) => self.0.encode(messages),
+            Poll::Pending if self.1.is_sending() => Vec::new(),
+            Poll::Pending => return Poll::Pending,
+        };
+        self.1.exchange(&mut messages);
+        Poll::Ready(Some(DataRequest {
+            hello: None,
+            messages,
+        }))
     }
 }
 

@@ -20,6 +20,7 @@ use uuid::Uuid;
 use super::duplicates::Run;
 use super::local_broker::Sender;
 use super::log_copy::{Given, give};
+use super::pieces::Assembly;
 use super::shared::{Groups, Shared};
 use super::speaker::check_speaker;
 use super::{Peers, wire};
@@ -95,8 +96,10 @@ impl PeerService for Incoming {
         let run = self.admit_run(&sender).await?;
         let incoming = self.clone();
         Ok(Response::new(until_it_ends(run, async move {
+            let mut assembly = Assembly::default();
             while let Some(request) = requests.message().await? {
-                incoming.take_messages(&sender, request.messages);
+                let whole = incoming.assemble(&mut assembly, request.messages);
+                incoming.take_messages(&sender, whole);
             }
             Ok(())
         })))
@@ -181,7 +184,20 @@ impl Incoming {
         self.take_messages(sender, request.messages);
     }
 
-    fn take_messages(&self, sender: &Sender, messages: Vec<RaftMessage>) {
+    /// The messages that are whole.
+    fn assemble(
+        &self,
+        assembly: &mut Assembly,
+        messages: Vec<RaftMessage>,
+    ) -> impl Iterator<Item = RaftMessage> {
+        let max_bytes = self.shared.message_limits.snapshot_bytes;
+        messages.into_iter().filter_map(move |message| {
+            let taken = assembly.take(message, max_bytes);
+            taken.inspect_err(|why| self.refuse(why.label())).ok()?
+        })
+    }
+
+    fn take_messages(&self, sender: &Sender, messages: impl IntoIterator<Item = RaftMessage>) {
         let mut taken = 0;
         for message in messages {
             match wire::decode(message, &self.shared.message_limits) {

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use highwater_consensus::{GroupId, Leadership, ReplicaId};
-use highwater_controller::ClusterImage;
+use highwater_controller::{ClusterImage, Delta};
 use highwater_partition::Leaderships;
 use highwater_storage::Term;
 
@@ -90,7 +90,8 @@ impl LeaderTable {
 
     /// Remembers the last terms of the topics that were deleted between two images.
     pub fn note_deleted(&self, before: &ClusterImage, now: &ClusterImage) {
-        for topic in before.topics().filter(|it| now.topic(it.id).is_none()) {
+        let gone = Delta::between(before, now).gone.into_iter();
+        for topic in gone.filter_map(|id| before.topic(id)) {
             let mut state = self.write();
             let leaders = topic.partitions.iter();
             let leaders = leaders.filter_map(|partition| state.leaders.get(&partition.group));

@@ -12,7 +12,7 @@
 //! - `connection` keeps the connection to one broker and empties its outbox into it; `supervisor`
 //!   keeps the links.
 //! - `incoming` checks what arrives and hands it to the shards. `wire` is the form of messages on
-//!   the network.
+//!   the network, and `pieces` that of large snapshots.
 //! - `speaker` checks a peer's claimed identity against its certificate, if TLS is on.
 //! - `duplicates` refuses a second process for a broker that is running.
 //! - `log_copy` transfers whole logs over separate calls, for replicas that start from scratch.
@@ -35,6 +35,7 @@ mod liveness;
 mod local_broker;
 mod log_copy;
 mod outbox;
+mod pieces;
 mod routes;
 mod shared;
 mod speaker;
@@ -434,7 +435,7 @@ impl Peers {
     /// The maximum size of an incoming message.
     fn message_bytes(&self) -> usize {
         let limits = &self.shared.message_limits;
-        limits.entry_bytes.max(limits.snapshot_bytes) + MESSAGE_ROOM_BYTES
+        limits.entry_bytes.max(pieces::WHOLE_BYTES) + MESSAGE_ROOM_BYTES
     }
 
     /// Connects to the peers in the cluster image and the routes, and monitors them until `stop`.

@@ -257,10 +257,14 @@ impl State {
 
     /// Returns the number of dropped messages.
     fn push_data(&mut self, message: PeerMessage, limits: Limits) -> usize {
-        // One is always taken, however large it is.
+        // One is always taken, however large it is. On a busy lane a snapshot would never fit.
+        let added = match message.is_snapshot() {
+            true => 0,
+            false => message.bytes(),
+        };
         let is_full = !self.appends.messages.is_empty()
             && (self.appends.messages.len() >= limits.messages
-                || self.appends.bytes + message.bytes() > limits.bytes);
+                || self.appends.bytes + added > limits.bytes);
         if is_full || !self.is_connected {
             return 1;
         }

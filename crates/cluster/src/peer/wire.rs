@@ -260,6 +260,8 @@ fn encode_snapshot(mut snapshot: Snapshot) -> v1::RaftSnapshot {
         leaves_by_itself: members.auto_leave,
         checksum: crc_fast::crc32_iscsi(&snapshot.data),
         data: snapshot.data,
+        total_bytes: 0,
+        position: 0,
     }
 }
 

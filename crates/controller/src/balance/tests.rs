@@ -1,6 +1,26 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::racks::Racks;
+
+fn planner(brokers: &BTreeSet<BrokerId>, racks: &Racks, limits: &[u64], on: &[Placed]) -> Planner {
+    let mut usage = Usage::within((1..).map(BrokerId).zip(limits.iter().copied()).collect());
+    for partition in on {
+        for id in &partition.brokers {
+            usage.add(*id, partition.bytes);
+        }
+    }
+    Planner {
+        brokers: brokers.clone(),
+        racks: racks.clone(),
+        usage,
+    }
+}
+
+fn plan(mut partitions: Vec<Placed>, brokers: &BTreeSet<BrokerId>, racks: &Racks) -> Vec<Placed> {
+    planner(brokers, racks, &[], &partitions).balance(&mut partitions);
+    partitions
+}
 
 fn brokers(count: usize) -> BTreeSet<BrokerId> {
     (1..).map(BrokerId).take(count).collect()
@@ -9,6 +29,7 @@ fn brokers(count: usize) -> BTreeSet<BrokerId> {
 fn placed(ids: impl IntoIterator<Item = u32>) -> Placed {
     Placed {
         brokers: ids.into_iter().map(BrokerId).collect(),
+        bytes: 0,
         is_fixed: false,
     }
 }
@@ -70,6 +91,29 @@ proptest! {
     }
 
     #[test]
+    fn no_disk_is_filled_beyond_its_limit_and_planning_ends(
+        (letters, mut before) in any_cluster(),
+        sizes in prop::collection::vec(0..100_u64, 60),
+        limits in prop::collection::vec(0..2_000_u64, 8),
+    ) {
+        before.iter_mut().zip(sizes).for_each(|(partition, bytes)| partition.bytes = bytes);
+        let (all, racks) = (brokers(letters.len()), Racks::lettered(&letters));
+        let (mut planning, mut after) = (planner(&all, &racks, &limits, &before), before.clone());
+        let at_first = planning.usage.clone();
+        planning.balance(&mut after);
+        let mut again = planner(&all, &racks, &limits, &after);
+        for id in all {
+            prop_assert!(again.usage.holds(id, 0) || again.usage.of(id) <= at_first.of(id));
+        }
+        for (before, after) in before.iter().zip(&after) {
+            prop_assert!(racks.is_exposed(&before.brokers) || !racks.is_exposed(&after.brokers));
+        }
+        let mut last = after.clone();
+        again.balance(&mut last);
+        prop_assert_eq!(last, after);
+    }
+
+    #[test]
     fn new_brokers_fill_with_the_fewest_copies(
         partitions in 1..200_u32,
         old in 3..6_u32,
@@ -123,4 +167,29 @@ fn a_broker_that_leads_everything_gives_up_leaderships_without_a_copy() {
     let after = plan(before.clone(), &all, &Racks::default());
     assert_eq!(copies(&before, &after), 0);
     assert_eq!(spread(&after, &all, Load::Leaders), 0);
+}
+
+#[test]
+fn a_full_disk_trades_its_largest_replicas_for_small_ones() {
+    let sized = |broker, bytes| Placed {
+        bytes,
+        ..placed([broker])
+    };
+    let mut partitions = vec![sized(1, 10), sized(1, 60), sized(2, 1), sized(2, 1)];
+    let mut planner = planner(&brokers(2), &Racks::default(), &[50, 500], &partitions);
+    assert_eq!(planner.balance(&mut partitions), (false, true));
+    assert_eq!([1, 2].map(|id| planner.usage.of(BrokerId(id))), [11, 61]);
+}
+
+#[test]
+fn a_dead_broker_is_replaced_in_its_own_rack_if_a_disk_there_has_room() {
+    let (live, racks) = (&brokers(5) - &brokers(1), Racks::lettered("abcab"));
+    for (room, heir) in [(10, 4), (9, 5)] {
+        let mut partitions = [Placed {
+            bytes: 10,
+            ..placed([1, 2, 3])
+        }];
+        planner(&live, &racks, &[10, 10, 10, room, 10], &partitions).replace_dead(&mut partitions);
+        assert_eq!(partitions[0].brokers, [heir, 2, 3].map(BrokerId));
+    }
 }

@@ -106,6 +106,7 @@ fn coordinators_are_replicated_more_when_there_are_enough_brokers() {
     let mut cluster = Cluster::new(1);
     cluster.create(7, 4).unwrap();
     let go_on = || Command::ContinueMoves {
+        dead: BTreeSet::new(),
         avoid: BTreeSet::new(),
     };
     cluster.register(2);
@@ -125,6 +126,28 @@ fn coordinators_are_replicated_more_when_there_are_enough_brokers() {
     }
     assert!(!cluster.machine.image().wants_moves(), "once");
     assert_eq!(preferred, BTreeSet::from([BrokerId(1)]));
+}
+
+#[test]
+fn a_coordinator_keeps_its_replicas_while_the_broker_that_could_take_one_is_dead() {
+    let mut cluster = Cluster::new(3);
+    cluster.create(7, 1).unwrap();
+    cluster.register(4);
+    let decommission = crate::Decommission {
+        broker: BrokerId(3),
+        avoid: BTreeSet::new(),
+        validate_only: false,
+    };
+    cluster.ask(Command::Decommission(decommission)).unwrap();
+    let mut coming = |dead: &[BrokerId]| {
+        let dead = BTreeSet::from_iter(dead.iter().copied());
+        let avoid = dead.clone();
+        cluster.ask(Command::ContinueMoves { avoid, dead }).unwrap();
+        let topic = cluster.machine.image().coordinators().unwrap();
+        BTreeSet::from_iter(topic.partitions[0].coming().iter().map(|at| at.broker.0))
+    };
+    assert_eq!(coming(&[BrokerId(4)]), [1, 2, 3].into());
+    assert_eq!(coming(&[]), [1, 2, 4].into());
 }
 
 #[test]
@@ -182,6 +205,7 @@ fn a_coordinator_that_began_again_gets_its_replicas_by_itself_from_brokers_that_
     cluster.ask(Command::ReportRecovery(report)).unwrap();
     assert_eq!(only(&cluster).replicas.len(), 1);
     let go_on = |avoid: &[BrokerId]| Command::ContinueMoves {
+        dead: BTreeSet::new(),
         avoid: avoid.iter().copied().collect(),
     };
     cluster.ask(go_on(&gone)).unwrap();

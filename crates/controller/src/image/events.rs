@@ -30,7 +30,10 @@ impl ClusterImage {
 
     fn apply_one(&mut self, event: &Event) -> Result<(), String> {
         match event {
-            Event::ClusterFounded { cluster_id } => self.found_cluster(*cluster_id)?,
+            Event::ClusterFounded {
+                cluster_id,
+                balances,
+            } => self.found_cluster(*cluster_id, *balances)?,
             Event::FeatureLevelSet { level } => self.raise_feature_level(*level)?,
             Event::BrokerRegistered(broker) => self.register_broker(broker)?,
             Event::TopicCreated(topic) => self.create_topic(topic)?,
@@ -109,11 +112,12 @@ impl ClusterImage {
         };
     }
 
-    fn found_cluster(&mut self, cluster_id: Uuid) -> Result<(), String> {
+    fn found_cluster(&mut self, cluster_id: Uuid, balances: bool) -> Result<(), String> {
         if let Some(founded) = self.cluster_id {
             return Err(format!("cluster {founded} is founded a second time"));
         }
         self.cluster_id = Some(cluster_id);
+        self.was_founded_balancing = balances;
         Ok(())
     }
 
@@ -128,7 +132,7 @@ impl ClusterImage {
 
     fn add_partitions(&mut self, id: TopicId, partitions: &[Partition]) -> Result<(), String> {
         self.use_ids(partitions)?;
-        self.partition_count += partitions.len();
+        Arc::make_mut(&mut self.tally).add(partitions);
         self.change_topic(id, |topic| topic.partitions.extend_from_slice(partitions))
     }
 
@@ -162,27 +166,17 @@ impl ClusterImage {
     }
 
     fn create_topic(&mut self, topic: &Arc<Topic>) -> Result<(), String> {
-        if let Some(other) = self.topic_colliding(&topic.name) {
-            return Err(format!("topic {} collides with {}", topic.id, other.id));
-        }
         if self.topic(topic.id).is_some() || self.deleted.contains_key(&topic.id) {
             return Err(format!("topic {} is created a second time", topic.id));
         }
         self.use_ids(&topic.partitions)?;
-        self.partition_count += topic.partitions.len();
-        let topics = Arc::make_mut(&mut self.topics);
-        topics
-            .by_folded_name
-            .insert(folded(&topic.name), Arc::clone(topic));
-        topics.by_id.insert(topic.id, Arc::clone(topic));
-        Ok(())
+        self.insert_topic(topic)
     }
 
     fn delete_topic(&mut self, id: TopicId) -> Result<(), String> {
-        let topics = Arc::make_mut(&mut self.topics);
-        let topic = topics.by_id.remove(&id).ok_or_else(|| no_topic(id))?;
-        topics.by_folded_name.remove(&folded(&topic.name));
-        self.partition_count -= topic.partitions.len();
+        let topic = self.topics.remove(&id).ok_or_else(|| no_topic(id))?;
+        self.names.remove(&folded(&topic.name));
+        Arc::make_mut(&mut self.tally).subtract(&topic.partitions);
         let replicas = topic.partitions.iter().flat_map(Partition::everybody);
         let waiting = replicas.map(|replica| replica.broker).collect();
         if !self.reassigned.is_empty() {

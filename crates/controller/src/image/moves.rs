@@ -16,7 +16,7 @@ impl ClusterImage {
         &self,
     ) -> impl ExactSizeIterator<Item = (&Arc<Topic>, PartitionIndex, &Partition)> {
         self.reassigned.iter().map(|(id, index)| {
-            let topic = &self.topics.by_id[id];
+            let topic = self.topic(*id).expect("a deleted topic is moved no more");
             (topic, *index, &topic.partitions[index.0 as usize])
         })
     }
@@ -45,8 +45,7 @@ impl ClusterImage {
 
     /// Whether a replica of a live topic is or will be on `broker`.
     pub fn holds_replicas(&self, broker: BrokerId) -> bool {
-        let mut partitions = self.topics().flat_map(|topic| &topic.partitions);
-        partitions.any(|partition| partition.everybody().any(|at| at.broker == broker))
+        self.tally.of(broker).replicas > 0
     }
 
     /// Brokers that are being decommissioned.
@@ -62,19 +61,13 @@ impl ClusterImage {
     /// reassignment to start or to be cancelled.
     pub fn wants_moves(&self) -> bool {
         let draining = self.draining();
-        let mut partitions = self.topics().flat_map(|topic| {
-            let partitions = topic.partitions.iter();
-            partitions.map(move |partition| (topic, partition))
-        });
-        let is_called_for = partitions.any(|(topic, partition)| {
-            let mut replicas = partition.replicas.iter();
-            partition.leads_to(&draining).next().is_some()
-                || is_to_begin_anew(topic, partition)
-                || !partition.is_changing()
-                    && (!partition.lost.is_empty()
-                        || replicas.any(|at| draining.contains(&at.broker)))
-        });
-        is_called_for || self.small_coordinators().next().is_some()
+        let is_astray = |(topic, _, partition): (&Arc<Topic>, _, &Partition)| {
+            partition.leads_to(&draining).next().is_some() || is_to_begin_anew(topic, partition)
+        };
+        self.tally.awaiting_rebuild > 0
+            || draining.iter().any(|id| self.tally.of(*id).at_rest > 0)
+            || self.reassigned().any(is_astray)
+            || self.small_coordinators().next().is_some()
     }
 
     /// Brokers that are being decommissioned and hold no replica of a topic any more.
@@ -269,12 +262,16 @@ impl ClusterImage {
         index: PartitionIndex,
         change: impl FnOnce(&mut Partition),
     ) -> Result<(), String> {
-        self.change_topic(topic_id, |topic| {
-            if let Some(partition) = topic.partitions.get_mut(index.0 as usize) {
-                change(partition);
-                partition.epoch = partition.epoch.saturating_add(1);
-            }
-        })
+        let topic = self.topics.get_mut(&topic_id);
+        let topic = Arc::make_mut(topic.ok_or_else(|| no_topic(topic_id))?);
+        if let Some(partition) = topic.partitions.get_mut(index.0 as usize) {
+            let tally = Arc::make_mut(&mut self.tally);
+            tally.subtract([&*partition]);
+            change(partition);
+            partition.epoch = partition.epoch.saturating_add(1);
+            tally.add([&*partition]);
+        }
+        Ok(())
     }
 }
 

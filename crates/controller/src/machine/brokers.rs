@@ -11,6 +11,7 @@ use crate::command::{Decommission, Registration, Response};
 use crate::error::Error;
 use crate::event::Event;
 use crate::image::{Broker, BrokerState};
+use crate::placement::Placement;
 
 impl ControllerMachine {
     pub(super) fn register_broker(&self, registration: Registration) -> Decided {
@@ -105,7 +106,7 @@ impl ControllerMachine {
         let broker = view.broker(id).ok_or(Error::UnknownBroker { id })?;
         self.check_drain(id)?;
         let drained = BTreeSet::from([id]);
-        let moves = self.due_moves(&command.avoid, &drained, usize::MAX);
+        let moves = self.due_moves(Placement::new(view, &command.avoid), &drained, usize::MAX);
         let planned = moves.into_iter().map(|due| due.planned);
         let planned = planned
             .filter(|planned| planned.from.contains(&id))

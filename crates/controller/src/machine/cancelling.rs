@@ -19,7 +19,7 @@ impl ControllerMachine {
     pub(super) fn cancel_moves(&self, command: &CancelMoves) -> Decided {
         let view = self.view();
         let named = match &command.topic {
-            Some(name) => Some(self.find(name, None)?.id),
+            Some(name) => Some(self.find_any(name, None)?.id),
             None => None,
         };
         let mut events = Vec::new();

@@ -15,12 +15,13 @@ use super::assignment::check_brokers;
 use super::cancelling::{cancellation, factor_set, settled_factor};
 use super::{
     ControllerMachine, Decided, check_min_insync_replicas, check_replication_factor, propose,
+    staying,
 };
 use crate::command::{MoveReplicas, PartitionMove, PlannedMove, Response, SetReplicationFactor};
 use crate::coordinators;
 use crate::error::Error;
 use crate::event::Event;
-use crate::image::{ClusterImage, Topic, is_to_begin_anew};
+use crate::image::{Broker, ClusterImage, Topic, is_to_begin_anew};
 use crate::partition::{Partition, ReplicaAssignment};
 use crate::placement::Placement;
 
@@ -177,7 +178,11 @@ impl ControllerMachine {
         Ok(self.begin(&events, planned, false))
     }
 
-    pub(super) fn continue_moves(&self, avoid: &BTreeSet<BrokerId>) -> Decision<Response> {
+    pub(super) fn continue_moves(
+        &self,
+        avoid: &BTreeSet<BrokerId>,
+        dead: &BTreeSet<BrokerId>,
+    ) -> Decision<Response> {
         let view = self.view();
         let draining = view.draining();
         let room = MOVES_UNDER_WAY.saturating_sub(view.reassigned().len());
@@ -186,14 +191,18 @@ impl ControllerMachine {
         let mut planned = Vec::new();
         for (topic, index, partition) in view.reassigned() {
             let is_hopeless = |new: &ReplicaAssignment| avoid.contains(&new.broker);
-            if partition.leads_to(&draining).any(is_hopeless) || is_to_begin_anew(topic, partition)
+            if partition.leads_to(&draining).any(is_hopeless)
+                || partition.leads_elsewhere(dead)
+                || is_to_begin_anew(topic, partition)
             {
                 let (event, undone) = cancellation(topic, index, partition);
                 events.push(event);
                 planned.push(undone);
             }
         }
-        for due in self.due_moves(avoid, &draining, room) {
+        let mut placement = Placement::new(view, avoid);
+        placement.exclude(dead);
+        for due in self.due_moves(placement, &draining, room) {
             let index = due.planned.partition;
             if let Some(partition) = view.partition(due.topic_id, index) {
                 let target = ids.target(partition, &due.brokers, None);
@@ -242,12 +251,11 @@ impl ControllerMachine {
     /// The changes that the `draining` brokers and lost replicas call for, at most so many.
     pub(super) fn due_moves(
         &self,
-        avoid: &BTreeSet<BrokerId>,
+        mut placement: Placement,
         draining: &BTreeSet<BrokerId>,
         most: usize,
     ) -> Vec<Due> {
         let view = self.view();
-        let mut placement = Placement::new(view, avoid);
         placement.exclude(draining);
         let mut due = Vec::new();
         for topic in view.topics() {
@@ -259,7 +267,14 @@ impl ControllerMachine {
                     continue;
                 }
                 let mut brokers = relocate(&mut placement, partition, draining);
-                if topic.is_internal() && brokers.iter().any(|id| !draining.contains(id)) {
+                // A coordinator gets fewer replicas only in a cluster that has fewer brokers. One
+                // that is dead still counts, so its place is waited for.
+                let is_on =
+                    |it: &Arc<Broker>| brokers.contains(&it.id) || draining.contains(&it.id);
+                if topic.is_internal()
+                    && brokers.iter().any(|id| !draining.contains(id))
+                    && staying(view).all(is_on)
+                {
                     brokers.retain(|id| !draining.contains(id));
                 }
                 // Without a majority, only an unclean recovery can change the replicas.

@@ -302,7 +302,13 @@ fn nobody_takes_the_founders_place() {
             let mut image = ClusterImage::default();
             let cluster_id = Uuid::from_u128(99);
             image
-                .apply(RaftIndex(1), &[Event::ClusterFounded { cluster_id }])
+                .apply(
+                    RaftIndex(1),
+                    &[Event::ClusterFounded {
+                        balances: true,
+                        cluster_id,
+                    }],
+                )
                 .unwrap();
             image
         }),
@@ -969,7 +975,7 @@ fn command() -> impl Strategy<Value = Command> {
         1 => broker_id.clone().prop_map(moves::decommission),
         1 => broker_id.clone().prop_map(|id| Command::CancelDecommission { broker: BrokerId(id) }),
         1 => broker_id.clone().prop_map(|id| Command::RemoveBroker { broker: BrokerId(id) }),
-        1 => Just(Command::ContinueMoves { avoid: BTreeSet::new() }),
+        1 => Just(Command::ContinueMoves { dead: BTreeSet::new(), avoid: BTreeSet::new() }),
         1 => broker_id.clone().prop_map(|id| Command::AllowReplacement {
             broker: BrokerId(id),
             avoid: [BrokerId(id)].into(),

@@ -20,6 +20,8 @@ pub struct Info {
     pub partitions: usize,
     pub log_bytes: u64,
     pub least_free_bytes: u64,
+    /// Whether it moves replicas unasked; `None` if the controller's leader does not answer.
+    pub balancing: Option<bool>,
 }
 
 /// A broker.
@@ -68,11 +70,15 @@ impl From<&ClusterHealth> for Info {
         let described = || cluster.answers().map(|one| &one.cluster);
         let versions: BTreeSet<&str> = described().map(|one| one.version.as_str()).collect();
         let newest = described().max_by_key(|one| one.feature_level);
+        let leader = cluster
+            .answers()
+            .find(|one| Some(one.id) == topology.controller);
         Self {
             cluster_id: topology.cluster_id.clone(),
             version: Vec::from_iter(versions).join(", "),
             feature_level: newest.map_or(0, |one| one.feature_level),
             can_downgrade: newest.is_some_and(|one| one.can_downgrade()),
+            balancing: leader.map(|one| one.cluster.is_balancing),
             health: cluster.state().name(),
             controller: topology.controller,
             brokers: topology.brokers.len(),

@@ -59,6 +59,7 @@ pub struct Member {
     pub state: &'static str,
     pub epoch: i64,
     pub partitions: usize,
+    pub host: Option<String>,
 }
 
 /// The partitions of a topic together.
@@ -130,6 +131,7 @@ impl From<MemberDescription> for Member {
             member: member.id,
             instance: member.instance_id,
             client: member.client_id,
+            host: member.host,
             state: match member.state {
                 MemberState::Stable => "stable",
                 MemberState::Revoking => "revoking",

@@ -146,6 +146,7 @@ impl Groups {
                 .map(|instance| instance.to_string())
                 .unwrap_or_default(),
             client_id: member.client_id,
+            client_host: member.client_host,
             rack: member.rack.unwrap_or_default(),
             member_epoch: epoch(member.epoch.0),
             state: state.into(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use highwater_controller::ClusterImage;
-use highwater_controller::reconcile::Location;
+use highwater_controller::reconcile::{Location, Scope};
 use highwater_machines::{HostedCoordinator, HostedPartition, HostedPartitions, HostedTopic};
 use highwater_partition::PartitionLog;
 
@@ -11,10 +11,13 @@ use super::Reconciler;
 
 impl Reconciler {
     /// Publishes the image's locally running partitions to the request handlers.
-    pub(super) fn publish(&self, image: &ClusterImage) {
+    pub(super) fn publish(&self, image: &ClusterImage, scope: &Scope) {
         let before = self.parts.hosted.load();
-        let mut hosted = HostedPartitions::default();
-        for topic in image.topics() {
+        let mut hosted = match scope {
+            Scope::All => HostedPartitions::default(),
+            Scope::Only(topics) => before.without(topics),
+        };
+        for topic in scope.topics(image) {
             let name = Arc::new(HostedTopic {
                 id: topic.id,
                 name: topic.name.clone(),

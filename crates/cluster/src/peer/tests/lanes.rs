@@ -68,6 +68,21 @@ async fn appends_arrive_in_the_order_in_which_they_were_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_above_the_limit_of_a_message_arrives_in_pieces() {
+    let (a, b) = pair().await;
+    b.sees_up(&[1]).await;
+    let mut snapshot = a.messages_to(b.id(), MessageType::MsgSnapshot)[0].clone();
+    let numbers = (0..a.peers.message_bytes() as u64 / 4096 + 1).map(u64::to_le_bytes);
+    let pages = Vec::from_iter(numbers.map(|number| number.repeat(512)));
+    snapshot.message.mut_snapshot().data = pages.concat().into();
+    let behind = append(a.messages_to(b.id(), MessageType::MsgAppend)[1].clone(), 10);
+    a.send(vec![behind.clone(), snapshot.clone()]);
+    let received = b.receives(2).await;
+    let data = |message: &PeerMessage| message.message.get_snapshot().data.clone();
+    assert!(received[0] == behind && data(&received[1]) == data(&snapshot));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_restarts_is_down_then_up_and_is_sent_to_again() {
     let (a, b) = pair().await;
     a.sees_up(&[2]).await;

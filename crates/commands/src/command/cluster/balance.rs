@@ -1,7 +1,9 @@
 //! `highwater cluster balance`
 
 use clap::Args;
+use highwater_client::{Admin, PlannedMove};
 use highwater_terminal::counted;
+use serde_json::json;
 
 use super::moves::{self, Planned, planned_table};
 use crate::confirm::Consent;
@@ -14,14 +16,21 @@ const WHAT: &str = "cannot balance the cluster";
 /// Options of `highwater cluster balance`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Producers and consumers continue meanwhile. The command ends when the cluster is balanced. Ctrl-C \
-        pauses: the moves
-under way finish, and the same command goes on from there. To undo those: highwater cluster cancel \
-        --all")]
+A cluster balances itself unless that is paused; `cluster info` tells. This command does it at once,
+and ends when the cluster is balanced. Producers and consumers continue meanwhile. After Ctrl-C or
+--pause, the moves under way finish. To undo those: highwater cluster cancel --all")]
 pub(crate) struct Options {
     /// Show what would move, and move nothing
     #[arg(long)]
     dry_run: bool,
+
+    /// Keep the cluster from moving replicas by itself; raises it to feature level 5
+    #[arg(long, conflicts_with_all = ["dry_run", "resume"])]
+    pause: bool,
+
+    /// Let the cluster balance itself and replace dead brokers; raises it to feature level 5
+    #[arg(long, conflicts_with = "dry_run")]
+    resume: bool,
 
     #[command(flatten)]
     consent: Consent,
@@ -29,12 +38,23 @@ pub(crate) struct Options {
 
 /// Starts moves and waits for them, until no more are planned.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
+    if options.pause || options.resume {
+        return switch(options.resume, context).await;
+    }
     let admin = context.connect(WHAT).await?.admin();
     let failed = |error| explain(WHAT, &error);
     let plan = admin.plan_balance().await.map_err(failed)?;
     let mut moved = Vec::new();
+    let under_way = admin.reassignments(None).await.map_err(failed)?.len();
+    if under_way > 0 {
+        let moves = counted(under_way as u64, "move");
+        context.note(&format!("{moves} under way: highwater cluster moves"));
+    }
     if plan.is_empty() {
-        context.note("nothing to move: the cluster is as balanced as its racks allow");
+        let more = if under_way > 0 { " more" } else { "" };
+        context.note(&format!(
+            "nothing{more} to move: the cluster is as balanced as its racks and disks allow"
+        ));
     } else if options.dry_run {
         context.note("dry run: nothing was changed");
         moved.extend(plan.into_iter().map(Planned::from));
@@ -42,14 +62,44 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         let deed = format!("move {}", counted(plan.len() as u64, "partition"));
         options.consent.ask_of_cluster(context, WHAT, &deed)?;
     }
-    let mut is_done = options.dry_run;
-    while !is_done {
+    if !options.dry_run {
+        moved.extend(balance(&admin).await?.into_iter().map(Planned::from));
+    }
+    context.answer(|| planned_table(&moved), || &moved)
+}
+
+/// Begins moves in rounds, and returns them when the last has ended.
+async fn balance(admin: &Admin) -> Result<Vec<PlannedMove>, Failure> {
+    let (failed, mut moved) = (|error| explain(WHAT, &error), Vec::new());
+    loop {
         let begun = admin.balance().await.map_err(failed)?;
         // A partition that is on its way cannot be planned, so the plan is final only without one.
         let is_quiet = admin.reassignments(None).await.map_err(failed)?.is_empty();
-        is_done = begun.moves.is_empty() && begun.postponed == 0 && is_quiet;
-        moved.extend(begun.moves.into_iter().map(Planned::from));
-        moves::wait(&admin, WHAT, &[()], |(), _| true).await?;
+        if begun.moves.is_empty() && begun.postponed == 0 && is_quiet {
+            return Ok(moved);
+        }
+        moves::wait(admin, WHAT, &[()], |(), _| true).await?;
+        let left = admin.plan_balance().await.map_err(failed)?;
+        if left.iter().any(|again| begun.moves.contains(again)) {
+            let remedy = "to begin them again: highwater cluster balance";
+            return Err(Failure::new(WHAT, "its moves were cancelled").remedy(remedy));
+        }
+        moved.extend(begun.moves);
     }
-    context.answer(|| planned_table(&moved), || &moved)
+}
+
+/// Sets whether the cluster balances itself.
+async fn switch(is_on: bool, context: &CommandContext) -> Result<(), Failure> {
+    let (what, value) = match is_on {
+        true => ("cannot resume balancing", "on"),
+        false => ("cannot pause balancing", "off"),
+    };
+    let admin = context.connect(what).await?.admin();
+    let set = [("cluster.balancing", value)];
+    let altered = admin.alter_cluster_config(&set, &[]).await;
+    altered.map_err(|error| explain(what, &error))?;
+    context.note(&format!(
+        "balancing is {value}; a version without feature level 5 cannot join this cluster"
+    ));
+    context.answer(String::new, || json!({"balancing": is_on}))
 }

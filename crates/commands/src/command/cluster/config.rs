@@ -82,13 +82,19 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
     let admin = context.connect(WHAT).await?.admin();
     let altered = admin.alter_cluster_config(&set, &unset).await;
     altered.map_err(|error| explain(WHAT, &error))?;
-    note_left_out(&admin, &by_key, context).await;
+    if !set.is_empty() {
+        note_left_out(&admin, &by_key, context).await;
+    }
     context.answer(String::new, || json!({"set": by_key, "unset": unset}))
 }
 
 /// Names the brokers that cannot use a value which was `set`.
 async fn note_left_out(admin: &Admin, set: &BTreeMap<&str, &str>, context: &CommandContext) {
-    let brokers = admin.topology(&[]).await.unwrap_or_default().brokers;
+    let brokers = admin
+        .cluster()
+        .await
+        .map(|it| it.brokers)
+        .unwrap_or_default();
     let up = brokers.iter().filter(|broker| broker.is_up);
     let answers = join_all(up.map(|broker| ask(admin, broker))).await;
     for own in answers.into_iter().flatten().flatten() {

@@ -1,5 +1,6 @@
 //! `highwater cluster info`
 
+use highwater_client::{BrokerDescription, BrokerState};
 use highwater_diagnosis::view::cluster::Info;
 use highwater_terminal::{Summary, human_bytes};
 
@@ -12,10 +13,22 @@ pub(crate) async fn run(context: &CommandContext) -> Result<(), Failure> {
     let cluster = survey::health(context, "cannot describe the cluster").await?;
     survey::note_silent(context, &cluster);
     let info = Info::from(&cluster);
-    context.answer(|| text(&info), || &info)
+    let mut brokers = cluster.topology.brokers.iter();
+    let obstacle = brokers.find_map(|broker| Some((broker.id, obstacle(broker)?)));
+    context.answer(|| text(&info, obstacle), || &info)
 }
 
-fn text(info: &Info) -> String {
+/// Why balancing waits for a broker.
+fn obstacle(broker: &BrokerDescription) -> Option<&'static str> {
+    match broker.state {
+        BrokerState::Draining => Some("is being decommissioned"),
+        _ if broker.is_in_maintenance => Some("is in maintenance"),
+        _ if !broker.is_up => Some("is down and does not count as dead"),
+        _ => None,
+    }
+}
+
+fn text(info: &Info, obstacle: Option<(u32, &str)>) -> String {
     let mut summary = Summary::default();
     let brokers = match info.brokers_up == info.brokers {
         true => info.brokers.to_string(),
@@ -25,6 +38,12 @@ fn text(info: &Info) -> String {
         0 => "unknown: no broker answered".to_owned(),
         _ if info.can_downgrade => "possible, to any earlier version".to_owned(),
         level => format!("not to a version without feature level {level}"),
+    };
+    let balancing = match (info.balancing, obstacle) {
+        (Some(true), None) => "on",
+        (Some(true), Some((broker, why))) => &format!("on; it waits while broker {broker} {why}"),
+        (Some(false), _) => "off; to switch it on: highwater cluster balance --resume",
+        (None, _) => "unknown",
     };
     summary
         .line("CLUSTER", &info.cluster_id)
@@ -38,6 +57,7 @@ fn text(info: &Info) -> String {
                 .map_or("none".into(), |broker| broker.to_string()),
         )
         .line("BROKERS", brokers)
+        .line("BALANCING", balancing)
         .line("TOPICS", info.topics)
         .line("PARTITIONS", info.partitions)
         .line("LOGS", human_bytes(info.log_bytes))

@@ -45,6 +45,7 @@ pub(super) fn decommission(id: u32) -> Command {
 
 fn continue_moves() -> Command {
     Command::ContinueMoves {
+        dead: BTreeSet::new(),
         avoid: BTreeSet::new(),
     }
 }

@@ -47,6 +47,7 @@ fn what_is_rebuilt_on_a_broker_that_is_down_and_to_go_moves_to_another_one() {
         "it may come to an end while the broker is up"
     );
     let without = |down: BrokerId| Command::ContinueMoves {
+        dead: BTreeSet::new(),
         avoid: BTreeSet::from([down]),
     };
     controller.done(without(broker));

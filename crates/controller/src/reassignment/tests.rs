@@ -1,8 +1,8 @@
-use highwater_controller::{Reassignment, ReplicaAssignment};
-use highwater_proto::BrokerId;
+use highwater_consensus::GroupId;
 use proptest::prelude::*;
 
 use super::*;
+use crate::partition::{Reassignment, ReplicaAssignment};
 use crate::testing::changed_by;
 
 const COMMIT: RaftIndex = RaftIndex(5_000);
@@ -63,6 +63,7 @@ fn decided(partition: &Partition, members: &Members, matched: u64, committed: u6
         followers: &followers(members, leader, matched, committed),
         commit: COMMIT,
         may_begin: true,
+        away: &BTreeSet::new(),
     })
 }
 
@@ -122,9 +123,38 @@ fn a_lost_voter_need_not_know_that_a_change_was_made() {
                 followers: &followers,
                 commit: COMMIT,
                 may_begin: true,
+                away: &BTreeSet::new(),
             });
             assert_eq!(step, expected, "{lost}");
         }
+    }
+}
+
+#[test]
+fn a_minority_that_is_away_need_not_know_that_a_change_was_made() {
+    for (unaware, away, expected) in [
+        (&[4][..], &[4][..], Step::Report),
+        (&[4], &[2], Step::Wait),
+        (&[2, 4], &[2, 4], Step::Wait),
+    ] {
+        let members = members(&[1, 2, 4], &[]);
+        let mut followers = followers(&members, 1, 5_000, 5_000);
+        for follower in &mut followers {
+            if unaware.contains(&follower.replica.0) {
+                follower.committed = RaftIndex(0);
+            }
+        }
+        let step = decide(&ReassignmentView {
+            partition: &moving(&[1, 2, 3], &[1, 2, 4], false),
+            members: &members,
+            members_since: SINCE,
+            is_changing: false,
+            followers: &followers,
+            commit: COMMIT,
+            may_begin: true,
+            away: &away.iter().copied().map(BrokerId).collect(),
+        });
+        assert_eq!(step, expected, "{unaware:?} {away:?}");
     }
 }
 
@@ -164,6 +194,7 @@ fn no_change_is_made_to_voters_without_a_majority_in_sync() {
             followers: &followers,
             commit: COMMIT,
             may_begin: true,
+            away: &BTreeSet::new(),
         });
         assert_eq!(step != Step::Wait, goes_on, "{target:?}");
     }
@@ -190,6 +221,7 @@ fn before_voters_leave_those_that_stay_in_sync_are_asked_for_damage() {
             followers: &followers,
             commit: COMMIT,
             may_begin: true,
+            away: &BTreeSet::new(),
         };
         let expected = expected.map(|ids| ids.iter().copied().map(BrokerId).collect::<Vec<_>>());
         assert_eq!(view.heirs(&decide(&view)), expected, "{target:?}");
@@ -208,6 +240,7 @@ fn nothing_is_begun_before_a_change_is_over() {
         followers: &followers(&members, 1, 5_000, 5_000),
         commit: COMMIT,
         may_begin: true,
+        away: &BTreeSet::new(),
     });
     assert_eq!(step, Step::Wait);
 }
@@ -224,6 +257,7 @@ fn only_so_many_begin_and_who_has_begun_goes_on() {
             followers: &followers(&members, 1, 0, 0),
             commit: COMMIT,
             may_begin: false,
+            away: &BTreeSet::new(),
         })
     };
     assert_eq!(step(members(&[1], &[])), Step::Wait);
@@ -244,6 +278,7 @@ fn a_replica_that_was_never_heard_becomes_no_voter_of_a_short_log() {
             followers: &followers(&members, 1, matched, 10),
             commit: RaftIndex(10),
             may_begin: true,
+            away: &BTreeSet::new(),
         })
     };
     assert_eq!(step(0), Step::Wait);

@@ -1,4 +1,4 @@
-//! What the tests of the node share.
+//! What the tests of membership changes share.
 
 use highwater_consensus::{MemberChange, Members};
 

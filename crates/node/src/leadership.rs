@@ -2,7 +2,7 @@
 //!
 //! A partition's first replica is its preferred leader, which spreads client load over the brokers.
 //! After an outage, a broker's partitions are led elsewhere. Their leaders transfer them back once
-//! the broker has been up for a while and its replica is in sync. Only a few move at a time,
+//! the broker has been up for a while and its replica is in sync. They move in portions,
 //! because a partition's requests wait during the transfer.
 //!
 //! A broker in maintenance, with a full disk or with a wrong clock should lead nothing. It
@@ -10,6 +10,7 @@
 //! Without such a replica, it remains the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,22 +35,22 @@ const SETTLED_AFTER: Duration = Duration::from_secs(10);
 /// Longer than a stop takes: a broker that hands over before it stops must not get its partitions
 /// back.
 const KEPT_FOR: Duration = Duration::from_secs(30);
-/// Maximum leadership transfers per check.
-const AT_ONCE: usize = 16;
+/// A check transfers half of the leaderships that are due, within these bounds.
+const AT_ONCE: RangeInclusive<usize> = 16..=1024;
 /// The limit per check if this broker should lead nothing. It may refuse requests meanwhile.
 const MOVED_AWAY_AT_ONCE: usize = 256;
 /// The wait before a failed leadership transfer is retried.
 const MOVED_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// Hands leaderships over.
-pub(super) struct Balance {
+pub(super) struct Handovers {
     pub(super) shards: Shards<GroupMachine>,
     pub(super) cluster: Arc<ClusterView>,
     pub(super) hosted: Arc<Hosted>,
     pub(super) peers: Peers,
 }
 
-impl Balance {
+impl Handovers {
     /// Works until it is dropped.
     pub(super) async fn run(self) {
         let mut looks = every(INTERVAL);
@@ -67,21 +68,21 @@ impl Balance {
             if able.is_empty() {
                 continue;
             }
-            if let Some(reason) = self.unfit() {
+            let in_maintenance = image.is_in_maintenance(self.peers.me().broker);
+            let unfit = self.unfit();
+            if unfit.is_some() || in_maintenance {
                 // Any eligible replica takes over, preferred or not.
-                let led = self.misplaced(Heirs::AnyReplica, &able);
-                let count = self.hand_over(moved.due(&led, now));
-                if count > 0 {
-                    warn!(count, reason, "leaderships go to other brokers");
-                }
-                continue;
-            }
-            if image.is_in_maintenance(self.peers.me().broker) {
-                let mut led = Vec::from_iter(self.controller_led_here(&able));
+                let controller = self.controller_led_here(&able).filter(|_| in_maintenance);
+                let mut led = Vec::from_iter(controller);
                 led.extend(self.misplaced(Heirs::AnyReplica, &able));
-                let count = self.hand_over(moved.due(&led, now));
-                if count > 0 {
-                    info!(count, "leaderships go to other brokers for maintenance");
+                match (self.hand_over(moved.due(&led, now)), unfit) {
+                    (0, _) => {}
+                    (count, None) => {
+                        info!(count, "leaderships go to other brokers for maintenance")
+                    }
+                    (count, Some(reason)) => {
+                        warn!(count, reason, "leaderships go to other brokers")
+                    }
                 }
                 continue;
             }
@@ -201,19 +202,18 @@ struct Kept {
 impl Kept {
     /// The partitions to transfer now.
     fn due(&mut self, misplaced: &[Misplaced], now: Instant) -> Vec<Misplaced> {
-        let mut since = BTreeMap::new();
-        let mut due = Vec::new();
-        for partition in misplaced {
+        let kept_since = |partition: &Misplaced| {
             let known = self.since.get(&partition.group);
             let known = known.filter(|(term, _)| *term == partition.term);
-            let mut kept = known.map_or(now, |(_, since)| *since);
-            if now - kept >= KEPT_FOR && due.len() < AT_ONCE {
-                due.push(*partition);
-                kept = now;
-            }
-            since.insert(partition.group, (partition.term, kept));
-        }
-        self.since = since;
+            let since = known.map_or(now, |(_, since)| *since);
+            (partition.group, (partition.term, since))
+        };
+        self.since = misplaced.iter().map(kept_since).collect();
+        let mut due = misplaced.to_vec();
+        due.retain(|partition| now - self.since[&partition.group].1 >= KEPT_FOR);
+        due.truncate((due.len() / 2).clamp(*AT_ONCE.start(), *AT_ONCE.end()));
+        let tried = due.iter().map(|it| (it.group, (it.term, now)));
+        self.since.extend(tried);
         due
     }
 }
@@ -285,6 +285,20 @@ mod tests {
         );
         assert_eq!(kept.due(&[], later + KEPT_FOR), []);
         assert_eq!(kept.due(&[partition(2)], later + KEPT_FOR * 2), []);
+    }
+
+    #[test]
+    fn ten_thousand_leaderships_return_within_sixteen_checks() {
+        let partition = |group| Misplaced {
+            group: GroupId(group),
+            term: Term(1),
+            to: ReplicaId(1),
+        };
+        let led: Vec<_> = (0..10_000).map(partition).collect();
+        let (start, mut kept) = (Instant::now(), Kept::default());
+        assert_eq!(kept.due(&led, start), []);
+        let check = |number| kept.due(&led, start + KEPT_FOR + INTERVAL * number);
+        assert!((0..16).flat_map(check).eq(led.iter().copied()));
     }
 
     #[test]

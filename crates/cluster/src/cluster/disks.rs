@@ -1,0 +1,128 @@
+//! What the brokers' disks hold, for plans that move replicas.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use highwater_consensus::GroupId;
+use highwater_controller::wire::encode_cluster_id;
+use highwater_controller::{Absence, BalancePlan, ClusterImage, ClusterView, Disks};
+use highwater_machines::Hosted;
+use highwater_net::ConnectionInfo;
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::{ApiError, BrokerId, Reason};
+use highwater_storage::Store;
+use tonic::{Code, Request, Response, Status};
+use wire::disk_service_client::DiskServiceClient;
+use wire::disk_service_server::DiskService;
+
+use super::watermarks::check_sender;
+use crate::peer::Peers;
+
+/// How long a broker may take to describe its disk.
+const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+/// Enough for a million replicas.
+const ANSWER_BYTES: usize = 16 << 20;
+
+/// Describes this broker's disk, and asks for those of the others.
+#[derive(Clone)]
+pub struct DiskSurvey {
+    pub store: Arc<Store>,
+    pub hosted: Arc<Hosted>,
+    pub cluster: Arc<ClusterView>,
+    pub peers: Peers,
+}
+
+impl DiskSurvey {
+    /// Plans the moves that balance the cluster, on a spare thread. No disk should be fuller than
+    /// `percent`.
+    ///
+    /// # Errors
+    /// `BROKER_NOT_AVAILABLE` if a broker that is up does not describe its disk.
+    pub async fn plan(
+        &self,
+        image: &Arc<ClusterImage>,
+        absence: Absence,
+        percent: u32,
+    ) -> Result<BalancePlan, ApiError> {
+        let up = image.brokers().filter(|it| !absence.down.contains(&it.id));
+        let asking = Vec::from_iter(up.map(|broker| self.ask(broker.id)));
+        let answers = try_join_all(asking).await?;
+        let image = Arc::clone(image);
+        blocking(move || {
+            let mut disks = Disks::default();
+            for (broker, disk) in answers.into_iter().flatten() {
+                let logs = disk.group_ids.into_iter().map(GroupId).zip(disk.log_bytes);
+                disks.add(broker, disk.free_bytes, logs, percent);
+            }
+            image.plan_balance(&absence, &disks)
+        })
+        .await
+    }
+
+    /// `None` if its version cannot say.
+    async fn ask(
+        &self,
+        broker: BrokerId,
+    ) -> Result<Option<(BrokerId, wire::DescribeDiskResponse)>, ApiError> {
+        let me = self.peers.me().broker;
+        if broker == me {
+            return Ok(Some((me, self.describe().await?)));
+        }
+        let request = wire::DescribeDiskRequest {
+            cluster_id: encode_cluster_id(self.peers.cluster_id().unwrap_or_default()),
+            asking_broker_id: me.0,
+        };
+        let client = DiskServiceClient::new(self.peers.channel(broker)?);
+        let mut client = client.max_decoding_message_size(ANSWER_BYTES);
+        let cause = match tokio::time::timeout(ANSWER_LIMIT, client.describe_disk(request)).await {
+            Ok(Ok(disk)) => return Ok(Some((broker, disk.into_inner()))),
+            Ok(Err(status)) if status.code() == Code::Unimplemented => return Ok(None),
+            Ok(Err(status)) => status.message().to_owned(),
+            Err(_) => "no answer in time".to_owned(),
+        };
+        let message = format!("broker {broker} does not say how full its disk is: {cause}");
+        Err(ApiError::new(Reason::BrokerNotAvailable, message).with("broker_id", broker))
+    }
+
+    async fn describe(&self) -> Result<wire::DescribeDiskResponse, ApiError> {
+        let (store, hosted) = (Arc::clone(&self.store), self.hosted.load());
+        blocking(move || {
+            let logs = hosted
+                .replicas()
+                .map(|it| (it.group.0, it.log.size().bytes));
+            let ((group_ids, log_bytes), space) = (logs.unzip(), store.space());
+            wire::DescribeDiskResponse {
+                free_bytes: space.free_bytes.saturating_sub(space.floor_bytes),
+                group_ids,
+                log_bytes,
+            }
+        })
+        .await
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| {
+        let problem = format!("the moves could not be planned: {error}");
+        ApiError::new(Reason::UnknownServerError, problem)
+    })
+}
+
+#[tonic::async_trait]
+impl DiskService for DiskSurvey {
+    async fn describe_disk(
+        &self,
+        request: Request<wire::DescribeDiskRequest>,
+    ) -> Result<Response<wire::DescribeDiskResponse>, Status> {
+        let (asked, origin) = (
+            request.get_ref(),
+            request.extensions().get::<ConnectionInfo>(),
+        );
+        let sender = (&asked.cluster_id[..], asked.asking_broker_id);
+        check_sender(&self.cluster, origin, sender)?;
+        Ok(Response::new(self.describe().await?))
+    }
+}

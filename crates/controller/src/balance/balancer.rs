@@ -1,0 +1,85 @@
+//! When the controller's leader balances the cluster unasked. Pure.
+//!
+//! It plans once the cluster has been calm for a while: no broker has come, gone or restarted, and
+//! nobody else has moved a partition. So brokers that join together are filled by one plan, and
+//! nothing moves during a rolling restart. Only the replacement of a dead broker needs no calm.
+//!
+//! It stores nothing. A new leader waits again, and plans from what it finds.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use highwater_proto::BrokerId;
+
+use super::{Absence, BalancePlan, Cause};
+use crate::command::Command;
+use crate::image::{Broker, ClusterImage};
+use crate::machine::MOVES_UNDER_WAY;
+
+/// The least time between two rounds of one plan.
+const ROUND: Duration = Duration::from_secs(2);
+
+/// What a leader remembers during its term. Times count from its beginning.
+#[derive(Debug, Default)]
+pub struct Balancer {
+    /// The last state of the brokers: id and run id of those that could take replicas.
+    ready: Vec<(BrokerId, u64)>,
+    under_way: usize,
+    calm_since: Duration,
+    is_calm: bool,
+    planned_at: Option<Duration>,
+    /// Whether its last plan began moves. It then goes on until nothing is left to move.
+    is_running: bool,
+}
+
+impl Balancer {
+    /// The command that undoes moves to dead brokers, if there are any. They would never end.
+    pub fn undo(image: &ClusterImage, absence: &Absence) -> Option<Command> {
+        let mut moving = image.reassigned();
+        let is_needed = moving.any(|(.., partition)| partition.leads_elsewhere(&absence.dead));
+        is_needed.then(|| Command::ContinueMoves {
+            avoid: BTreeSet::new(),
+            dead: BTreeSet::new(),
+        })
+    }
+
+    /// Whether it is time for a plan. Call it about once a second. It visits no partition.
+    pub fn is_due(
+        &mut self,
+        image: &ClusterImage,
+        absence: &Absence,
+        calm: Duration,
+        now: Duration,
+    ) -> bool {
+        let is_ready =
+            |it: &&Broker| !absence.down.contains(&it.id) && !image.is_in_maintenance(it.id);
+        let ready = image.brokers().map(AsRef::as_ref).filter(is_ready);
+        let ready = Vec::from_iter(ready.map(|broker| (broker.id, broker.start.run_id)));
+        let under_way = image.reassigned().len();
+        if ready != self.ready
+            || under_way != self.under_way && !self.is_running
+            || image.obstacle_to_balancing(absence).is_some()
+            || image.brokers().any(|it| image.is_in_maintenance(it.id))
+        {
+            self.calm_since = now;
+        }
+        (self.ready, self.under_way) = (ready, under_way);
+        self.is_calm = now > self.calm_since && now - self.calm_since >= calm;
+        let has_dead = absence.dead.iter().any(|id| image.holds_replicas(*id));
+        let pause = if self.is_running { ROUND } else { calm };
+        (self.is_calm || has_dead)
+            && under_way <= MOVES_UNDER_WAY / 2
+            && self.planned_at.is_none_or(|at| now >= at + pause)
+    }
+
+    /// Takes the plan that was due. Returns whether to [begin](BalancePlan::begin) it.
+    pub fn accepts(&mut self, plan: &BalancePlan, now: Duration) -> bool {
+        let is_called_for = match plan.cause {
+            Some(Cause::DeadBroker) => true,
+            cause => self.is_calm && (cause.is_some() || self.is_running),
+        };
+        self.planned_at = Some(now);
+        self.is_running = is_called_for && !plan.moves.is_empty();
+        self.is_running
+    }
+}
