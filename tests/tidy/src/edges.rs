@@ -142,6 +142,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         &[
             "highwater-cluster",
             "highwater-consensus",
+            "highwater-controller",
             "highwater-coordinator",
             "highwater-machines",
             "highwater-partition",
