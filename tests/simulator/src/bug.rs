@@ -31,11 +31,13 @@ pub enum Bug {
     ClockBelieved,
     /// A broker takes any caller for the process at that caller's address, without asking there.
     CloneAdmitted,
+    /// A leader reports a move as made while its new replica is still a learner.
+    MoveEndsEarly,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::AckBeforeSync,
         Self::ReplyBeforeSync,
         Self::VoteNotPersisted,
@@ -49,5 +51,6 @@ impl Bug {
         Self::DamageAccepted,
         Self::ClockBelieved,
         Self::CloneAdmitted,
+        Self::MoveEndsEarly,
     ];
 }

@@ -16,7 +16,7 @@ use super::world::{Event, World};
 
 /// The interval between checks whether the cluster has recovered, in microseconds.
 const LOOK: u64 = 250 * MS;
-/// How long the cluster may take to recover, in microseconds.
+/// How long the cluster may take to recover, in microseconds. A managed one gets twice that.
 const PATIENCE: u64 = 60 * SECOND;
 
 impl World {
@@ -70,7 +70,7 @@ impl World {
             }
             Some(missing) => {
                 let since = self.calm_since.unwrap_or_default();
-                if self.now() > since.plus(PATIENCE) {
+                if self.now() > since.plus(PATIENCE << u8::from(self.plan.is_managed)) {
                     return self.not_live(missing);
                 }
                 self.note(format_args!("not yet: {missing}"));
@@ -105,6 +105,11 @@ impl World {
         }
         if let Some(moving) = self.moves.first() {
             return Some(format!("a replica of group {} still moves", moving.group.0));
+        }
+        if self.plan.is_managed
+            && let Some(missing) = self.missing_in_management()
+        {
+            return Some(missing);
         }
         let mut groups = self.plan.all_groups().map(|plan| plan.group);
         let missing = groups.find_map(|group| self.missing_in(group));

@@ -16,20 +16,23 @@
 //! commits offsets. In some, records grow old and clocks are days off (`ageing`). Some have
 //! `transactions`, some `compaction`, and some both in the same partitions.
 //! [`Options::caches`] adds a partition with `write.caching` (`caching`), and
-//! [`Options::clones`] processes on copies of the disks of running brokers (`clones`).
+//! [`Options::clones`] processes on copies of the disks of running brokers (`clones`). With
+//! [`Options::managed`], the real controller places and moves the replicas (`managed`).
 //!
-//! `world` is the loop; `traffic`, `perils`, `damage` (with `harm` and `filling`), `membership`,
+//! `beginning` builds the `world`, which is the loop;
+//! `traffic`, `perils`, `damage` (with `harm` and `filling`), `membership`,
 //! `replica_repair`, `range_repair` and `ending` are what it does. `ledger` (batches), `witness`
 //! (what replicas say) and `durable` (disks) are the judges. `node`, `process`, `checkpointing`,
 //! `disk` and `threads` stand in for a broker's threads, `log_copy` for what copies logs from
 //! broker to broker.
 //!
 //! Left out: the services and the network code above the shard (but for the table that refuses
-//! clones), the controller, a clone of a broker that is down or out of reach, and damage to a
-//! running broker's files, to the end of a journal, and to a replica that is being moved.
+//! clones), a clone of a broker that is down or out of reach, and damage to a running broker's
+//! files, to the end of a journal, to a replica that is being moved, and in managed runs.
 
 mod ageing;
 mod attempt;
+mod beginning;
 mod bug;
 mod caching;
 mod chance;
@@ -45,6 +48,7 @@ mod filling;
 mod harm;
 mod ledger;
 mod log_copy;
+mod managed;
 mod membership;
 mod network;
 mod node;
@@ -65,6 +69,7 @@ mod witness;
 mod world;
 
 pub use bug::Bug;
+pub use managed::{Costs, Managed, Scaled, compare_costs, run_large};
 pub use schedule::Time;
 pub use violation::{Check, Failure, Violation};
 
@@ -99,6 +104,8 @@ pub struct Summary {
     pub clones: u64,
     /// Those of them that a broker refused as duplicates.
     pub refused_clones: u64,
+    /// What the controller did, in a managed run.
+    pub managed: Managed,
     /// Leaders that were elected.
     pub leaders: u64,
     /// How long it lasted, in virtual time.
@@ -118,6 +125,8 @@ pub struct Options {
     pub caches: bool,
     /// Adds processes that start on a copy of a running broker's disk.
     pub clones: bool,
+    /// Runs the controller and its balancer, and leaves out failing and damaged disks.
+    pub managed: bool,
 }
 
 /// Runs one seed.
@@ -143,15 +152,10 @@ pub fn run(seed: u64, options: Options) -> Result<Summary, Box<Failure>> {
             refilled_segments: world.range_repairs.refilled,
             clones: world.clones.started,
             refused_clones: world.clones.refused,
+            managed: world.management.counts,
             leaders: world.witness.leaders() as u64,
             time,
         }),
-        Err(violation) => Err(Box::new(Failure {
-            seed,
-            time,
-            violation,
-            plan: world.plan.to_string(),
-            last_events: world.trace.into_last(),
-        })),
+        Err(violation) => Err(world.into_failure(seed, violation)),
     }
 }

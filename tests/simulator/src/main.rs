@@ -4,8 +4,9 @@ use std::process::ExitCode;
 
 use highwater_simulator::{self as sim, Bug, Options};
 
-const USAGE: &str =
-    "usage: sim --seed N | --seeds A..B [--verbose] [--cached] [--cloned] [--bug NAME]";
+const USAGE: &str = "\
+usage: sim --seed N | --seeds A..B [--verbose] [--cached] [--cloned] [--managed] [--bug NAME]
+       sim --large | --costs";
 
 /// What the command line asks for.
 struct Wanted {
@@ -14,7 +15,44 @@ struct Wanted {
     options: Options,
 }
 
+/// The partitions of the clusters that are compared, which have 100 brokers.
+const SIZES: [usize; 2] = [10_000, 100_000];
+
+fn large() -> ExitCode {
+    for partitions in SIZES {
+        match sim::run_large(100, partitions) {
+            Ok(scaled) => println!("{partitions} partitions: {scaled:#?}"),
+            Err(failure) => {
+                println!("{failure}");
+                return ExitCode::FAILURE;
+            }
+        }
+    }
+    ExitCode::SUCCESS
+}
+
+fn costs() -> ExitCode {
+    let all = match sim::compare_costs(100, &SIZES) {
+        Ok(all) => all,
+        Err(violation) => {
+            println!("{violation:?}");
+            return ExitCode::FAILURE;
+        }
+    };
+    for (partitions, costs) in SIZES.iter().zip(all) {
+        for (change, (controller, broker)) in costs {
+            println!("{partitions} partitions, {change}: {controller:.1?}, a broker {broker:.1?}");
+        }
+    }
+    ExitCode::SUCCESS
+}
+
 fn main() -> ExitCode {
+    match &Vec::from_iter(std::env::args().skip(1))[..] {
+        [only] if only == "--large" => return large(),
+        [only] if only == "--costs" => return costs(),
+        _ => {}
+    }
     let Some(wanted) = parse(std::env::args().skip(1)) else {
         eprintln!("{USAGE}");
         return ExitCode::from(2);
@@ -25,7 +63,7 @@ fn main() -> ExitCode {
             Ok(summary) => println!(
                 "seed {seed} is clean: trace {:016x}, {} events, {} batches acknowledged, {} too \
                  old, {} records compacted, {} segments repaired ({} while filling), {} clones \
-                 ({} refused), {} leaders, {} s",
+                 ({} refused), {} moves of the balancer, {} leaders, {} s",
                 summary.trace_hash,
                 summary.events,
                 summary.acked_batches,
@@ -35,6 +73,7 @@ fn main() -> ExitCode {
                 summary.repaired_while_filling,
                 summary.clones,
                 summary.refused_clones,
+                summary.managed.balanced,
                 summary.leaders,
                 summary.time
             ),
@@ -60,6 +99,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Wanted> {
             "--verbose" => options.prints = true,
             "--cached" => options.caches = true,
             "--cloned" => options.clones = true,
+            "--managed" => options.managed = true,
             "--bug" => {
                 let name = words.next()?;
                 let named = |bug: &Bug| format!("{bug:?}") == name;

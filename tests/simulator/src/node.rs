@@ -80,6 +80,25 @@ pub(super) struct Placed {
 }
 
 impl Placed {
+    /// A replica of a partition that joins its group later.
+    pub(super) fn new(
+        group: GroupId,
+        replica: ReplicaId,
+        node: NodeId,
+        segment_bytes: u64,
+    ) -> Self {
+        Self {
+            group,
+            replica,
+            node,
+            first_members: Members::default(),
+            segment_bytes,
+            is_coordinator: false,
+            is_aside: false,
+            is_removed: false,
+        }
+    }
+
     /// Where its files are.
     pub(super) fn directory(&self) -> String {
         format!("topics/{}/{}", self.group.0, self.replica.0)
@@ -185,16 +204,23 @@ impl Node {
         self.life += 1;
         let mut logs = opened.logs;
         self.plant_in_logs(&opened.store, &mut logs)?;
+        // A disk that fails at this goes on with whole checkpoints.
+        drop((opened.store).set_differential_checkpoints(plan.is_differential));
         let mut process = Process::new(opened.store, plan, self.chance.split(), self.bug);
         process.began_empty = logs.is_empty();
-        for placed in placed.iter().filter(|placed| placed.node == self.id) {
+        if plan.is_managed {
+            // Its image will say what is to run.
+            logs.drain(..).for_each(|found| process.keep_aside(found));
+        }
+        let own = placed.iter().filter(|placed| placed.node == self.id);
+        for placed in own.filter(|_| !plan.is_managed) {
             let log = LogId(placed.replica.0);
             let found = logs.iter().position(|found| found.log.id() == log);
             let found = found.map(|at| logs.swap_remove(at));
             if placed.is_removed {
                 // A deletion that was not durable is done again.
                 if let Some(found) = found {
-                    process.keep_aside(placed, found);
+                    process.keep_aside(found);
                     process.delete_replica(placed);
                 }
                 continue;
@@ -210,7 +236,7 @@ impl Node {
                 );
             }
             match found {
-                Some(found) if placed.is_aside => process.keep_aside(placed, found),
+                Some(found) if placed.is_aside => process.keep_aside(found),
                 None if placed.is_aside => {}
                 found => process.start_replica(placed, found),
             }

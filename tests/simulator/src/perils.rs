@@ -58,6 +58,7 @@ impl World {
             Peril::DamageWhileFilling => self.damage_before_filling(),
             Peril::DiskLost => self.lose_disk(),
             Peril::ClockSet => self.set_clock(),
+            Peril::Operator => self.manage(node),
             Peril::Cloning => self.start_clone(node)?,
         }
         Ok(())
@@ -107,7 +108,7 @@ impl World {
 
     pub(super) fn restart(&mut self, id: NodeId) -> Checked {
         let node = &mut self.nodes[id.0];
-        if node.process.is_some() {
+        if node.process.is_some() || self.management.keeps_off(id, self.schedule.now()) {
             return Ok(());
         }
         let marked = &self.damaged | &self.range_repairs.replicas;
@@ -121,6 +122,9 @@ impl World {
         self.begin_upkeep(id);
         self.note(format_args!("{id} started"));
         self.schedule.after(first_tick, Event::Tick(id, life));
+        if self.plan.is_managed {
+            self.schedule.after(0, Event::Tend(id, life));
+        }
         self.start_replicas(id)
     }
 
@@ -229,6 +233,9 @@ impl World {
 
     /// Asks a group's leader to hand over to a random replica.
     fn transfer_leader(&mut self) {
+        if self.placed.is_empty() {
+            return;
+        }
         let to = self.fate.pick(&self.placed).clone();
         for at in 0..self.plan.nodes {
             if let Some(process) = &mut self.nodes[at].process {

@@ -63,6 +63,8 @@ pub(super) enum Peril {
     ClockSet,
     /// A second process starts on a copy of a broker's disk. Only in the runs that ask for it.
     Cloning,
+    /// Brokers come and go, and partitions are moved. Only in managed runs.
+    Operator,
 }
 
 impl Peril {
@@ -81,10 +83,17 @@ impl Peril {
         Self::TransferLeader,
         Self::ReplicaMove,
     ];
+
+    /// Whether it is none of those that make a disk fail, fill up or lose data, or that move a
+    /// replica without the controller.
+    pub(super) fn suits_management(self) -> bool {
+        Self::ALL.contains(&self)
+            && !matches!(self, Self::DiskError | Self::DiskFull | Self::ReplicaMove)
+    }
 }
 
 /// How the network behaves between two brokers that are not cut off from each other.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct NetworkPlan {
     /// Longest delay of an ordinary message in microseconds.
     pub(super) delay: u64,
@@ -126,6 +135,10 @@ pub(super) struct Plan {
     pub(super) compacts: bool,
     /// For how long the topics keep records, by the clocks; in some runs, in which those go faster.
     pub(super) retention_ms: Option<u64>,
+    /// Whether checkpoints write only what differs from an earlier one.
+    pub(super) is_differential: bool,
+    /// Whether the controller places the replicas.
+    pub(super) is_managed: bool,
     pub(super) raft: raft::Config,
     pub(super) storage: storage::Config,
 }
@@ -155,6 +168,8 @@ impl Plan {
             trims: chance.percent(40),
             compacts: false,
             retention_ms: None,
+            is_differential: false,
+            is_managed: false,
             raft: Self::draw_raft(chance),
             storage: Self::draw_storage(chance),
         };

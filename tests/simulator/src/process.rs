@@ -10,6 +10,7 @@ use highwater_consensus::{
     Acks, Error, FoundLog, GroupId, Inbox, LogSource, Members, Outcome, PeerMessage, ReplicaId,
     Reply, ReplySink, Request, Shard, ShardOperation, Started, TurnReport,
 };
+use highwater_controller::{self as controller, CONTROLLER_GROUP, ClusterView, ControllerReplica};
 use highwater_coordinator::{self as coordinator, CoordinatorReplica};
 use highwater_machines::{Command, GroupMachine};
 use highwater_partition::{Leaderships, Limits, PartitionReplica, PartitionShared};
@@ -26,8 +27,17 @@ use super::chance::Chance;
 use super::checkpointing::Checkpointing;
 use super::clones::Admissions;
 use super::disk::SyncInFlight;
+use super::managed::Agent;
 use super::node::Placed;
 use super::plan::Plan;
+
+/// None that a run reaches.
+pub(super) const CONTROLLER_LIMITS: controller::Limits = controller::Limits {
+    max_partitions_per_topic: u32::MAX,
+    max_partitions: usize::MAX,
+    default_partitions: 1,
+    default_replication_factor: 0,
+};
 
 /// See the module's documentation.
 pub(super) struct Process {
@@ -57,6 +67,8 @@ pub(super) struct Process {
     pub(super) began_empty: bool,
     /// Whom it listens to, in runs with clones.
     pub(super) admissions: Admissions,
+    /// Its tasks, in managed runs.
+    pub(super) agent: Agent,
     retention_ms: Option<u64>,
     bug: Option<Bug>,
 }
@@ -136,6 +148,7 @@ impl Process {
             timekeeping: None,
             began_empty: false,
             admissions: Admissions::default(),
+            agent: Agent::default(),
             retention_ms: plan.retention_ms,
             bug,
         }
@@ -145,8 +158,9 @@ impl Process {
     pub(super) fn start_replica(&mut self, placed: &Placed, found: Option<RecoveredLog>) {
         let config = Arc::new(topic_config(placed.segment_bytes, self.retention_ms));
         let shared = Arc::new(PartitionShared::new(config, Arc::<Leaderships>::default()));
-        let origin = match found {
-            Some(found) => LogSource::Recovered(FoundLog::new(found)),
+        let aside = self.aside.remove(&placed.replica);
+        let origin = match found.map(FoundLog::new).or(aside) {
+            Some(found) => LogSource::Recovered(found),
             None => LogSource::New {
                 spec: LogSpec {
                     directory: placed.directory(),
@@ -161,13 +175,15 @@ impl Process {
         let (answer, answered) = oneshot::channel();
         let (bug, published) = (self.bug, Arc::clone(&shared));
         let is_coordinator = placed.is_coordinator;
+        let view = (placed.group == CONTROLLER_GROUP).then(|| Arc::clone(&self.agent.view));
         self.inbox.operations.push(ShardOperation::Start {
             group: placed.group,
             replica: placed.replica,
             origin,
-            build: Box::new(move |_, applied| match is_coordinator {
-                true => build_coordinator(applied, published),
-                false => build(applied, published, bug),
+            build: Box::new(move |_, applied| match view {
+                Some(view) => build_controller(applied, view),
+                None if is_coordinator => build_coordinator(applied, published),
+                None => build(applied, published, bug),
             }),
             answer,
         });
@@ -180,8 +196,18 @@ impl Process {
     }
 
     /// Keeps a log in which nothing is to run.
-    pub(super) fn keep_aside(&mut self, placed: &Placed, found: RecoveredLog) {
-        self.aside.insert(placed.replica, FoundLog::new(found));
+    pub(super) fn keep_aside(&mut self, found: RecoveredLog) {
+        let replica = ReplicaId(found.log.id().0);
+        self.aside.insert(replica, FoundLog::new(found));
+    }
+
+    /// The replicas whose logs are kept aside.
+    pub(super) fn aside(&self) -> impl Iterator<Item = ReplicaId> {
+        self.aside.keys().copied()
+    }
+
+    pub(super) fn is_starting(&self) -> bool {
+        !self.starting.is_empty()
     }
 
     /// Ends a replica with the next turn and keeps its log, so that another of its group can start
@@ -197,8 +223,11 @@ impl Process {
     }
 
     /// Deletes a replica with the next turn.
-    pub(super) fn delete_replica(&mut self, placed: &Placed) {
-        let (answer, _) = oneshot::channel();
+    pub(super) fn delete_replica(
+        &mut self,
+        placed: &Placed,
+    ) -> oneshot::Receiver<Result<(), Error>> {
+        let (answer, deleted) = oneshot::channel();
         let found = self.aside.remove(&placed.replica);
         self.operate(ShardOperation::Delete {
             group: placed.group,
@@ -207,6 +236,7 @@ impl Process {
             answer,
         });
         self.no_longer_host(placed);
+        deleted
     }
 
     fn no_longer_host(&mut self, placed: &Placed) {
@@ -264,6 +294,7 @@ impl Process {
         let mut failed = Vec::new();
         for mut starting in std::mem::take(&mut self.starting) {
             match starting.answer.try_recv() {
+                Ok(Ok(_)) if starting.group == CONTROLLER_GROUP => {}
                 Ok(Ok(Started { reader, .. })) => {
                     let hosted = Hosted {
                         replica: starting.replica,
@@ -341,6 +372,15 @@ fn build_coordinator(
             replica: Box::new(replica),
             shared,
         })
+        .map_err(|error| error.to_string())
+}
+
+fn build_controller(
+    applied: &AppliedState,
+    view: Arc<ClusterView>,
+) -> Result<GroupMachine, String> {
+    ControllerReplica::new(&applied.snapshot, CONTROLLER_LIMITS, view)
+        .map(|replica| GroupMachine::Controller(Box::new(replica)))
         .map_err(|error| error.to_string())
 }
 

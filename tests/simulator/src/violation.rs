@@ -53,6 +53,10 @@ pub enum Check {
     KeptForItsTime,
     /// A log that was durable is there after any restart, and its directory opens.
     LogsComeBack,
+    /// A partition always has all of its voters, and the controller gives up none of them.
+    RedundancyKept,
+    /// A broker has the replicas that the controller gives it, and no others.
+    BrokersFollow,
     /// When the faults are over every group takes writes and every replica catches up.
     Liveness,
 }
@@ -83,6 +87,8 @@ impl fmt::Display for Check {
             Self::ExpectedErrors => "a producer meets only errors that it can expect",
             Self::KeptForItsTime => "records stay for their time, whatever a clock says",
             Self::LogsComeBack => "a durable log comes back",
+            Self::RedundancyKept => "moves keep the redundancy",
+            Self::BrokersFollow => "brokers follow the controller",
             Self::Liveness => "writes resume and replicas converge",
         })
     }
@@ -136,7 +142,8 @@ impl fmt::Display for Failure {
         )?;
         write!(
             f,
-            "repeat it with: cargo run -p highwater-simulator -- --seed {} --verbose",
+            "repeat it with: cargo run -p highwater-simulator -- --seed {} --verbose, and \
+             the other flags of this run",
             self.seed
         )
     }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_consensus::{DiskRead, Members, NewFile, PeerMessage, ReplicaId};
+use highwater_consensus::{DiskRead, NewFile, PeerMessage, ReplicaId};
 use highwater_partition::PartitionRole;
 
 use super::ageing::Ageing;
@@ -16,10 +16,11 @@ use super::committer::Committer;
 use super::compaction::{Cleaning, Compaction};
 use super::ledger::Ledger;
 use super::log_copy::Pulling;
+use super::managed::Management;
 use super::membership::Move;
 use super::network::Network;
 use super::node::{Node, Placed};
-use super::plan::{COORDINATOR_GROUP, NodeId, Peril, Plan};
+use super::plan::{NodeId, Plan};
 use super::process::Turned;
 use super::producer::{AttemptId, Producer};
 use super::range_repair::RangeRepairs;
@@ -28,7 +29,7 @@ use super::schedule::{MS, Schedule, Time};
 use super::trace::Trace;
 use super::traffic::Told;
 use super::transactions::Transactions;
-use super::violation::{Check, Checked, broken};
+use super::violation::{Check, Checked, Failure, Violation, broken};
 use super::witness::Witness;
 
 /// The most events at one instant in a run that makes progress.
@@ -49,6 +50,10 @@ pub(super) enum Event {
     Pull(NodeId, u64, Box<Pulling>),
     Upkeep(NodeId, u64),
     Clean(NodeId, u64, Box<Cleaning>),
+    /// The tasks of a broker look, in a managed run.
+    Tend(NodeId, u64),
+    /// A command reaches the broker that led the controller.
+    Ask(NodeId, Box<highwater_controller::Command>),
     LookForDirt,
     Restart(NodeId),
     /// The next tick of the clone with this run id.
@@ -110,96 +115,48 @@ pub(super) struct World {
     pub(super) compaction: Compaction,
     pub(super) caching: Caching,
     pub(super) clones: Clones,
+    pub(super) management: Management,
     /// When the trouble was over, once it is.
     pub(super) calm_since: Option<Time>,
     pub(super) is_done: bool,
+    /// Events that have happened since the time last advanced.
+    pub(super) at_once: u32,
 }
 
 impl World {
-    pub(super) fn new(seed: u64, options: super::Options) -> Self {
-        let super::Options {
-            prints,
-            bug,
-            is_plain,
-            caches,
-            clones,
-        } = options;
-        let mut chance = Chance::new(seed);
-        let mut plan = Plan::draw(&mut chance);
-        if is_plain {
-            plan.transactional.clear();
-            plan.compacts = false;
-        }
-        if caches || bug == Some(Bug::LostTailForgotten) {
-            plan.add_cached(&mut chance);
-        }
-        if clones || bug == Some(Bug::CloneAdmitted) {
-            // Twice, because many clones end before they have spoken.
-            plan.perils.extend([Peril::Cloning; 2]);
-        }
-        let nodes = (0..plan.nodes).map(|at| Node::new(NodeId(at), &plan, chance.split(), bug));
-        let mut world = Self {
-            nodes: nodes.collect(),
-            placed: place(&plan),
-            moves: Vec::new(),
-            moved: 0,
-            damaged: BTreeSet::new(),
-            range_repairs: RangeRepairs::default(),
-            network: Network::new(plan.network, chance.split()),
-            producers: Vec::new(),
-            committer: None,
-            transactions: Transactions::new(Chance::new(!seed)),
-            attempts: BTreeMap::new(),
-            next_attempt: 0,
-            next_batch: 0,
-            ledger: Ledger::default(),
-            witness: Witness::default(),
-            clients: chance.split(),
-            fate: chance.split(),
-            jitter: chance.split(),
-            rot: chance.split(),
-            // Runs without retention stay what they were before there was any.
-            ageing: Ageing::new(chance.clone().split().split()),
-            compaction: Compaction::new(Chance::new(!seed)),
-            caching: Caching::new(Chance::new(!seed)),
-            clones: Clones::new(Chance::new(!seed)),
-            schedule: Schedule::new(),
-            trace: Trace::new(prints),
-            calm_since: None,
-            is_done: false,
-            plan,
-            bug,
-        };
-        for at in 0..world.plan.nodes {
-            world.schedule.after(0, Event::Restart(NodeId(at)));
-        }
-        world.add_clients();
-        world.schedule.after(world.plan.peril_gap, Event::Peril);
-        world.schedule.after(world.plan.trouble, Event::EndTrouble);
-        world.begin_repair();
-        world.add_committer(chance.split());
-        world.begin_ageing();
-        world.begin_transactions();
-        world.look_for_dirt();
-        world.produce_cached();
-        world
-    }
-
     /// Runs to the end, or to the first broken promise.
     pub(super) fn run(&mut self) -> Checked {
-        let (mut time, mut at_once) = (self.now(), 0);
         while !self.is_done {
-            let Some(event) = self.schedule.next() else {
-                return broken(Check::Liveness, "nothing is left to happen");
-            };
-            at_once = if self.now() == time { at_once + 1 } else { 0 };
-            time = self.now();
-            if at_once > MOST_AT_ONCE {
-                return broken(Check::Liveness, format!("time stands still at {event:?}"));
-            }
-            self.happen(event)?;
+            self.step()?;
         }
         Ok(())
+    }
+
+    /// Lets the next event happen.
+    pub(super) fn step(&mut self) -> Checked {
+        let before = self.now();
+        let Some(event) = self.schedule.next() else {
+            return broken(Check::Liveness, "nothing is left to happen");
+        };
+        self.at_once = if self.now() == before {
+            self.at_once + 1
+        } else {
+            0
+        };
+        if self.at_once > MOST_AT_ONCE {
+            return broken(Check::Liveness, format!("time stands still at {event:?}"));
+        }
+        self.happen(event)
+    }
+
+    pub(super) fn into_failure(self, seed: u64, violation: Violation) -> Box<Failure> {
+        Box::new(Failure {
+            seed,
+            time: self.now(),
+            violation,
+            plan: self.plan.to_string(),
+            last_events: self.trace.into_last(),
+        })
     }
 
     pub(super) fn now(&self) -> Time {
@@ -220,6 +177,7 @@ impl World {
             | Event::Heartbeat(node, life, _)
             | Event::Checkpoint(node, life)
             | Event::Upkeep(node, life)
+            | Event::Tend(node, life)
             | Event::Clean(node, life, _)
             | Event::DiskRead(node, life, _)
             | Event::NewFile(node, life, _)
@@ -244,6 +202,10 @@ impl World {
             }
             Event::Request(node, attempt) => {
                 self.request(node, attempt);
+                Ok(())
+            }
+            Event::Ask(node, command) => {
+                self.execute(node, *command);
                 Ok(())
             }
             Event::Restart(node) => self.restart(node),
@@ -372,6 +334,7 @@ impl World {
             }
             Event::Clean(_, _, cleaning) => self.step_cleaning(id, *cleaning),
             Event::Pull(_, _, pulling) => self.step_pull(id, *pulling),
+            Event::Tend(..) => self.tend(id),
             Event::Upkeep(..) => {
                 self.keep_up(id);
                 Ok(())
@@ -558,29 +521,7 @@ impl World {
     /// The broker of a replica.
     pub(super) fn node_of(&self, replica: ReplicaId) -> Option<NodeId> {
         let placed = self.placed.iter().find(|placed| placed.replica == replica);
-        placed.map(|placed| placed.node)
+        let node = placed.map(|placed| placed.node);
+        node.or_else(|| self.management.node_of(replica))
     }
-}
-
-/// The first replicas of every group.
-fn place(plan: &Plan) -> Vec<Placed> {
-    let of_group = |group: &super::plan::GroupPlan| {
-        let members = Members::of_voters(group.replicas.iter().map(|(replica, _)| *replica));
-        let (id, segment_bytes) = (group.group, group.segment_bytes);
-        group
-            .replicas
-            .clone()
-            .into_iter()
-            .map(move |(replica, node)| Placed {
-                group: id,
-                replica,
-                node,
-                first_members: members.clone(),
-                segment_bytes,
-                is_coordinator: id.0 == COORDINATOR_GROUP,
-                is_aside: false,
-                is_removed: false,
-            })
-    };
-    plan.all_groups().flat_map(of_group).collect()
 }

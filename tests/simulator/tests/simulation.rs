@@ -26,6 +26,7 @@ const FINDERS: [(Bug, u64); Bug::ALL.len()] = [
     (Bug::DamageAccepted, 3),
     (Bug::ClockBelieved, 7),
     (Bug::CloneAdmitted, 0),
+    (Bug::MoveEndsEarly, 0),
 ];
 
 /// Runs seeds on all cores, each on one. What came of them, in any order.
@@ -114,6 +115,37 @@ fn clones_of_running_brokers_are_refused() {
     }
     assert!(clones > 0, "no clone ran");
     assert!(refused > 0, "none of {clones} clones was refused");
+}
+
+#[test]
+fn the_controller_balances_and_replaces_without_breaking_a_promise() {
+    let is_thorough = std::env::var_os("THOROUGH").is_some();
+    let options = Options {
+        managed: true,
+        ..Options::default()
+    };
+    let (mut balanced, mut replaced, mut removed) = (0, 0, 0);
+    // In these a coordinator lost replicas, because the brokers that could take them were dead.
+    let once_red = [49, 57, 58];
+    for seed in (0..if is_thorough { 24 } else { 4 }).chain(once_red) {
+        let summary = sim::run(seed, options).unwrap_or_else(|red| panic!("{red} --managed"));
+        balanced += summary.managed.balanced;
+        replaced += summary.managed.replaced;
+        removed += summary.managed.removed;
+    }
+    assert!(balanced > replaced && replaced > 0, "{balanced} {replaced}");
+    assert!(removed > 0, "no broker was decommissioned");
+    let [first, second] = [(); 2].map(|()| sim::run(1, options).unwrap());
+    assert_eq!(first, second);
+}
+
+#[test]
+fn the_seventieth_broker_joins_by_a_snapshot_and_is_filled() {
+    let scaled = sim::run_large(70, 1_400).unwrap_or_else(|red| panic!("{red}"));
+    assert!(scaled.has_installed_snapshot);
+    assert_eq!(scaled.replicas_of_last, 3 * 1_400 / 70);
+    let costs = sim::compare_costs(7, &[100]).unwrap();
+    assert_eq!(costs[0].len(), 5, "{costs:?}");
 }
 
 /// Few seeds get there, and which ones changes with the simulator, so this looks for the first.

@@ -1,0 +1,125 @@
+//! Builds the world of a seed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_consensus::Members;
+
+use super::Options;
+use super::ageing::Ageing;
+use super::bug::Bug;
+use super::caching::Caching;
+use super::chance::Chance;
+use super::clones::Clones;
+use super::compaction::Compaction;
+use super::ledger::Ledger;
+use super::managed::Management;
+use super::network::Network;
+use super::node::{Node, Placed};
+use super::plan::{COORDINATOR_GROUP, NodeId, Peril, Plan};
+use super::range_repair::RangeRepairs;
+use super::schedule::Schedule;
+use super::trace::Trace;
+use super::transactions::Transactions;
+use super::witness::Witness;
+use super::world::{Event, World};
+
+impl World {
+    pub(super) fn new(seed: u64, options: Options) -> Self {
+        Self::with(seed, options, |plan, chance| {
+            let bug = options.bug;
+            plan.is_differential = seed % 7 == 6 && !options.is_plain;
+            if options.is_plain {
+                plan.transactional.clear();
+                plan.compacts = false;
+            }
+            if options.caches || bug == Some(Bug::LostTailForgotten) {
+                plan.add_cached(chance);
+            }
+            if options.clones || bug == Some(Bug::CloneAdmitted) {
+                // Twice, because many clones end before they have spoken.
+                plan.perils.extend([Peril::Cloning; 2]);
+            }
+            match options.managed || bug == Some(Bug::MoveEndsEarly) {
+                true => Management::draw(plan, chance.split()),
+                false => Management::default(),
+            }
+        })
+    }
+
+    /// The world of a seed, whose plan `adjust` may change.
+    pub(super) fn with(
+        seed: u64,
+        Options { prints, bug, .. }: Options,
+        adjust: impl FnOnce(&mut Plan, &mut Chance) -> Management,
+    ) -> Self {
+        let mut chance = Chance::new(seed);
+        let mut plan = Plan::draw(&mut chance);
+        let management = adjust(&mut plan, &mut chance);
+        let nodes = (0..plan.nodes).map(|at| Node::new(NodeId(at), &plan, chance.split(), bug));
+        let mut world = Self {
+            nodes: nodes.collect(),
+            placed: place(&plan),
+            moves: Vec::new(),
+            moved: 0,
+            damaged: BTreeSet::new(),
+            range_repairs: RangeRepairs::default(),
+            network: Network::new(plan.network, chance.split()),
+            producers: Vec::new(),
+            committer: None,
+            transactions: Transactions::new(Chance::new(!seed)),
+            attempts: BTreeMap::new(),
+            next_attempt: 0,
+            next_batch: 0,
+            ledger: Ledger::default(),
+            witness: Witness::default(),
+            clients: chance.split(),
+            fate: chance.split(),
+            jitter: chance.split(),
+            rot: chance.split(),
+            // Runs without retention stay what they were before there was any.
+            ageing: Ageing::new(chance.clone().split().split()),
+            compaction: Compaction::new(Chance::new(!seed)),
+            caching: Caching::new(Chance::new(!seed)),
+            clones: Clones::new(Chance::new(!seed)),
+            schedule: Schedule::new(),
+            trace: Trace::new(prints),
+            calm_since: None,
+            is_done: false,
+            at_once: 0,
+            management,
+            plan,
+            bug,
+        };
+        for at in 0..world.plan.nodes {
+            world.schedule.after(0, Event::Restart(NodeId(at)));
+        }
+        world.add_clients();
+        world.schedule.after(world.plan.peril_gap, Event::Peril);
+        world.schedule.after(world.plan.trouble, Event::EndTrouble);
+        world.begin_repair();
+        world.add_committer(chance.split());
+        world.begin_ageing();
+        world.begin_transactions();
+        world.look_for_dirt();
+        world.produce_cached();
+        world
+    }
+}
+
+/// The first replicas of every group.
+fn place(plan: &Plan) -> Vec<Placed> {
+    let of_group = |group: &super::plan::GroupPlan| {
+        let members = Members::of_voters(group.replicas.iter().map(|(replica, _)| *replica));
+        let (id, segment_bytes) = (group.group, group.segment_bytes);
+        group
+            .replicas
+            .clone()
+            .into_iter()
+            .map(move |(replica, node)| Placed {
+                first_members: members.clone(),
+                is_coordinator: id.0 == COORDINATOR_GROUP,
+                ..Placed::new(id, replica, node, segment_bytes)
+            })
+    };
+    plan.all_groups().flat_map(of_group).collect()
+}

@@ -1,0 +1,191 @@
+//! Runs in which the real controller places the replicas.
+//!
+//! Brokers found a cluster, join it and follow its images. The controller's machine, the balancer,
+//! and the rules for members, moves and a broker's replicas are the product's. What carries them
+//! out is simulated: `agent` stands in for a broker's tasks, `reconciling` for its reconciler, and
+//! `moving` for the leaders' part of a move. `operator` adds and removes brokers, moves partitions,
+//! and lets brokers and racks die. `judge` has the checks, and `scale` the run of a large cluster.
+
+mod agent;
+mod cost;
+mod judge;
+mod moving;
+mod operator;
+mod reconciling;
+mod scale;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) use agent::Agent;
+pub use cost::{Costs, compare_costs};
+use highwater_consensus::{GroupId, Members, ReplicaId};
+use highwater_controller::reconcile::Location;
+use highwater_controller::{CONTROLLER_GROUP, ClusterImage, Command, FIRST_PARTITION_GROUP};
+use highwater_proto::BrokerId;
+use highwater_storage::RaftIndex;
+use operator::Deed;
+pub use scale::{Scaled, run_large};
+
+use crate::chance::Chance;
+use crate::plan::{GroupPlan, NodeId, Peril, Plan};
+use crate::schedule::{SECOND, Time};
+use crate::world::{Event, World};
+
+/// Brokers that are there from the start.
+const FOUNDERS: usize = 3;
+/// Stands for `cluster.balance_after_ms`.
+const CALM: Duration = Duration::from_secs(3);
+/// Stands for `cluster.replace_dead_after_ms`.
+const DEAD_AFTER: Duration = Duration::from_secs(7);
+const SEGMENT_BYTES: u64 = 16 << 10;
+/// Batches that the producers of a run make, about.
+const BATCHES: u64 = 600;
+
+/// What the simulator knows and decides about a managed cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Management {
+    /// What the operator may do.
+    deeds: Vec<Deed>,
+    /// The rack of each broker, if they have any.
+    racks: Vec<String>,
+    /// A broker whose disk is small until the trouble ends, and its bytes.
+    small_disk: Option<(NodeId, u64)>,
+    /// The partitions and the replication factor of each topic.
+    topics: Vec<(u32, u32)>,
+    moves_at_once: usize,
+    /// Whether brokers only note their replicas of partitions, and moves copy nothing.
+    is_hollow: bool,
+    /// Brokers that have not been started yet.
+    spare: BTreeSet<NodeId>,
+    /// Brokers that stay down until that time.
+    off_until: BTreeMap<NodeId, Time>,
+    /// Brokers that were to be decommissioned, or are dead for good.
+    leaving: BTreeSet<NodeId>,
+    has_death: bool,
+    /// When each broker last did something.
+    seen_at: BTreeMap<NodeId, Time>,
+    /// The newest image that any broker has shown, and since when.
+    newest: Arc<ClusterImage>,
+    changed_at: Time,
+    images: BTreeMap<u64, Arc<ClusterImage>>,
+    /// Every replica that there ever was.
+    routes: BTreeMap<ReplicaId, NodeId>,
+    locations: BTreeMap<ReplicaId, Location>,
+    /// The members of each group at the highest index that a replica has applied.
+    members: BTreeMap<GroupId, (RaftIndex, Members)>,
+    pub(crate) counts: Managed,
+}
+
+/// What happened in a run with the controller.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Managed {
+    /// Moves that the balancer asked for.
+    pub balanced: u64,
+    /// Those of them that replace a dead broker.
+    pub replaced: u64,
+    /// Brokers that were decommissioned and removed.
+    pub removed: u64,
+}
+
+impl Management {
+    /// Draws a managed run, and changes the plan to fit it.
+    pub(crate) fn draw(plan: &mut Plan, mut chance: Chance) -> Self {
+        plan.is_managed = true;
+        plan.nodes = FOUNDERS + 1 + chance.place(4);
+        let racks = *chance.pick(&["", "", "abcabca", "aabbcca", "abababa"]);
+        let deeds = Deed::ALL.into_iter().filter(|_| chance.percent(60));
+        let deeds = Vec::from_iter(deeds.chain([Deed::Join; 2]));
+        let small = (
+            NodeId(chance.place(plan.nodes)),
+            chance.within(4..=200) << 10,
+        );
+        let some = |chance: &mut Chance| *chance.pick(&[1, 2, 3, 5, 8]);
+        let factor = *chance.pick(&[1, 2, 3, 3, 3]);
+        let topics = vec![(some(&mut chance), 3), (some(&mut chance), factor)];
+        let partitions = topics.iter().map(|(count, _)| u64::from(*count)).sum();
+        let group = |number| GroupPlan {
+            group: GroupId(FIRST_PARTITION_GROUP.0 + number),
+            replicas: Vec::new(),
+            segment_bytes: SEGMENT_BYTES,
+        };
+        plan.groups = (0..partitions).map(group).collect();
+        plan.coordinator = Some(group(partitions));
+        plan.transactional.clear();
+        (plan.compacts, plan.retention_ms) = (false, None);
+        plan.perils.retain(|peril| peril.suits_management());
+        let operator = std::iter::repeat_n(Peril::Operator, 1 + plan.perils.len());
+        plan.perils.extend(operator);
+        plan.trouble += 15 * SECOND;
+        plan.producers_per_group = 1;
+        plan.think_time = 2 * plan.trouble * partitions / BATCHES;
+        plan.max_value_bytes = plan.max_value_bytes.min(1000);
+        plan.is_differential = chance.percent(50);
+        Self {
+            deeds,
+            racks: racks.chars().map(String::from).collect(),
+            small_disk: chance.percent(25).then_some(small),
+            topics,
+            moves_at_once: 1 + chance.place(4),
+            spare: (FOUNDERS..plan.nodes).map(NodeId).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Whether a broker's process must not start now.
+    pub(crate) fn keeps_off(&self, node: NodeId, now: Time) -> bool {
+        self.spare.contains(&node) || self.off_until.get(&node).is_some_and(|at| now < *at)
+    }
+
+    /// The broker of a replica.
+    pub(crate) fn node_of(&self, replica: ReplicaId) -> Option<NodeId> {
+        self.routes.get(&replica).copied()
+    }
+}
+
+impl World {
+    /// Sends a command from one broker to the controller. Its answer is lost: the images show what
+    /// came of it.
+    fn ask(&mut self, from: NodeId, command: &Command) {
+        let Some((to, _)) = self.controller() else {
+            return;
+        };
+        for delay in self.network.delays(from, to) {
+            let asking = Event::Ask(to, Box::new(command.clone()));
+            self.schedule.after(delay, asking);
+        }
+    }
+
+    /// Hands a command to a broker's replica of the controller.
+    pub(crate) fn execute(&mut self, id: NodeId, command: Command) {
+        self.note(format_args!("{id} is asked {command:?}"));
+        if let Some(process) = &mut self.nodes[id.0].process {
+            let command = highwater_machines::Command::Controller(command);
+            process.command(CONTROLLER_GROUP, command, 0, 0);
+            self.plan_turn(id);
+        }
+    }
+
+    /// The broker that leads the controller in the newest term, and the members that it knows.
+    fn controller(&self) -> Option<(NodeId, Members)> {
+        let leading = self.nodes.iter().filter_map(|node| {
+            let process = node.process.as_ref()?;
+            Some((process.agent.term()?, node.id, process))
+        });
+        let (_, id, process) = leading.max_by_key(|(term, ..)| *term)?;
+        Some((id, process.shard.status(CONTROLLER_GROUP)?.members))
+    }
+}
+
+fn broker_of(node: NodeId) -> BrokerId {
+    BrokerId(u32::try_from(node.0 + 1).unwrap_or(u32::MAX))
+}
+
+fn node_of(broker: BrokerId) -> NodeId {
+    NodeId(broker.0 as usize - 1)
+}
+
+fn since(then: Time, now: Time) -> Duration {
+    Duration::from_micros(now.0 - then.0)
+}

@@ -1,0 +1,213 @@
+//! The tasks of one broker: it registers, and does the work of the controller's leader.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_consensus::machine::Role;
+use highwater_consensus::{Members, ReplicaId, ShardOperation};
+use highwater_controller::membership::{Membership, Step};
+use highwater_controller::{
+    Absence, Balancer, CONTROLLER_GROUP, Cause, ClusterImage, ClusterView, Command, Disks,
+    FIRST_FEATURE_LEVEL, FOUNDING_REPLICA, LATEST_FEATURE_LEVEL, Registration, Start,
+};
+use highwater_proto::BrokerId;
+use highwater_storage::Term;
+use uuid::Uuid;
+
+use super::moving::Moving;
+use super::reconciling::Reconciling;
+use super::{CALM, DEAD_AFTER, SEGMENT_BYTES, broker_of, node_of, since};
+use crate::node::Placed;
+use crate::plan::NodeId;
+use crate::schedule::{MS, Time};
+use crate::violation::Checked;
+use crate::world::{Event, World};
+
+/// How often a broker's tasks look, in microseconds.
+const INTERVAL: u64 = 250 * MS;
+/// After so much silence a broker counts as down.
+const DOWN_AFTER: Duration = Duration::from_millis(600);
+/// How many times sooner than in a real cluster a silent voter is replaced.
+const MEMBERSHIP_PACE: u32 = 10;
+
+/// What the tasks of one process remember.
+#[derive(Default)]
+pub(crate) struct Agent {
+    pub(crate) view: Arc<ClusterView>,
+    has_replica: bool,
+    pub(super) reconciling: Reconciling,
+    pub(super) moving: Moving,
+    leading: Option<Leading>,
+}
+
+/// What the controller's leader remembers during its term.
+struct Leading {
+    term: Term,
+    began: Time,
+    membership: Membership,
+    balancer: Balancer,
+}
+
+impl Agent {
+    /// The term in which it leads the controller and serves.
+    pub(super) fn term(&self) -> Option<Term> {
+        match self.view.role()? {
+            Role::Leader { term, serving } => serving.then_some(term),
+            _ => None,
+        }
+    }
+}
+
+pub(super) fn registration(id: NodeId, life: u64, rack: Option<String>) -> Registration {
+    Registration {
+        id: broker_of(id),
+        incarnation_id: Uuid::from_u128(broker_of(id).0.into()),
+        listeners: Vec::new(),
+        rack,
+        start: Start {
+            number: life,
+            run_id: life,
+            feature_level: LATEST_FEATURE_LEVEL,
+        },
+        lost_controller_replica: None,
+        is_set_back: false,
+    }
+}
+
+pub(super) fn founding(founder: Registration) -> Command {
+    Command::Found {
+        cluster_id: Uuid::from_u128(1),
+        feature_level: FIRST_FEATURE_LEVEL,
+        founder,
+    }
+}
+
+impl World {
+    /// Lets the tasks of a broker look once.
+    pub(crate) fn tend(&mut self, id: NodeId) -> Checked {
+        let (node, now) = (&self.nodes[id.0], self.now());
+        let Some(process) = &node.process else {
+            return Ok(());
+        };
+        let me = registration(id, node.life, self.management.racks.get(id.0).cloned());
+        let image = process.agent.view.image();
+        let pause = self.jitter.within(INTERVAL / 2..=INTERVAL);
+        self.schedule.after(pause, Event::Tend(id, node.life));
+        self.management.seen_at.insert(id, now);
+        self.witness_image(id, &image)?;
+        self.witness_members(id)?;
+        if self.management.newest.is_retired(me.incarnation_id) {
+            self.management.counts.removed += 1;
+            self.switch_off(id, Time(u64::MAX));
+            return Ok(());
+        }
+        self.start_controller(id);
+        self.lead(id, &image);
+        if image.broker(me.id).is_some_and(|it| it.start == me.start) {
+            self.create_topics(id);
+            self.move_replicas(id, &image);
+            return self.reconcile(id, &image);
+        }
+        let command = match self.management.newest.cluster_id() {
+            None if id == NodeId(0) => founding(me),
+            _ => Command::RegisterBroker(me),
+        };
+        self.ask(id, &command);
+        Ok(())
+    }
+
+    /// Starts a broker's replica of the controller, once it has been given one.
+    fn start_controller(&mut self, id: NodeId) {
+        let given = self.management.newest.broker(broker_of(id));
+        let given = given.map(|broker| broker.controller_replica);
+        let replica: Option<ReplicaId> = given.or((id == NodeId(0)).then_some(FOUNDING_REPLICA));
+        let (Some(replica), Some(process)) = (replica, &mut self.nodes[id.0].process) else {
+            return;
+        };
+        if !std::mem::replace(&mut process.agent.has_replica, true) {
+            let group = CONTROLLER_GROUP;
+            let placed = Placed {
+                first_members: Members::of_voters([FOUNDING_REPLICA]),
+                ..Placed::new(group, replica, id, SEGMENT_BYTES)
+            };
+            process.start_replica(&placed, None);
+            self.operate(id, ShardOperation::ElectIfNeeded { group });
+        }
+    }
+
+    /// The brokers that this one has not heard for so long. One that is cut off from it is silent
+    /// for any time, which no real broker would conclude as long as others hear it.
+    pub(super) fn silent(&self, id: NodeId, time: Duration) -> BTreeSet<BrokerId> {
+        let is_silent = |broker: &BrokerId| {
+            let seen_at = self.management.seen_at.get(&node_of(*broker));
+            seen_at.is_none_or(|at| since(*at, self.now()) >= time)
+                || self.network.is_cut(node_of(*broker), id)
+        };
+        let brokers = self.management.newest.brokers().map(|broker| broker.id);
+        brokers.filter(is_silent).collect()
+    }
+
+    pub(super) fn absence(&self, id: NodeId) -> Absence {
+        Absence {
+            down: self.silent(id, DOWN_AFTER),
+            dead: self.silent(id, DEAD_AFTER),
+        }
+    }
+
+    /// The disks of the brokers that run.
+    pub(super) fn disks(&self) -> Disks {
+        let mut disks = Disks::default();
+        for node in &self.nodes {
+            let hosted = node.process.iter().flat_map(|process| process.hosted());
+            let logs = Vec::from_iter(hosted.map(|(group, hosted)| {
+                let segments = hosted.reader.segments();
+                (*group, segments.iter().map(|it| it.bytes).sum::<u64>())
+            }));
+            let is_small = |(id, _): &(NodeId, _)| *id == node.id && self.calm_since.is_none();
+            let small = self.management.small_disk.filter(is_small);
+            let space = small.map_or(1 << 40, |(_, bytes)| bytes);
+            let free = space.saturating_sub(logs.iter().map(|(_, bytes)| bytes).sum());
+            disks.add(broker_of(node.id), free, logs, 80);
+        }
+        disks
+    }
+
+    /// The work of the controller's leader, if this broker is that.
+    fn lead(&mut self, id: NodeId, image: &ClusterImage) -> Option<()> {
+        let now = self.now();
+        let process = self.nodes[id.0].process.as_mut()?;
+        let (before, term) = (process.agent.leading.take(), process.agent.term()?);
+        let status = process.shard.status(CONTROLLER_GROUP)?;
+        let mut leading = before.filter(|it| it.term == term).unwrap_or(Leading {
+            term,
+            began: now,
+            membership: Membership::default(),
+            balancer: Balancer::default(),
+        });
+        let (now, absence) = (since(leading.began, now), self.absence(id));
+        let membership = &mut leading.membership;
+        match membership.next(image, &status, 3, now * MEMBERSHIP_PACE) {
+            Some(Step::Change(changes)) => self.change_members(id, CONTROLLER_GROUP, term, changes),
+            Some(Step::RemoveBroker(broker)) => self.execute(id, Command::RemoveBroker { broker }),
+            None => {}
+        }
+        if image.wants_moves() || Balancer::undo(image, &absence).is_some() {
+            let Absence { down: avoid, dead } = absence.clone();
+            self.execute(id, Command::ContinueMoves { avoid, dead });
+        }
+        if leading.balancer.is_due(image, &absence, CALM, now) {
+            let plan = image.plan_balance(&absence, &self.disks());
+            if leading.balancer.accepts(&plan, now) {
+                let (planned, cause) = (plan.moves.len(), plan.cause);
+                let (command, postponed) = plan.begin(image);
+                let (counts, begun) = (&mut self.management.counts, (planned - postponed) as u64);
+                counts.balanced += begun;
+                counts.replaced += begun * u64::from(cause == Some(Cause::DeadBroker));
+                self.ask(id, &command);
+            }
+        }
+        self.nodes[id.0].process.as_mut()?.agent.leading = Some(leading);
+        Some(())
+    }
+}
