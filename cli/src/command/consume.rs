@@ -74,8 +74,8 @@ pub(crate) struct Options {
     )]
     group: Option<String>,
 
-    /// The name under which `group describe` lists this member [default: highwater]
-    #[arg(long, value_name = "NAME", requires = "group")]
+    /// The name by which `group describe` and `cluster clients` list it, and quotas find it
+    #[arg(long, value_name = "NAME")]
     client_id: Option<String>,
 
     /// Stop after this many records
@@ -124,7 +124,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let topic = &options.topic;
     let what = format!("cannot consume topic \"{topic}\"");
     let form = options.form(context)?;
-    let client = context.connect(&what).await?;
+    let named = (options.client_id.iter()).fold(context.client(), |it, id| it.client_id(id));
+    let client = context.connect_by(named, &what).await?;
     if let Some(group) = &options.group {
         let job = Job {
             group,

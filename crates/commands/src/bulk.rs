@@ -45,6 +45,10 @@ pub(crate) async fn change<T, A, E, F: Future<Output = Result<A, E>>>(
     done: &'static str,
     request: impl Fn(T) -> F,
 ) -> Result<Vec<Result<A, E>>, Failure> {
+    if context.embedded.is_some() {
+        let requests = stream::iter(items.into_iter().map(request));
+        return Ok(requests.buffered(CHANGES_AT_ONCE).collect().await);
+    }
     let mut interrupts = Interrupts::listen()?;
     let (items, mut answers) = (items.into_iter(), Vec::new());
     let (total, started, is_interrupted) = (items.len(), Cell::new(0), Cell::new(false));

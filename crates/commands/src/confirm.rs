@@ -37,6 +37,10 @@ impl Consent {
         what: &str,
         deed: &str,
     ) -> Result<(), Failure> {
+        if context.embedded.is_some() {
+            context.note(deed);
+            return Ok(());
+        }
         let cluster = context.cluster();
         if self.yes || !is_anybody_there() {
             context.note(&format!("at {cluster}: {deed}"));

@@ -15,6 +15,7 @@ use highwater_terminal::{Progress, visible};
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
+use crate::embedded::Embedded;
 use crate::exit_status::ExitStatus;
 use crate::explain::{explain, explain_connect, unknown_topic};
 use crate::failure::Failure;
@@ -46,6 +47,8 @@ pub struct CommandContext {
     status: Cell<ExitStatus>,
     /// Whether the user was warned that answers may be out of date.
     is_stale: Cell<bool>,
+    /// Present if the command runs for another program, and must leave this process alone.
+    pub(crate) embedded: Option<Embedded>,
 }
 
 impl CommandContext {
@@ -59,6 +62,7 @@ impl CommandContext {
             is_profile_asked: false,
             status: Cell::new(ExitStatus::Success),
             is_stale: Cell::new(false),
+            embedded: None,
         }
     }
 
@@ -162,8 +166,16 @@ impl CommandContext {
 
     /// Connects to the cluster, in order to do `what`.
     pub async fn connect(&self, what: &str) -> Result<Client, Failure> {
+        self.connect_by(self.client(), what).await
+    }
+
+    /// The same with other settings than those of [`client`](Self::client).
+    pub async fn connect_by(&self, client: ClientBuilder, what: &str) -> Result<Client, Failure> {
+        if let Some(embedded) = &self.embedded {
+            return Ok(embedded.client.clone());
+        }
         let addresses = self.brokers.join(",");
-        let connecting = self.client().connect(&addresses);
+        let connecting = client.connect(&addresses);
         let connected = self.wait_for(&addresses, connecting).await;
         let wrong_port = match (&connected, self.brokers.last()) {
             (Err(error), Some(address)) => wrong_port::explain(what, address, error).await,
@@ -238,7 +250,10 @@ impl CommandContext {
     /// Tells the user of a failure on stderr; the exit status will not be 0.
     pub fn report(&self, failure: &Failure) {
         self.end_with(failure.status());
-        tell(&format!("{failure}\n"));
+        match &self.embedded {
+            Some(embedded) => embedded.outcome().failures.push(failure.clone()),
+            None => tell(&format!("{failure}\n")),
+        }
     }
 
     /// Lets the process end with `status`, unless something worse happened or happens.
@@ -253,7 +268,10 @@ impl CommandContext {
 
     /// Tells the user something that is no failure, on stderr.
     pub fn note(&self, note: &str) {
-        tell(&format!("{note}\n"));
+        match &self.embedded {
+            Some(embedded) => embedded.outcome().notes.push(note.to_owned()),
+            None => tell(&format!("{note}\n")),
+        }
     }
 
     /// Prints an answer to stdout: `text` for people, `json` for programs.
@@ -271,7 +289,11 @@ impl CommandContext {
                 output
             }
         };
-        print(&output)
+        let Some(embedded) = &self.embedded else {
+            return print(&output);
+        };
+        embedded.outcome().json = Some(output);
+        Ok(())
     }
 }
 
@@ -327,6 +349,7 @@ pub(crate) async fn no_such_topic(
             what,
             "you have no permission on this topic (TOPIC_AUTHORIZATION_FAILED)",
         )
+        .because(Reason::TopicAuthorizationFailed)
         .remedy(format!(
             "check the name, or see why: highwater explain USER {permission} topic {name}"
         ));

@@ -9,7 +9,7 @@ use crate::failure::Failure;
 
 /// The failure to do `what` because of `error`.
 pub fn explain(what: impl Into<String>, error: &Error) -> Failure {
-    match error {
+    let failure = match error {
         Error::Connect { addresses, .. } => explain_connect(what, addresses, error),
         Error::Tls { addresses, problem } => explain_tls(what, addresses, problem),
         Error::Api(api)
@@ -19,7 +19,8 @@ pub fn explain(what: impl Into<String>, error: &Error) -> Failure {
             last: Some(last), ..
         } => Failure::new(what, format!("{error}; the last attempt: {}", last.message)),
         _ => Failure::new(what, error),
-    }
+    };
+    failure.because(error)
 }
 
 /// The remedy for an address that takes a connection and says nothing.
@@ -176,7 +177,8 @@ pub(crate) fn missing_topic<'a>(
         return Failure::new(what, "only Kafka's clients can read this topic")
             .remedy("to see what groups have committed: highwater group describe GROUP");
     }
-    let failure = Failure::new(what, "there is no such topic");
+    let failure =
+        Failure::new(what, "there is no such topic").because(Reason::UnknownTopicOrPartition);
     let near = near_names(name, known);
     let failure = if near.is_empty() {
         failure

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use highwater_client::{Error, Reason};
+
 use crate::exit_status::ExitStatus;
 
 /// A failed command, or the failed part of one.
@@ -13,6 +15,38 @@ pub struct Failure {
     why: String,
     remedies: Vec<String>,
     status: ExitStatus,
+    cause: Cause,
+}
+
+/// What a program can tell of a failure. See [`Error`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Cause {
+    /// Its stable name.
+    pub reason: Reason,
+    /// Whether the same can succeed later.
+    pub is_retriable: bool,
+    /// Whether it certainly had no effect.
+    pub is_definite: bool,
+}
+
+impl From<Reason> for Cause {
+    fn from(reason: Reason) -> Self {
+        Self {
+            reason,
+            is_retriable: reason.is_retriable(),
+            is_definite: reason.is_definite(),
+        }
+    }
+}
+
+impl From<&Error> for Cause {
+    fn from(error: &Error) -> Self {
+        Self {
+            reason: error.reason(),
+            is_retriable: error.is_retriable(),
+            is_definite: error.is_definite(),
+        }
+    }
 }
 
 impl Failure {
@@ -23,6 +57,7 @@ impl Failure {
             why: why.to_string(),
             remedies: Vec::new(),
             status: ExitStatus::Failure,
+            cause: Reason::InvalidRequest.into(),
         }
     }
 
@@ -39,6 +74,27 @@ impl Failure {
         self.status
     }
 
+    /// Names its cause, which is `INVALID_REQUEST` until then.
+    pub fn because(self, cause: impl Into<Cause>) -> Self {
+        let cause = cause.into();
+        Self { cause, ..self }
+    }
+
+    /// Its cause, for programs.
+    pub fn cause(&self) -> Cause {
+        self.cause
+    }
+
+    /// What failed and why, without the remedies.
+    pub fn message(&self) -> String {
+        format!("{}: {}", self.what, self.why)
+    }
+
+    /// What to do.
+    pub fn remedies(&self) -> &[String] {
+        &self.remedies
+    }
+
     /// Adds a line that says what to do.
     pub fn remedy(mut self, remedy: impl Into<String>) -> Self {
         self.remedies.push(remedy.into());
@@ -48,7 +104,7 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "error: {}: {}", self.what, self.why)?;
+        write!(f, "error: {}", self.message())?;
         for remedy in &self.remedies {
             write!(f, "\n  {remedy}")?;
         }

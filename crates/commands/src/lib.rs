@@ -16,6 +16,7 @@ mod completer;
 mod config_value;
 mod confirm;
 pub mod context;
+pub mod embedded;
 pub mod exit_status;
 pub mod explain;
 pub mod failure;

@@ -1,7 +1,7 @@
 //! Where reading or trimming begins in each partition of a topic.
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use highwater_client::{Admin, Error, Offset, StartOffset, Topology};
+use highwater_client::{Admin, Error, Offset, Reason, StartOffset, TopicId, Topology};
 use tokio::time::timeout;
 
 use crate::context::{PATIENCE, explain_topic, no_such_topic};
@@ -59,11 +59,23 @@ pub async fn partitions(
     wanted: &[u32],
     permission: &str,
 ) -> Result<Vec<u32>, Failure> {
+    Ok(locate(admin, what, topic, wanted, permission).await?.1)
+}
+
+/// The same with the topic's id.
+pub async fn locate(
+    admin: &Admin,
+    what: &str,
+    topic: &str,
+    wanted: &[u32],
+    permission: &str,
+) -> Result<(TopicId, Vec<u32>), Failure> {
     let names = [topic.to_owned()];
     let select_from = |topology: Topology| {
-        let partitions = topology.topics.first()?.partitions.iter();
+        let found = topology.topics.first()?;
+        let partitions = found.partitions.iter();
         let existing: Vec<u32> = partitions.map(|partition| partition.partition).collect();
-        Some(select(&existing, wanted))
+        Some(select(&existing, wanted).map(|selected| (found.id, selected)))
     };
     let known = admin.topology(&names).await;
     let mut selected = select_from(known.map_err(|error| explain(what, &error))?);
@@ -77,7 +89,9 @@ pub async fn partitions(
         return Err(no_such_topic(admin, what, topic, permission).await);
     };
     selected.map_err(|why| {
-        Failure::new(what, why).remedy(format!("see: highwater topic describe {topic}"))
+        Failure::new(what, why)
+            .because(Reason::UnknownTopicOrPartition)
+            .remedy(format!("see: highwater topic describe {topic}"))
     })
 }
 
@@ -98,7 +112,8 @@ fn select(existing: &[u32], wanted: &[u32]) -> Result<Vec<u32>, String> {
     Ok(partitions)
 }
 
-async fn find_one(
+/// Finds `spec` in one partition.
+pub async fn find_one(
     admin: &Admin,
     topic: &str,
     partition: u32,

@@ -116,7 +116,8 @@ fn without_group(group: &str, error: &Error) -> Option<Vec<Line>> {
             cause: Cause::GroupUnknown,
             explanation: format!(
                 "group {group} does not exist: it never had members or commits, or it was deleted; \
-                 start a member: highwater consume TOPIC -g {group}"
+                 start a member: highwater consume TOPIC -g {}",
+                crate::quoted(group)
             ),
         },
         Reason::CoordinatorNotAvailable | Reason::NotCoordinator => {

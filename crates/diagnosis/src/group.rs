@@ -8,6 +8,7 @@ use crate::age::{since, span, span_of};
 use crate::cause::{Cause, Verdict};
 use crate::count::Held;
 use crate::facts::{CommittedFacts, GroupFacts, PartitionFacts};
+use crate::quoted;
 use crate::{classic, partition};
 
 /// A member sends at least three heartbeats per session, so silence for more than half a session
@@ -76,8 +77,9 @@ pub(crate) fn explain_deleted(partitions: usize) -> Verdict {
 /// The verdict for a group that has neither members nor offsets.
 pub(crate) fn explain_idle(group: &str) -> Verdict {
     let why = format!(
-        "the group has no members and has committed nothing; start one: highwater consume TOPIC -g \
-         {group}"
+        "the group has no members and has committed nothing; start one: highwater consume TOPIC \
+         -g {}",
+        quoted(group)
     );
     Verdict::new(Cause::NoMember, why)
 }
@@ -180,7 +182,7 @@ impl<'a> Case<'a> {
                     } else {
                         "members"
                     },
-                    self.group.group,
+                    quoted(&self.group.group),
                     self.place.topic,
                 );
                 Err(Verdict::new(Cause::NoSubscriber, why))
@@ -218,7 +220,7 @@ impl<'a> Case<'a> {
                      {} -g {}",
                     self.outside_commit_text().unwrap_or_default(),
                     self.place.topic,
-                    group.group
+                    quoted(&group.group)
                 );
                 Verdict::new(Cause::NoMember, why)
             }
@@ -376,7 +378,7 @@ impl<'a> Case<'a> {
     fn out_of_range(&self, committed: &CommittedFacts) -> Option<Verdict> {
         let (start, end) = (self.partition.start, self.partition.end);
         let offset = committed.offset;
-        let (topic, group) = (&self.place.topic, &self.group.group);
+        let (topic, group) = (&self.place.topic, quoted(&self.group.group));
         if offset < start {
             let why = format!(
                 "retention or a trim deleted {} records that the group had not read: it committed \

@@ -15,6 +15,7 @@ mod gather;
 mod group;
 mod line;
 mod partition;
+mod shell;
 pub mod top;
 mod transaction;
 pub mod view;
@@ -25,6 +26,7 @@ pub use explain::explain_group;
 pub use gather::{Brokers, now_ms};
 use highwater_client::age;
 pub use line::Line;
+pub use shell::quoted;
 
 #[cfg(test)]
 mod tests;

@@ -24,13 +24,13 @@ use crate::time_spec;
 const IGNORED: [&str; 4] = ["topic", "offset", "tstype", "broker"];
 
 /// Appends the record as one line to `out`.
-pub(crate) fn write(record: &Record<'_>, out: &mut Vec<u8>) {
+pub fn write(record: &Record<'_>, out: &mut Vec<u8>) {
     write_json(&Output(record), out);
     out.push(b'\n');
 }
 
 /// Appends a key or value as it stands in a record.
-pub(crate) fn write_bytes(bytes: Option<&[u8]>, out: &mut Vec<u8>) {
+pub fn write_bytes(bytes: Option<&[u8]>, out: &mut Vec<u8>) {
     write_json(&bytes.map(BytesOutput), out);
 }
 

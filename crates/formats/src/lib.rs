@@ -7,7 +7,7 @@ mod escape;
 mod format;
 pub mod format_string;
 pub mod input;
-mod json_record;
+pub mod json_record;
 mod json_text;
 pub mod lines;
 pub mod printer;
@@ -16,4 +16,5 @@ mod separator;
 pub mod time_spec;
 
 pub use format::Format;
+pub use json_text::json_field;
 pub use record::{InputRecord, Record};

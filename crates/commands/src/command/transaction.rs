@@ -136,6 +136,7 @@ async fn find(admin: &Admin, what: &str, name: &str) -> Result<TransactionDescri
         .find(|one| one.owner.to_string() == name)
         .ok_or_else(|| {
             Failure::new(what, "there is no such owner")
+                .because(Reason::TransactionalIdNotFound)
                 .remedy("see: highwater transaction list --all")
         })
 }

@@ -7,7 +7,7 @@ use crate::Format;
 use crate::separator::Separator;
 
 /// How the input becomes records.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub struct InputOptions {
     /// The key ends at the first SEP of the line, such as '\t'; without it the line is the value
     #[arg(short = 'K', long, value_name = "SEP", conflicts_with = "key")]
@@ -60,6 +60,16 @@ pub struct Misuse {
 }
 
 impl InputOptions {
+    /// The options `--key`, `--key-field` and `--keep-partitions`, and no others.
+    pub fn of_keys(key: Option<String>, key_field: Option<String>, keep_partitions: bool) -> Self {
+        Self {
+            key,
+            key_column: key_field,
+            keep_partitions,
+            ..Self::default()
+        }
+    }
+
     /// Refuses options that mean nothing in `format`.
     pub fn check(&self, format: Format) -> Result<(), Misuse> {
         let is_text = format == Format::Text;

@@ -4,6 +4,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use highwater_client::access::{
     Effect, Error, Host, Operation, Pattern, Principal, Resource, ResourceType, Rule,
 };
+pub(super) use highwater_diagnosis::quoted;
 use serde::{Deserialize, Serialize};
 
 /// What `manage` stands for, as far as the resource has it.
@@ -149,15 +150,4 @@ pub(super) fn command(verb: &str, rule: &Rule) -> String {
     line.extend(text.deny.then_some(" --deny"));
     line.extend((rule.host != Host::ANY).then(|| format!(" --host {}", rule.host)));
     line
-}
-
-/// A word that is safe to paste into a shell.
-pub(super) fn quoted(word: &str) -> String {
-    match word
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "-_.:@/".contains(c))
-    {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }

@@ -30,6 +30,7 @@ impl StoredApp {
             .map_err(|error| explain(what, &error))?
             .ok_or_else(|| {
                 Failure::new(what, "no app of this name has run here")
+                    .because(Reason::ResourceNotFound)
                     .remedy("see: highwater app list")
             })
     }

@@ -1,6 +1,6 @@
 //! Lists that are put together from the answers of all brokers.
 
-use highwater_client::{BrokerDescription, Silence};
+use highwater_client::{BrokerDescription, Reason, Silence};
 
 use crate::context::CommandContext;
 use crate::failure::Failure;
@@ -14,6 +14,10 @@ pub(super) fn join<T>(
     answers: Vec<Result<Vec<T>, Silence>>,
 ) -> Result<Vec<T>, Failure> {
     let (mut all, mut silent) = (Vec::new(), Vec::new());
+    let cause = match answers.first() {
+        Some(Err(Silence::Forbidden(_))) => Reason::ClusterAuthorizationFailed,
+        _ => Reason::BrokerNotAvailable,
+    };
     for (broker, answer) in brokers.iter().zip(answers) {
         match answer {
             Ok(found) => all.extend(found),
@@ -21,7 +25,7 @@ pub(super) fn join<T>(
         }
     }
     if !silent.is_empty() && silent.len() == brokers.len() {
-        return Err(Failure::new(what, silent.join("; ")));
+        return Err(Failure::new(what, silent.join("; ")).because(cause));
     }
     for note in &silent {
         context.note(note);

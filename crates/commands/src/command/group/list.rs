@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures::future::join_all;
-use highwater_client::{Admin, CoordinatedGroups, GroupSummary, question};
+use highwater_client::{Admin, CoordinatedGroups, GroupSummary, Reason, question};
 use highwater_diagnosis::view::group::Listed;
 use highwater_terminal::{Table, counted, near_names};
 use tokio::time::timeout;
@@ -76,6 +76,7 @@ async fn groups(
     };
     context.report(
         &Failure::new("cannot list all groups", why)
+            .because(Reason::CoordinatorNotAvailable)
             .remedy("see which brokers are down: highwater cluster health"),
     );
     Ok(groups)

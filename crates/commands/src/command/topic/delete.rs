@@ -1,9 +1,10 @@
 //! `highwater topic delete`
 
 use clap::Args;
-use highwater_client::{Admin, TopicId};
+use highwater_client::{Admin, Reason, TopicId};
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
+use uuid::Uuid;
 
 use super::report_failures;
 use super::selection::Selection;
@@ -21,6 +22,10 @@ const WHAT: &str = "cannot delete topics";
 pub(crate) struct Options {
     #[command(flatten)]
     selection: Selection,
+
+    /// Delete a topic only if it has this id, and not a newer one of the same name
+    #[arg(long, value_name = "UUID")]
+    topic_id: Option<Uuid>,
 
     /// Show what would be deleted, and delete nothing
     #[arg(long)]
@@ -49,6 +54,16 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let admin = options.ownership.admin(&context.connect(WHAT).await?);
     let names = options.selection.names(&admin).await?;
     let doomed = look_up(&admin, &names, context).await;
+    if let Some(id) = options.topic_id
+        && let Some(other) = doomed.iter().find(|it| it.topic_id != id.to_string())
+    {
+        let what = format!("cannot delete topic \"{}\"", other.topic);
+        let why = format!(
+            "its id is {}, not {id}; nothing was deleted",
+            other.topic_id
+        );
+        return Err(Failure::new(what, why).because(Reason::UnknownTopicId));
+    }
     if options.dry_run {
         context.note("dry run: nothing was deleted");
         return context.answer(|| text(&doomed), || &doomed);
