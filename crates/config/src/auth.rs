@@ -151,8 +151,8 @@ impl AuthConfig {
             items(&self.methods, ',').count() == self.methods().len(),
             "empty, or any of certificate, scram, plain and token, separated by commas",
         );
-        let asks_for_certificates =
-            (server.client.tls || server.kafka.tls) && !server.tls.client_ca.as_os_str().is_empty();
+        let has_tls = server.client.tls || server.kafka.tls || server.web.tls;
+        let asks_for_certificates = has_tls && !server.tls.client_ca.as_os_str().is_empty();
         if self.has(AuthMethod::Certificate) && !asks_for_certificates {
             let reason = "certificate needs `server.tls.client_ca` and `server.client.tls = true`";
             check.wrong("auth.methods", &methods, reason.to_owned());

@@ -40,6 +40,7 @@ pub(super) fn check(config: &Config, check: &mut Check) {
     };
     let grpc = of_clients((server.client.tls, "`server.client.tls = true`"));
     let kafka = of_clients((server.kafka.tls, "`server.kafka.tls = true`"));
+    let web = of_clients((server.web.tls, "`server.web.tls = true`"));
     let peer = [
         (server.peer.tls, "`server.peer.tls = true`"),
         (
@@ -57,6 +58,7 @@ pub(super) fn check(config: &Config, check: &mut Check) {
         ("server.kafka.address", &server.kafka.address, &kafka),
         ("server.peer.address", &server.peer.address, &peer),
         ("server.http.address", &server.http.address, &http),
+        ("server.web.address", &server.web.address, &web),
     ] {
         if let Ok(address) = address.parse() {
             check_address(check, key, address, needs);
@@ -123,6 +125,7 @@ mod tests {
             ("server.kafka.tls", "true", "false"),
             ("server.peer.tls", "true", "false"),
             ("server.http.tls", "true", "false"),
+            ("server.web.tls", "true", "false"),
             ("server.http.token_file", "token", ""),
             ("server.tls.optional", "false", "true"),
             ("server.peer.accept_plaintext", "false", "true"),
@@ -130,7 +133,7 @@ mod tests {
             ("auth.enforce", "true", "false"),
         ];
         let mut layers = Layers::new();
-        for (port, name) in (1..).zip(["client", "kafka", "peer", "http"]) {
+        for (port, name) in (1..).zip(["client", "kafka", "peer", "http", "web"]) {
             layers = layers.flag(
                 "--set",
                 format!("server.{name}.address"),

@@ -33,6 +33,7 @@ mod setting;
 mod tls;
 mod transactions;
 mod upkeep;
+mod web;
 
 use std::path::PathBuf;
 
@@ -61,6 +62,7 @@ use setting::settings;
 pub use tls::TlsConfig;
 pub use transactions::TransactionsConfig;
 pub use upkeep::{ShardsConfig, StorageConfig, TopicsConfig, UpkeepConfig};
+pub use web::{WEB_LISTENER, WebListenerConfig};
 
 settings! {
     /// The whole configuration of a broker.

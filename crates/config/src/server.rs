@@ -14,6 +14,7 @@ use super::log_level::LogLevel;
 use super::named_listener::{self, CLIENT_LISTENER, KAFKA_PREFIX, NAMED_LISTENERS, NamedListener};
 use super::setting::settings;
 use super::tls::TlsConfig;
+use super::web::WebListenerConfig;
 
 settings! {
     /// Where and how the broker listens.
@@ -26,6 +27,8 @@ settings! {
         pub peer: PeerListenerConfig = PeerListenerConfig::default();
         /// HTTP for probes.
         pub http: HttpListenerConfig = HttpListenerConfig::default();
+        /// HTTP for the API and the console.
+        pub web: WebListenerConfig = WebListenerConfig::default();
         /// Certificates and keys, for the listeners that have `tls = true`. `highwater tls dev-ca`
         /// creates a set for testing.
         pub tls: TlsConfig = TlsConfig::default();
@@ -110,7 +113,8 @@ settings! {
         pub accept_plaintext: bool = false;
         /// With `tls`, still connects to other brokers without TLS: until all of them have `tls`.
         pub connect_plaintext: bool = false;
-        /// Connections at once; further ones are closed. Each other broker needs two.
+        /// Connections at once; further ones are closed. Each other broker needs two, and one
+        /// more if it has `server.web`.
         pub max_connections: usize = 256, in 1..=1 << 20;
     }
 }
@@ -167,6 +171,7 @@ impl ServerConfig {
             );
         }
         advertised::check(self, check);
+        self.web.check(&self.client, check);
         self.check_tls(check);
         self.http2.check(check);
     }
@@ -191,6 +196,7 @@ impl ServerConfig {
             ),
             ("server.kafka.tls", self.kafka.tls, has_identity),
             ("server.http.tls", self.http.tls, has_identity),
+            ("server.web.tls", self.web.tls, has_identity),
         ] {
             let needed = if key == "server.peer.tls" {
                 NEEDS_PEER_CA
@@ -259,7 +265,7 @@ fn check_named(check: &mut Check, key: &'static str, text: &str) {
     );
 }
 
-fn check_address(check: &mut Check, key: &'static str, text: &str) {
+pub(super) fn check_address(check: &mut Check, key: &'static str, text: &str) {
     let address = text.parse::<SocketAddr>();
     check.that(
         key,
@@ -401,6 +407,7 @@ const MODULES: &[(&str, &str)] = &[
     ("service", "highwater_operations"),
     ("tls", "highwater_net::tls"),
     ("trusted_clock", "highwater_cluster::trusted_clock"),
+    ("web", "highwater_web"),
 ];
 
 /// The directives for `name`, as directives for `module`.

@@ -43,7 +43,7 @@ use engine::Engine;
 pub use error::Error;
 use futures::future::BoxFuture;
 use highwater_cluster::peer::Peers;
-use highwater_cluster::{ControllerClient, Coordination, DiskSurvey, TransactionSteps};
+use highwater_cluster::{ControllerClient, Coordination, DiskSurvey, Relay, TransactionSteps};
 use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
 use highwater_consensus::Shards;
@@ -77,6 +77,7 @@ pub struct Node {
     pub peers: Peers,
     pub transaction_steps: TransactionSteps,
     pub disks: DiskSurvey,
+    pub relay: Relay,
     /// Cancelled when the cluster has removed this broker.
     removed: CancellationToken,
     /// The address of the process that took this broker's place, once one has.

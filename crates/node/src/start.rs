@@ -9,8 +9,8 @@ use highwater_cluster::api_error::REMOVED_BROKER;
 use highwater_cluster::peer::{self, LocalBroker, Peers, PeersSpec, RUNNING_AT, Throttle};
 use highwater_cluster::trusted_clock::TrustedClock;
 use highwater_cluster::{
-    ControllerClient, Coordination, DiskSurvey, MemberOwners, Partitions, Ranges, TransactionSteps,
-    Watermarks,
+    ControllerClient, Coordination, DiskSurvey, MemberOwners, Partitions, Ranges, Relay,
+    TransactionSteps, Watermarks,
 };
 use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
@@ -25,6 +25,7 @@ use highwater_proto::BrokerId;
 use highwater_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use highwater_proto::internal::v1::disk_service_server::DiskServiceServer;
 use highwater_proto::internal::v1::range_service_server::RangeServiceServer;
+use highwater_proto::internal::v1::relay_service_server::RelayServiceServer;
 use highwater_proto::internal::v1::transaction_service_server::TransactionServiceServer;
 use highwater_proto::internal::v1::watermark_service_server::WatermarkServiceServer;
 use highwater_storage::{Part, Store};
@@ -63,6 +64,7 @@ pub(super) struct Running {
     cluster: Arc<ClusterView>,
     controller: ControllerClient,
     peers: Peers,
+    relay: Relay,
     member_owners: Arc<MemberOwners>,
     clock: Arc<TrustedClock>,
     shards: Shards<GroupMachine>,
@@ -121,6 +123,7 @@ impl Running {
                 Arc::clone(&hosted),
                 live.clone(),
             ),
+            relay: Relay::new(Arc::clone(&cluster), peers.clone()),
             hosted,
             cluster,
             peers,
@@ -152,6 +155,7 @@ impl Running {
             .add_service(ControllerServiceServer::new(answering))
             .add_service(transactions)
             .add_service(DiskServiceServer::new(self.disk_survey()))
+            .add_service(RelayServiceServer::new(self.relay.clone()))
             .add_service(RangeServiceServer::new(Ranges {
                 hosted: Arc::clone(&self.hosted),
                 cluster: Arc::clone(&self.cluster),
@@ -279,6 +283,7 @@ impl Running {
         Node {
             transaction_steps: self.transaction_steps(),
             disks: self.disk_survey(),
+            relay: self.relay,
             hosted: self.hosted,
             coordination,
             cluster: self.cluster,

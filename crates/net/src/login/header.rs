@@ -1,4 +1,4 @@
-//! The `authorization` header of a gRPC call: a password, a JWT, or the token of a session.
+//! The `authorization` header of a request: a password, a JWT, or the token of a session.
 
 use std::sync::Arc;
 
@@ -67,7 +67,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// `SESSION_EXPIRED` for a session token, and otherwise as [`step`](Self::step).
-    pub(crate) async fn by_header(
+    pub async fn by_header(
         &self,
         origin: &Origin,
         header: Option<Secret>,

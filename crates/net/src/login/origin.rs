@@ -23,7 +23,7 @@ pub struct Origin {
     /// Saves checking the same credential for each gRPC call.
     pub(super) last_login: Mutex<Option<Remembered>>,
     /// The client as long as it has not logged in.
-    pub(crate) anonymous: Arc<Login>,
+    pub anonymous: Arc<Login>,
 }
 
 impl Origin {

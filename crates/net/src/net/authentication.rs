@@ -61,6 +61,11 @@ where
         if !self.authenticator.is_on() {
             return self.gate.call(request);
         }
+        let connection = request.extensions().get::<ConnectionInfo>();
+        if let Some(login) = connection.and_then(|it| it.relayed_login.clone()) {
+            request.extensions_mut().insert(Verdict(Ok(login)));
+            return self.gate.call(request);
+        }
         let Self {
             gate,
             authenticator,

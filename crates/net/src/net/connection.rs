@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::{fmt, io};
 
 use bytes::Bytes;
+use highwater_access::{Login, Method};
 use highwater_proto::{ApiError, BrokerId, Reason};
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
@@ -17,6 +18,7 @@ use tonic::transport::server::Connected;
 
 use super::listener::ListenerName;
 use super::pending::{MAX_BYTES_BEFORE_LOGIN, Place};
+use super::relayed::Relayed;
 use super::stall::ConnectionCut;
 use crate::access::Caller;
 use crate::clients::{Client, Listing, Protocol};
@@ -31,6 +33,7 @@ pub(super) enum Transport {
     /// From a process of the broker's own user, or of root.
     Local(UnixStream),
     Memory(DuplexStream),
+    Relayed(Relayed),
 }
 
 pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -41,6 +44,7 @@ impl Transport {
     pub(super) fn peer(&self) -> Option<SocketAddr> {
         match self {
             Self::Socket(_, peer) | Self::Secured(_, peer) => Some(*peer),
+            Self::Relayed(relayed) => Some(relayed.client.address),
             Self::Local(_) | Self::Memory(_) => None,
         }
     }
@@ -50,7 +54,7 @@ impl Transport {
             Self::Socket(stream, _) => stream as &mut dyn Io,
             Self::Secured(stream, _) => stream,
             Self::Local(stream) => stream,
-            Self::Memory(stream) => stream,
+            Self::Memory(stream) | Self::Relayed(Relayed { stream, .. }) => stream,
         })
     }
 
@@ -68,6 +72,7 @@ impl fmt::Display for Transport {
             Self::Socket(_, peer) | Self::Secured(_, peer) => peer.fmt(f),
             Self::Local(_) => f.write_str("the local socket"),
             Self::Memory(_) => f.write_str("this process"),
+            Self::Relayed(relayed) => relayed.client.address.fmt(f),
         }
     }
 }
@@ -85,6 +90,8 @@ pub struct ConnectionInfo {
     pub place: Arc<Place>,
     /// Whether slices of segments can leave by `sendfile`. TLS and gRPC copy them.
     pub sends_files: bool,
+    /// The login of all its calls, if it is relayed for a client that has one.
+    pub(super) relayed_login: Option<Arc<Login>>,
     brokers: Option<Arc<[BrokerId]>>,
 }
 
@@ -161,6 +168,10 @@ impl Connection {
         );
         let protocol = listing.as_ref().map(|listing| listing.client.protocol);
         let is_plain = matches!(transport, Transport::Socket(..));
+        let relayed_login = match &transport {
+            Transport::Relayed(relayed) => Some(Arc::clone(&relayed.client.login)),
+            _ => None,
+        };
         Self {
             is_cut: Box::pin(close.cancelled_owned()),
             before_login: Some((Box::pin(place.settled.clone().cancelled_owned()), 0)),
@@ -171,6 +182,7 @@ impl Connection {
                 origin: Arc::new(origin),
                 place,
                 sends_files: is_plain && protocol == Some(Protocol::Kafka),
+                relayed_login: relayed_login.filter(|login| login.method != Method::None),
                 brokers: certificate.map(|certificate| brokers_named(certificate).into()),
             },
             transport,

@@ -146,7 +146,7 @@ async fn send_away(stream: &mut TcpStream, side: Side) -> io::Result<()> {
         }
         // The protocol has no such error message.
         Side::Kafka => {}
-        Side::Probes => {
+        Side::Probes | Side::Web => {
             let answer = format!(
                 "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: {}\r\n\
                  connection: close\r\n\r\n{TLS_ONLY}\n",

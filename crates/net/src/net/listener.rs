@@ -27,6 +27,7 @@ use super::handshake::{begins_with_tls, first_words, shake_hands};
 use super::local_socket;
 use super::owners::{Owners, OwnersOnly};
 use super::pending::{Pending, Place};
+use super::relayed::Relayed;
 use super::stall::ConnectionCut;
 use crate::audit::Audit;
 use crate::clients::{Clients, Protocol};
@@ -120,6 +121,7 @@ pub struct Listener {
     /// Present if clients must log in before they get a slot.
     pending: Option<Pending>,
     memory: Option<mpsc::Receiver<DuplexStream>>,
+    relayed: Option<mpsc::Receiver<Relayed>>,
     connections: Connections,
     /// Whether clients or brokers connect.
     claim: Claim,
@@ -149,6 +151,7 @@ impl Listener {
             owners: None,
             pending: None,
             memory: None,
+            relayed: None,
             connections: Connections::new(max_connections),
             claim: Claim::Client,
             clients: None,
@@ -186,6 +189,12 @@ impl Listener {
     /// Takes connections from inside this process.
     pub fn also(mut self, connections: mpsc::Receiver<DuplexStream>) -> Self {
         self.memory = Some(connections);
+        self
+    }
+
+    /// Takes connections that brokers make for the clients of their web listeners.
+    pub fn relaying(mut self, connections: mpsc::Receiver<Relayed>) -> Self {
+        self.relayed = Some(connections);
         self
     }
 
@@ -262,6 +271,9 @@ impl Listener {
                 Poll::Ready(None) => self.memory = None,
                 Poll::Pending => {}
             }
+        }
+        if let Some(Poll::Ready(Some(relayed))) = self.relayed.as_mut().map(|it| it.poll_recv(cx)) {
+            return Poll::Ready(Transport::Relayed(relayed));
         }
         loop {
             if let Some(pause) = &mut self.pause {

@@ -16,6 +16,7 @@ mod paid_body;
 mod pending;
 #[cfg(any(test, feature = "testing"))]
 pub mod raw_codec;
+mod relayed;
 pub mod schema;
 #[cfg(target_os = "linux")]
 mod sendfile;
@@ -30,4 +31,5 @@ pub use listener::{Connections, HalfOpenLimits, Listener, ListenerName};
 pub use metered_body::MessageCharges;
 pub use owners::Owners;
 pub use paid_body::AnswerCharges;
+pub use relayed::{Relayed, WebClient};
 pub use stall::Stalls;

@@ -79,6 +79,7 @@ pub(super) struct Material {
     pub(super) clients: Arc<ServerConfig>,
     pub(super) peers: Arc<ServerConfig>,
     pub(super) probes: Arc<ServerConfig>,
+    pub(super) web: Arc<ServerConfig>,
     pub(super) dial: Arc<ClientConfig>,
     pub(super) lists: Arc<RevocationLists>,
     /// The authorities of clients that have signed none of the lists in their name.
@@ -197,6 +198,7 @@ impl Material {
             check_name(&identity, source.broker).map_err(wrong(CERTIFICATE))?;
         }
         let of_clients = verifier(clients, Arc::clone(&lists), source.is_certificate_optional);
+        let of_clients = of_clients.map_err(wrong(CLIENT_CA))?;
         let of_peers = verifier(of_brokers.clone(), Arc::default(), false);
         let server = |versions, verifier, protocol| {
             let config = server_config(&identity, versions, verifier, protocol);
@@ -206,7 +208,8 @@ impl Material {
         let trusted = of_brokers.clone().unwrap_or_else(RootCertStore::empty);
         let names = Names::of(&identity.chain[0]);
         Ok(Self {
-            clients: server(WITH_OTHERS, of_clients.map_err(wrong(CLIENT_CA))?, HTTP_2)?,
+            clients: server(WITH_OTHERS, Arc::clone(&of_clients), HTTP_2)?,
+            web: server(WITH_OTHERS, of_clients, HTTP_1)?,
             peers: server(BETWEEN_BROKERS, of_peers.map_err(wrong(PEER_CA))?, HTTP_2)?,
             probes: server(WITH_OTHERS, nobody(), HTTP_1)?,
             dial: Arc::new(client_config(&identity, trusted).map_err(wrong(CERTIFICATE))?),

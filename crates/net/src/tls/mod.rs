@@ -79,6 +79,8 @@ pub enum Side {
     Peers,
     /// Probes by HTTP/1.
     Probes,
+    /// Clients by HTTP/1, under the rules of other clients.
+    Web,
 }
 
 impl Tls {
@@ -243,7 +245,7 @@ fn kept_list(authority: &str) -> String {
 /// Whether a listener has TLS.
 pub fn is_wanted(config: &Config) -> bool {
     let server = &config.server;
-    server.client.tls || server.kafka.tls || server.peer.tls || server.http.tls
+    server.client.tls || server.kafka.tls || server.peer.tls || server.http.tls || server.web.tls
 }
 
 /// Checks the configured files, if a listener has TLS. Returns any problem that does not prevent a
@@ -296,13 +298,14 @@ impl Acceptor {
             Side::Clients | Side::Kafka => &material.clients,
             Side::Peers => &material.peers,
             Side::Probes => &material.probes,
+            Side::Web => &material.web,
         })
     }
 
     /// Whether connections without TLS are accepted too.
     pub(crate) fn is_optional(&self) -> bool {
         match self.side {
-            Side::Clients | Side::Kafka => self.tls.is_optional_for_clients,
+            Side::Clients | Side::Kafka | Side::Web => self.tls.is_optional_for_clients,
             Side::Peers => self.tls.is_optional_for_peers,
             Side::Probes => false,
         }

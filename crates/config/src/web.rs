@@ -1,0 +1,90 @@
+//! The listener for the HTTP API and the console.
+
+use super::check::Check;
+use super::server::{ListenerConfig, check_address};
+use super::setting::settings;
+
+/// Its name in metrics and in the audit log.
+pub const WEB_LISTENER: &str = "web";
+
+settings! {
+    /// The listener for the HTTP API and the console.
+    pub struct WebListenerConfig {
+        /// IP address and port, such as `127.0.0.1:8081`; port 0 takes any free one; empty: the
+        /// broker serves neither.
+        pub address: String = String::new();
+        /// Takes connections with TLS only (`server.tls`).
+        pub tls: bool = false;
+        /// Host names by which it is reached, separated by commas. Unless logins are enforced, it
+        /// answers only to these, to IP addresses, to `localhost` and to the advertised host.
+        pub hosts: String = String::new();
+        /// Origins of other pages that may use the API from a browser, separated by commas, such as
+        /// `https://portal.example.com`.
+        pub origins: String = String::new();
+        /// Refuses every change, whoever asks.
+        pub read_only: bool = false;
+        /// Connections at once; further ones are closed.
+        pub max_connections: usize = 1024, in 1..=1 << 20;
+        /// Logins that are served at once. Each has a connection to every broker that it uses.
+        pub max_logins: usize = 200, in 1..=250;
+        /// Bytes of a request that produces records.
+        pub max_body_bytes: usize = 16 << 20, in 1024..=64 << 20;
+        /// Tails at once; further ones are refused.
+        pub max_tails: usize = 64, in 1..=4096;
+        /// Reads and searches of records at once; further ones wait two seconds for their turn.
+        pub max_scans: usize = 4, in 1..=256;
+        /// A client that sends or reads nothing for this long loses its connection.
+        pub stall_timeout_ms: u32 = 30_000, in 100..=3_600_000;
+        /// A session of the console ends after this time without a request.
+        pub session_idle_ms: u32 = 7_200_000, in 1000..=604_800_000;
+    }
+}
+
+impl WebListenerConfig {
+    pub fn is_on(&self) -> bool {
+        !self.address.is_empty()
+    }
+
+    /// The entries of [`hosts`](Self::hosts).
+    pub fn hosts(&self) -> impl Iterator<Item = &str> {
+        entries(&self.hosts)
+    }
+
+    /// The entries of [`origins`](Self::origins).
+    pub fn origins(&self) -> impl Iterator<Item = &str> {
+        entries(&self.origins)
+    }
+
+    pub(super) fn check(&self, client: &ListenerConfig, check: &mut Check) {
+        if self.is_on() {
+            check_address(check, "server.web.address", &self.address);
+            if client.named().iter().any(|it| it.name == WEB_LISTENER) {
+                let reason = "`server.client.named` has a listener called web: rename that";
+                check.wrong("server.web.address", &self.address, reason.to_owned());
+            }
+        }
+        let is_in_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+        check.that(
+            "server.web.hosts",
+            format_args!("{:?}", self.hosts),
+            self.hosts().all(|host| host.bytes().all(is_in_name)),
+            "host names without a port, separated by commas",
+        );
+        let is_origin = |origin: &str| match origin.split_once("://") {
+            Some(("http" | "https", host)) if !host.is_empty() => {
+                (host.bytes()).all(|byte| is_in_name(byte) || b":[]".contains(&byte))
+            }
+            _ => false,
+        };
+        check.that(
+            "server.web.origins",
+            format_args!("{:?}", self.origins),
+            self.origins().all(is_origin),
+            "origins without a path or a star, such as https://example.com, separated by commas",
+        );
+    }
+}
+
+fn entries(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|it| !it.is_empty())
+}
