@@ -6,21 +6,18 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use highwater_auth::Secret;
-use highwater_cluster::Partitions;
 use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
 use highwater_controller as controller;
-use highwater_http::{Pages, Sources};
+use highwater_http::Pages;
 use highwater_kafka_server as kafka;
+use highwater_net::Listener;
 use highwater_net::audit::Audit;
-use highwater_net::budget::Budget;
 use highwater_net::health::Readiness;
 use highwater_net::metrics::{Catalog, Metrics};
 use highwater_net::schema::Schema;
 use highwater_net::tls::Tls;
-use highwater_net::{Connections, GateLayer, Listener, ListenerName, Stalls};
 use highwater_node::{Error, Node};
-use highwater_operations::GroupLags;
 use highwater_proto::BrokerId;
 use highwater_storage::Identity;
 use highwater_storage::fs::Fs;
@@ -35,9 +32,8 @@ use tracing::{info, warn};
 use super::administrators::FirstAdmin;
 use super::builder::{BrokerBuilder, Ports};
 use super::connector::Connector;
-use super::listeners::{self, ClientListeners, Listeners};
-use super::secrets;
-use super::services::Services;
+use super::listeners::{self, Listeners};
+use super::opening::{Opening, unless_aborted};
 
 /// Where a broker listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +56,7 @@ pub struct Broker {
     addresses: Addresses,
     named: Vec<(String, SocketAddr)>,
     kafka_address: Option<SocketAddr>,
+    web_address: Option<SocketAddr>,
     connector: Connector,
     node: Node,
     readiness: Readiness,
@@ -156,13 +153,12 @@ impl Broker {
             .await;
         servers.extend(open.servers);
         readiness.set(true);
-        let address = listeners::address(&config, addresses);
-        announce(&config, &address, addresses, listeners.kafka_address);
-        Ok(Self {
-            address,
+        let broker = Self {
+            address: listeners::address(&config, addresses),
             addresses,
             named: listeners.named,
             kafka_address: listeners.kafka_address,
+            web_address: listeners.web_address,
             connector,
             node,
             readiness,
@@ -173,7 +169,22 @@ impl Broker {
             grace: Duration::from_millis(u64::from(config.server.shutdown_grace_ms)),
             #[cfg(test)]
             routes: open.routes,
-        })
+        };
+        Ok(broker.announced(&config))
+    }
+
+    fn announced(self, config: &Config) -> Self {
+        info!(
+            client = self.address,
+            kafka = self.kafka_address.map(tracing::field::display),
+            peer = self.addresses.peer.map(tracing::field::display),
+            http = self.addresses.http.map(tracing::field::display),
+            web = self.web_address.map(tracing::field::display),
+            broker_id = config.broker_id,
+            version = env!("CARGO_PKG_VERSION"),
+            "broker is ready"
+        );
+        self
     }
 
     /// The partitions that are here.
@@ -216,6 +227,12 @@ impl Broker {
     #[must_use]
     pub fn kafka_address(&self) -> Option<SocketAddr> {
         self.kafka_address
+    }
+
+    /// Where it serves the HTTP API and the console.
+    #[must_use]
+    pub fn web_address(&self) -> Option<SocketAddr> {
+        self.web_address
     }
 
     /// What clients connect to, `HOST:PORT`. For a broker without ports it is a name that only
@@ -326,160 +343,6 @@ fn begin_serving(
     });
     let watching = tls.map(|tls| tokio::spawn(tls.watch(stop.clone())));
     probes.into_iter().chain(watching).collect()
-}
-
-fn announce(config: &Config, address: &str, addresses: Addresses, kafka: Option<SocketAddr>) {
-    info!(
-        client = address,
-        kafka = kafka.map(tracing::field::display),
-        peer = addresses.peer.map(tracing::field::display),
-        http = addresses.http.map(tracing::field::display),
-        broker_id = config.broker_id,
-        version = env!("CARGO_PKG_VERSION"),
-        "broker is ready"
-    );
-}
-
-/// The inputs needed to start serving clients.
-struct Opening<'a> {
-    config: &'a Arc<Config>,
-    node: &'a Node,
-    first_admin: Option<FirstAdmin>,
-    metrics: Arc<Metrics>,
-    audit: Audit,
-    schema: Schema,
-    clock: Clock,
-    readiness: &'a Readiness,
-    pages: &'a Pages,
-    stop: &'a CancellationToken,
-    abort: &'a CancellationToken,
-}
-
-/// The running client servers.
-struct Open {
-    health: HealthReporter,
-    /// The last one watches over connections, and ends after the others.
-    servers: [JoinHandle<()>; 3],
-    #[cfg(test)]
-    routes: Routes,
-}
-
-impl Opening<'_> {
-    async fn open(
-        self,
-        mut listeners: ClientListeners,
-        connections: Vec<(ListenerName, Connections)>,
-        tls: Option<Tls>,
-    ) -> Open {
-        let (config, node) = (self.config, self.node);
-        listeners.prepare_logins(config, &self.metrics, &self.audit, self.abort);
-        let (budget, stalls) = (Budget::new(config.requests.memory_bytes), Stalls::new());
-        let partitions = partitions(config, node);
-        let services = Services {
-            config,
-            node,
-            partitions: &partitions,
-            budget: &budget,
-            clients: listeners.connected,
-            metrics: &self.metrics,
-            audit: self.audit.clone(),
-            clock: self.clock.clone(),
-            stop: self.stop,
-        };
-        let operations = services.operations();
-        let routes = highwater_grpc::routes(&operations, self.stop);
-        let authorizer = Arc::clone(&operations.authorizer);
-        let authenticator = Arc::clone(&operations.authenticator);
-        let watching = self.watch(&operations, &stalls, tls.clone(), listeners.can_have_socket);
-        if let Some(admin) = self.first_admin {
-            let access = operations.access.clone();
-            admin.create(access, self.stop.clone()).await;
-        }
-        let first_method = self.schema.method_names().len();
-        let kafka = kafka::serve(listeners.kafka, operations, first_method, self.stop.clone());
-        let kafka = tokio::spawn(unless_aborted(self.abort.clone(), kafka));
-        let lags = GroupLags::new(services.coordinators());
-        let sources = Sources {
-            metrics: Arc::clone(services.metrics),
-            readiness: self.readiness.clone(),
-            budget: budget.clone(),
-            partitions,
-            health: Arc::clone(&node.health),
-            shards: node.shards.clone(),
-            peers: node.peers.clone(),
-            has_caught_up: false.into(),
-            connections,
-            tls,
-        };
-        self.pages.complete(sources, lags);
-        let gate = GateLayer::new(
-            authorizer,
-            self.schema,
-            budget,
-            stalls,
-            &config.requests,
-            &config.server.http2,
-            self.metrics,
-        );
-        #[cfg(test)]
-        let behind_the_gate = routes.clone();
-        let (health, serving) = highwater_grpc::serve(
-            &config.server.http2,
-            listeners.grpc,
-            authenticator,
-            gate,
-            routes,
-            self.stop,
-        );
-        highwater_grpc::report_health(&health, ServingStatus::Serving).await;
-        let serving = tokio::spawn(unless_aborted(self.abort.clone(), serving));
-        Open {
-            health,
-            servers: [serving, kafka, watching],
-            #[cfg(test)]
-            routes: behind_the_gate,
-        }
-    }
-
-    /// Spawns the background tasks, which run until the last request has ended.
-    fn watch(
-        &self,
-        operations: &highwater_operations::Operations,
-        stalls: &Stalls,
-        tls: Option<Tls>,
-        has_directory: bool,
-    ) -> JoinHandle<()> {
-        let secrets = secrets::watch(self.config, has_directory, &self.node.health, self.stop);
-        if let Some(tls) = tls {
-            tls.record_refusals_in(self.audit.clone(), self.metrics.logins.failures.clone());
-            self.node.health.watch_certificate(tls);
-        }
-        let stall_timeout = Duration::from_millis(self.config.server.stall_timeout_ms.into());
-        let stalls = stalls.clone().run(stall_timeout, self.abort.clone());
-        let audit = self.audit.clone().run(self.abort.clone());
-        let rules = operations.access.clone().confirm_rules(self.stop.clone());
-        let sessions = Arc::clone(&operations.authenticator).run(Arc::clone(&self.node.health));
-        let sessions = unless_aborted(self.abort.clone(), sessions);
-        tokio::spawn(async move {
-            tokio::join!(stalls, audit, rules, sessions, secrets);
-        })
-    }
-}
-
-fn partitions(config: &Config, node: &Node) -> Partitions {
-    Partitions::new(
-        BrokerId(config.broker_id),
-        Arc::clone(&node.cluster),
-        Arc::clone(&node.hosted),
-        &node.peers,
-    )
-}
-
-async fn unless_aborted(abort: CancellationToken, work: impl Future<Output = ()>) {
-    tokio::select! {
-        () = work => {}
-        () = abort.cancelled() => {}
-    }
 }
 
 #[cfg(test)]

@@ -59,6 +59,8 @@ pub(super) struct Ports {
     pub(super) local: bool,
     /// The first listener for Kafka's clients, where it was bound before.
     pub(super) bound_kafka: Option<TcpListener>,
+    /// The listener for the HTTP API and the console, where it was bound before.
+    pub(super) bound_web: Option<TcpListener>,
 }
 
 impl BrokerBuilder {
@@ -155,6 +157,19 @@ impl BrokerBuilder {
         self
     }
 
+    /// Serves the HTTP API and the console at this IP address and port.
+    pub fn web_address(mut self, address: impl ToString) -> Self {
+        self.config.server.web.address = address.to_string();
+        self.ports.bound_web = None;
+        self
+    }
+
+    /// Serves the HTTP API and the console with `listener`, which is bound already.
+    pub fn web_listener(mut self, listener: TcpListener) -> Self {
+        self.ports.bound_web = Some(listener);
+        self
+    }
+
     /// Listens for probes at this IP address and port.
     pub fn http_address(mut self, address: impl ToString) -> Self {
         self.config.server.http.address = address.to_string();
@@ -214,6 +229,7 @@ impl BrokerBuilder {
     pub fn without_ports(mut self) -> Self {
         self.ports = Ports::default();
         self.config.server.kafka.address.clear();
+        self.config.server.web.address.clear();
         self
     }
 
@@ -236,6 +252,10 @@ impl BrokerBuilder {
         if let Some(listener) = &self.ports.bound_kafka {
             let address = listener.local_addr().map_err(Error::Listen)?;
             self.config.server.kafka.address = address.to_string();
+        }
+        if let Some(listener) = &self.ports.bound_web {
+            let address = listener.local_addr().map_err(Error::Listen)?;
+            self.config.server.web.address = address.to_string();
         }
         self.config.validate()?;
         let live = LiveConfig::of_program(self.config.clone());

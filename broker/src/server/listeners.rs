@@ -3,8 +3,9 @@
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
+use highwater_cluster::Relay;
 use highwater_cluster::peer::PEER_LISTENER;
-use highwater_config::{CLIENT_LISTENER, Config, NamedListener};
+use highwater_config::{CLIENT_LISTENER, Config, NamedListener, WEB_LISTENER};
 use highwater_controller as controller;
 use highwater_net::audit::Audit;
 use highwater_net::clients::{Clients, Protocol};
@@ -39,6 +40,8 @@ pub(super) struct Listeners {
     pub(super) addresses: Addresses,
     /// Where the first listener for Kafka's clients listens.
     pub(super) kafka_address: Option<SocketAddr>,
+    /// Where the HTTP API and the console are.
+    pub(super) web_address: Option<SocketAddr>,
     /// Where the named ones listen.
     pub(super) named: Vec<(String, SocketAddr)>,
     /// The listeners as advertised to clients and other brokers.
@@ -49,6 +52,7 @@ pub(super) struct Listeners {
 pub(super) struct ClientListeners {
     pub(super) grpc: Vec<Listener>,
     pub(super) kafka: Vec<Listener>,
+    pub(super) web: Option<Listener>,
     /// The connections of all of them.
     pub(super) connected: Clients,
     pub(super) can_have_socket: bool,
@@ -64,7 +68,8 @@ impl ClientListeners {
         abort: &CancellationToken,
     ) {
         if config.auth.requires_login() {
-            for listener in self.grpc.iter_mut().chain(&mut self.kafka) {
+            let all = self.grpc.iter_mut().chain(&mut self.kafka);
+            for listener in all.chain(&mut self.web) {
                 listener.require_login(&config.auth, &metrics.logins);
             }
         }
@@ -72,6 +77,26 @@ impl ClientListeners {
             self.grpc
                 .extend(local_listener(config, &self.connected, audit, abort));
         }
+    }
+
+    /// Serves the clients of every broker's web listener, also if this broker has none. They have
+    /// logged in there.
+    pub(super) fn take_relayed(
+        &mut self,
+        config: &Config,
+        relay: &Relay,
+        abort: &CancellationToken,
+    ) {
+        let (server, abort) = (&config.server, abort.clone());
+        let half_open = HalfOpenLimits::of(server);
+        let listener = Listener::new(
+            WEB_LISTENER,
+            server.client.max_connections,
+            half_open,
+            abort,
+        );
+        let listener = listener.for_clients(&self.connected, Protocol::Grpc);
+        self.grpc.push(listener.relaying(relay.incoming()));
     }
 }
 
@@ -121,10 +146,12 @@ impl Listeners {
             clients: ClientListeners {
                 grpc: vec![client],
                 kafka: Vec::new(),
+                web: None,
                 connected: connected.clone(),
                 can_have_socket: ports.local,
             },
             kafka_address: None,
+            web_address: None,
             peer: addresses.peer.map(|_| peer),
             http: addresses.http.map(|_| http),
             addresses,
@@ -141,16 +168,18 @@ impl Listeners {
         listeners
             .open_kafka(config, ports.bound_kafka, abort)
             .await?;
-        let clients = listeners
-            .clients
-            .grpc
-            .iter()
-            .chain(&listeners.clients.kafka);
-        let all = clients.chain(&listeners.peer).chain(&listeners.http);
-        listeners.connections = all
-            .map(|listener| (listener.name().clone(), listener.connections()))
-            .collect();
+        listeners.open_web(config, ports.bound_web, abort).await?;
+        listeners.connections = listeners.count_connections();
         Ok(listeners)
+    }
+
+    fn count_connections(&self) -> Vec<(ListenerName, Connections)> {
+        let ClientListeners {
+            grpc, kafka, web, ..
+        } = &self.clients;
+        let clients = grpc.iter().chain(kafka).chain(web);
+        let all = clients.chain(&self.peer).chain(&self.http);
+        Vec::from_iter(all.map(|it| (it.name().clone(), it.connections())))
     }
 
     /// Keeps the peer port from being a way around logins.
@@ -199,6 +228,30 @@ impl Listeners {
             self.clients.kafka.push(listener);
             self.kafka_address.get_or_insert(bound);
         }
+        Ok(())
+    }
+
+    async fn open_web(
+        &mut self,
+        config: &Config,
+        socket: Option<TcpListener>,
+        abort: &CancellationToken,
+    ) -> Result<(), Error> {
+        super::web::check(config)?;
+        let web = &config.server.web;
+        if !web.is_on() {
+            return Ok(());
+        }
+        let half_open = HalfOpenLimits::of(&config.server);
+        let tls = self.tls.as_ref().filter(|_| web.tls);
+        let listener = Listener::new(WEB_LISTENER, web.max_connections, half_open, abort.clone())
+            .with_tls(tls.map(|tls| tls.acceptor(Side::Web)));
+        let listener = match socket {
+            Some(socket) => listener.bound(socket).map_err(Error::Listen)?,
+            None => bind(listener, true, &web.address).await?,
+        };
+        self.web_address = listener.address().map_err(Error::Listen)?;
+        self.clients.web = Some(listener);
         Ok(())
     }
 

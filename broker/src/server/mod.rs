@@ -9,6 +9,7 @@ mod connector;
 mod listeners;
 mod logging;
 mod offline;
+mod opening;
 #[cfg(feature = "otlp")]
 mod otlp;
 #[cfg(test)]
@@ -22,6 +23,7 @@ mod secrets;
 mod services;
 #[cfg(test)]
 mod transaction_cleanup;
+mod web;
 
 pub use allocator::keep_freed_buffers;
 pub use broker::{Addresses, Broker};

@@ -173,7 +173,7 @@ pub(crate) const BROKER_LAYERS: &[&[&str]] = &[
     &["net"],
     &["cluster"],
     &["node", "operations"],
-    &["grpc", "http", "kafka-server"],
+    &["grpc", "http", "kafka-server", "web"],
 ];
 
 #[test]
@@ -192,6 +192,17 @@ fn crates_depend_only_downward() {
         allowed.extend(layer.iter().map(|name| (name.clone(), below.clone())));
         below.extend(layer);
     }
+    // It serves its requests as a client.
+    let of_web = names(&[
+        "highwater-client",
+        "highwater-commands",
+        "highwater-diagnosis",
+        "highwater-formats",
+    ]);
+    allowed
+        .entry("highwater-web".to_owned())
+        .or_default()
+        .extend(of_web);
     // For its tests. No layer may use the kit, or its tests would wait for the whole broker.
     below.push("highwater-kit".to_owned());
     allowed.insert("highwater-broker".to_owned(), below);

@@ -37,6 +37,7 @@ const MAX_WORDS_OF_A_GUIDE: usize = 2000;
 
 /// Where `Principal::` may stand: a caller is who the gate says, and nobody else.
 const SAYS_WHO_CALLS: &[&str] = &[
+    "crates/cluster/src/cluster/relay.rs",
     "crates/net/src/login/sessions.rs",
     "crates/net/src/login/tokens.rs",
     "broker/src/server/administrators.rs",

@@ -3,6 +3,7 @@
 
 mod directory;
 mod kafka;
+mod web;
 
 use std::fmt::Write;
 use std::io::ErrorKind;
@@ -60,6 +61,9 @@ pub(crate) struct Options {
     #[command(flatten)]
     kafka: kafka::Options,
 
+    #[command(flatten)]
+    web: web::Options,
+
     /// Number of brokers, which form one cluster
     #[arg(
         short = 'n',
@@ -81,10 +85,11 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         1 => vec![single(&options, listen)?],
         _ => several(&options, listen)?,
     };
+    let mut first = builders.remove(0);
     if let Some(address) = &options.http_listen {
-        let first = builders.remove(0).http_address(resolve(address).await?);
-        builders.insert(0, first);
+        first = first.http_address(resolve(address).await?);
     }
+    builders.insert(0, options.web.open(listen, first).await?);
     let builders = options.kafka.open(listen, builders).await?;
     // They found the cluster together: none of them serves before all have started.
     let starting = try_join_all(builders.into_iter().map(BrokerBuilder::start));
@@ -100,6 +105,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     for http in brokers.iter().filter_map(|broker| broker.addresses().http) {
         context.note(&format!("probes and metrics: http://{http}"));
     }
+    context::tell(&web::console(&brokers));
     context::tell(&next_steps(&program(), &address, brokers.len()));
     if !options.ephemeral
         && let Ok(client) = context.client().connect(&address).await

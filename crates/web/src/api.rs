@@ -1,0 +1,202 @@
+//! The API: from a request to its action.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use highwater_client::Reason;
+use highwater_commands::embedded::Parser;
+use highwater_config::WebListenerConfig;
+use highwater_net::ConnectionInfo;
+use highwater_net::login::session_expired;
+use http::StatusCode;
+use http::request::Parts;
+use hyper::body::Incoming;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::answer::{self, Answer, Document};
+use crate::clients::{Clients, User};
+use crate::error::Error;
+use crate::memory::{Memory, Paid};
+use crate::parameters::Parameters;
+use crate::routes::{Action, Route};
+use crate::sessions::{Sessions, Visitor};
+use crate::{Sources, body, readers, records};
+
+/// Bytes of a body that holds parameters.
+const MAX_PARAMETERS_BYTES: usize = 64 << 10;
+/// The time that a request has once it has arrived. A tail has it to begin.
+const DEADLINE: Duration = Duration::from_secs(45);
+/// Commands at once. Further ones wait, because each may hold a list of all topics.
+const COMMANDS_AT_ONCE: usize = 64;
+
+/// What all requests share.
+pub(crate) struct Api {
+    pub(crate) sources: Sources,
+    pub(crate) memory: Memory,
+    pub(crate) parser: RefCell<Parser>,
+    pub(crate) tails: Arc<Semaphore>,
+    pub(crate) scans: Semaphore,
+    commands: Semaphore,
+    sessions: Sessions,
+    clients: Clients,
+}
+
+/// A request of a client that has been let in.
+pub(crate) struct Call<'a> {
+    pub(crate) api: &'a Api,
+    pub(crate) request: &'a Parts,
+    pub(crate) route: &'static Route,
+    pub(crate) parameters: Parameters,
+    pub(crate) visitor: &'a Visitor,
+    pub(crate) user: Rc<User>,
+}
+
+impl Api {
+    pub(crate) fn new(sources: Sources) -> Self {
+        let web = &sources.config.server.web;
+        Self {
+            memory: Memory::new(sources.budget.clone()),
+            parser: RefCell::default(),
+            tails: Arc::new(Semaphore::new(web.max_tails)),
+            scans: Semaphore::new(web.max_scans),
+            commands: Semaphore::new(COMMANDS_AT_ONCE),
+            sessions: Sessions::default(),
+            clients: Clients::new(sources.relay.clone(), web.max_logins),
+            sources,
+        }
+    }
+
+    pub(crate) fn config(&self) -> &WebListenerConfig {
+        &self.sources.config.server.web
+    }
+
+    /// How long a client may stall.
+    pub(crate) fn patience(&self) -> Duration {
+        Duration::from_millis(self.config().stall_timeout_ms.into())
+    }
+
+    /// Drops what has been idle for long.
+    pub(crate) fn sweep(&self) {
+        self.clients.sweep();
+        let idle = Duration::from_millis(self.config().session_idle_ms.into());
+        self.sessions.sweep(idle);
+    }
+
+    /// `path` is the part behind `/api/v1/`.
+    pub(crate) async fn answer(
+        &self,
+        connection: &ConnectionInfo,
+        request: &Parts,
+        path: &str,
+        body: Incoming,
+    ) -> Result<Answer, Error> {
+        let route = Route::find(request.method.as_str(), path)?;
+        if matches!(route.action, Action::DescribeLogins) {
+            return Ok(Sessions::describe(&self.sources).into_answer(Bytes::from));
+        }
+        let sources = &self.sources;
+        let visitor = self.sessions.admit(sources, connection, request).await;
+        let visitor = visitor.map_err(Error::without_effect)?;
+        match route.action {
+            Action::OpenSession => {
+                let opened = self.sessions.open(sources, &visitor)?;
+                return Ok(opened.into_answer(Bytes::from));
+            }
+            Action::CloseSession => {
+                self.sessions.close(&visitor);
+                return Ok(answer::empty(StatusCode::NO_CONTENT));
+            }
+            _ if self.config().read_only && !route.is_query() => {
+                let message = "this port changes nothing (server.web.read_only): use highwater";
+                let refusal = Error::new(Reason::PolicyViolation, message);
+                return Err(refusal.with_status(StatusCode::FORBIDDEN));
+            }
+            _ => {}
+        }
+        let serving = Box::pin(self.serve(&visitor, route, request, path, body));
+        let answer = visitor.ended().run_until_cancelled(serving).await;
+        match answer.unwrap_or_else(|| Err(Error::from(session_expired()).perhaps_done(true))) {
+            Err(error) if route.is_query() => Err(error.without_effect()),
+            answer => answer,
+        }
+    }
+
+    async fn serve(
+        &self,
+        visitor: &Visitor,
+        route: &'static Route,
+        request: &Parts,
+        path: &str,
+        body: Incoming,
+    ) -> Result<Answer, Error> {
+        let (mut paid, has_records) = (Paid::default(), matches!(route.action, Action::Produce));
+        let most = match has_records {
+            true => self.config().max_body_bytes,
+            false => MAX_PARAMETERS_BYTES,
+        };
+        let body = body::read(self, body, most, &mut paid).await?;
+        let query = request.uri.query().unwrap_or_default();
+        let with_parameters = if has_records { &[][..] } else { &body };
+        let mut parameters = Parameters::read(query, with_parameters, route.parameters)?;
+        for (name, segment) in route.segments(path) {
+            parameters.add_segment(name, segment)?;
+        }
+        let acting = async {
+            let call = Call {
+                api: self,
+                request,
+                route,
+                parameters,
+                visitor,
+                user: self.clients.of(&visitor.client).await?,
+            };
+            self.act(call, body).await
+        };
+        timeout(DEADLINE, acting).await.map_err(|_| {
+            let message = format!("no answer within {} s", DEADLINE.as_secs());
+            Error::new(Reason::RequestTimedOut, message)
+        })?
+    }
+
+    async fn act(&self, call: Call<'_>, body: Vec<u8>) -> Result<Answer, Error> {
+        let document: Document = match &call.route.action {
+            Action::Tail => return records::tail(&call).await,
+            Action::Produce => records::produce(&call, body).await?,
+            Action::Read => records::read(&call).await?,
+            Action::Keys => records::keys(&call).await?,
+            Action::Histogram => self.in_turn(records::histogram(&call)).await?,
+            Action::Readers => self.in_turn(readers::list(&call)).await?,
+            // These read topics, with a consumer's memory.
+            Action::Run(command) if command.line.starts_with("app ") => {
+                let _turn = self.scans.acquire().await;
+                command.run(&call).await?
+            }
+            Action::Run(command) => self.in_turn(command.run(&call)).await?,
+            Action::DescribeLogins | Action::OpenSession | Action::CloseSession => {
+                return Err(Error::no_such_path());
+            }
+        };
+        let mut paid = Paid::default();
+        match self.memory.pay(document.json.len(), &mut paid) {
+            // A change that was made is told in any case.
+            Err(error) if call.route.is_query() => Err(error),
+            _ => Ok(document.into_answer(|json| paid.holding(json))),
+        }
+    }
+
+    async fn in_turn<T>(&self, work: impl Future<Output = T>) -> T {
+        let _turn = self.commands.acquire().await;
+        work.await
+    }
+}
+
+impl Call<'_> {
+    /// The topic in the path.
+    pub(crate) fn topic(&self) -> Result<String, Error> {
+        Ok(self.parameters.text("topic")?.unwrap_or_default())
+    }
+}

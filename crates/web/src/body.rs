@@ -1,0 +1,65 @@
+//! Reads the body of a request.
+
+use highwater_client::Reason;
+use http::StatusCode;
+use http_body_util::BodyExt as _;
+use hyper::body::{Body as _, Incoming};
+use tokio::time::error::Elapsed;
+use tokio::time::timeout;
+
+use crate::api::Api;
+use crate::error::Error;
+use crate::memory::Paid;
+
+/// A whole body may take so many times the longest pause.
+const STALLS_IN_ALL: u32 = 10;
+
+/// Reads at most `most` bytes. They are paid for as they arrive, so that a client cannot hold
+/// memory by only announcing them.
+pub(crate) async fn read(
+    api: &Api,
+    body: Incoming,
+    most: usize,
+    paid: &mut Paid,
+) -> Result<Vec<u8>, Error> {
+    let reading = timeout(
+        STALLS_IN_ALL * api.patience(),
+        collect(api, body, most, paid),
+    );
+    reading.await.map_err(stalled)?
+}
+
+fn stalled(_: Elapsed) -> Error {
+    let message = "the body arrives too slowly (server.web.stall_timeout_ms)";
+    Error::invalid(message).with_status(StatusCode::REQUEST_TIMEOUT)
+}
+
+async fn collect(
+    api: &Api,
+    mut body: Incoming,
+    most: usize,
+    paid: &mut Paid,
+) -> Result<Vec<u8>, Error> {
+    let too_large = || {
+        let message = format!("the body has more than {most} bytes: send less at a time");
+        Error::new(Reason::LimitExceeded, message).with_status(StatusCode::PAYLOAD_TOO_LARGE)
+    };
+    let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+    if announced > most {
+        return Err(too_large());
+    }
+    let mut bytes = Vec::new();
+    while let Some(frame) = timeout(api.patience(), body.frame())
+        .await
+        .map_err(stalled)?
+    {
+        let frame = frame.map_err(|why| Error::invalid(format!("cannot read the body: {why}")))?;
+        let data = frame.into_data().unwrap_or_default();
+        if bytes.len() + data.len() > most {
+            return Err(too_large());
+        }
+        api.memory.pay(data.len(), paid)?;
+        bytes.extend_from_slice(&data);
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,40 @@
+//! The groups that have committed offsets in a topic.
+
+use futures::{StreamExt as _, stream};
+use highwater_commands::positions;
+use highwater_diagnosis::view::group::Listed;
+use serde_json::json;
+
+use crate::answer::Document;
+use crate::api::Call;
+use crate::error::Error;
+
+/// Coordinators keep offsets by group, so each group costs a call.
+const MAX_GROUPS: usize = 2000;
+const ASKED_AT_ONCE: usize = 32;
+
+pub(crate) async fn list(call: &Call<'_>) -> Result<Document, Error> {
+    let (admin, topic) = (&call.user.client.admin(), &call.topic()?);
+    let what = format!("cannot list the readers of topic \"{topic}\"");
+    positions::locate(admin, &what, topic, &[], "describe").await?;
+    let mut groups = admin.groups().await?;
+    groups.retain(|group| group.committed_partitions > 0);
+    groups.sort_by_key(|group| group.members == 0);
+    let mut unknown = groups.len().saturating_sub(MAX_GROUPS);
+    groups.truncate(MAX_GROUPS);
+    let asked = groups.into_iter().map(|group| async move {
+        let committed = admin.committed_offsets(&group.id).await.ok();
+        let reads = committed.map(|all| all.keys().any(|at| *at.topic == **topic));
+        (group, reads)
+    });
+    let (mut answers, mut readers) = (stream::iter(asked).buffered(ASKED_AT_ONCE), Vec::new());
+    while let Some((group, reads)) = answers.next().await {
+        match reads {
+            Some(true) => readers.push(Listed::from(group)),
+            Some(false) => {}
+            None => unknown += 1,
+        }
+    }
+    let note = (unknown > 0).then(|| format!("groups that were not looked at: {unknown}"));
+    Ok(Document::new(&json!(readers), Vec::from_iter(note)))
+}

@@ -1,0 +1,70 @@
+//! Which records are wanted. A filter is data: nothing in it is run.
+
+use highwater_client::ConsumedRecord;
+use highwater_formats::json_field;
+use memchr::memmem::Finder;
+
+use crate::error::Error;
+use crate::parameters::Parameters;
+
+/// Each step of a path reads the value again.
+const MAX_STEPS: usize = 16;
+
+/// A record must pass all of these.
+pub(super) struct Filter {
+    key: Option<String>,
+    /// A name, and the value if one is asked for.
+    header: Option<(String, Option<String>)>,
+    contains: Option<Finder<'static>>,
+    /// A path into a value that is JSON, and the text to be found there.
+    field: Option<(Vec<String>, String)>,
+}
+
+impl Filter {
+    pub(super) fn of(parameters: &Parameters) -> Result<Self, Error> {
+        let header = |text: String| match text.split_once(':') {
+            Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
+            None => (text, None),
+        };
+        let field = |text: String| match text.split_once('=') {
+            Some((path, wanted)) if !path.is_empty() && path.split('.').count() <= MAX_STEPS => {
+                let path = Vec::from_iter(path.split('.').map(str::to_owned));
+                Ok((path, wanted.to_owned()))
+            }
+            _ => Err(Error::invalid(format!(
+                "`field` must be PATH=VALUE, such as customer.id=42, with at most {MAX_STEPS} steps"
+            ))),
+        };
+        let contains = parameters.text("contains")?;
+        Ok(Self {
+            key: parameters.text("key")?,
+            header: parameters.text("header")?.map(header),
+            contains: contains.map(|text| Finder::new(&text).into_owned()),
+            field: parameters.text("field")?.map(field).transpose()?,
+        })
+    }
+
+    pub(super) fn passes(&self, record: &ConsumedRecord) -> bool {
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let has_header = |(name, wanted): &(String, Option<String>)| {
+            record.headers.exact().any(|(key, value)| {
+                let is_it = |wanted: &String| value.is_some_and(|it| it == wanted.as_bytes());
+                key == name.as_bytes() && wanted.as_ref().is_none_or(is_it)
+            })
+        };
+        let contains = |finder: &Finder<'_>| {
+            let is_in = |bytes: Option<&[u8]>| bytes.is_some_and(|it| finder.find(it).is_some());
+            let mut headers = record.headers.exact();
+            is_in(value)
+                || is_in(key)
+                || headers.any(|(key, value)| is_in(Some(&key)) || is_in(value.as_deref()))
+        };
+        let has_field = |(path, wanted): &(Vec<String>, String)| {
+            (value.and_then(|value| json_field(value, path))).is_some_and(|found| found == *wanted)
+        };
+        (self.key.as_ref()).is_none_or(|wanted| key == Some(wanted.as_bytes()))
+            && self.header.as_ref().is_none_or(has_header)
+            && self.contains.as_ref().is_none_or(contains)
+            && self.field.as_ref().is_none_or(has_field)
+    }
+}

@@ -1,0 +1,66 @@
+//! A page of records.
+
+use highwater_client::ConsumedRecord;
+use highwater_commands::offset_spec::OffsetSpec;
+use serde_json::json;
+
+use super::cursor::Cursor;
+use super::filter::Filter;
+use super::scan::{MAX_PARTITIONS, Scan};
+use super::{Selection, place};
+use crate::answer::Document;
+use crate::api::Call;
+use crate::error::Error;
+
+const DEFAULT_LIMIT: usize = 100;
+const MAX_LIMIT: usize = 1000;
+
+pub(crate) async fn read(call: &Call<'_>) -> Result<Document, Error> {
+    let parameters = &call.parameters;
+    let (filter, is_backward) = (Filter::of(parameters)?, parameters.flag("backward")?);
+    let limit = parameters.count("limit")?.unwrap_or(DEFAULT_LIMIT);
+    if !(1..=MAX_LIMIT).contains(&limit) {
+        return Err(Error::invalid(format!(
+            "`limit` must be 1 to {MAX_LIMIT}; for more, ask again with the `cursor` of the answer"
+        )));
+    }
+    let from = place(call, "from")?.unwrap_or(match is_backward {
+        true => OffsetSpec::End,
+        false => OffsetSpec::Start,
+    });
+    let selection = &Selection::of(call, MAX_PARTITIONS).await?;
+    let mut cursor = Cursor::of(parameters.text("cursor")?.as_deref(), selection.id)?;
+    let keep = &|record: &ConsumedRecord| {
+        let mut line = filter.passes(record).then(Vec::new)?;
+        super::write(record, &mut line);
+        Some(line)
+    };
+    let scan = Scan {
+        selection,
+        from,
+        is_backward,
+        limit,
+        keep,
+    };
+    let page = scan.run(call, &mut cursor).await?;
+    let rest = json!({
+        "cursor": cursor.to_string(),
+        "is_complete": page.is_complete(),
+        "scanned_records": page.scanned_records,
+        "scanned_bytes": page.scanned_bytes,
+        "offsets_left": page.offsets_left,
+        "unavailable": page.unavailable,
+    });
+    // A record on each line, for people with `curl`.
+    let mut json = b"{\"records\":[".to_vec();
+    for (number, (_, line)) in page.taken.iter().enumerate() {
+        json.extend_from_slice(if number == 0 { b"\n" } else { b",\n" });
+        json.extend_from_slice(line.trim_ascii_end());
+    }
+    json.extend_from_slice(format!("\n],{}\n", &rest.to_string()[1..]).as_bytes());
+    Ok(Document {
+        json,
+        notes: page.notes,
+        total: None,
+    })
+}

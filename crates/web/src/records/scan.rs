@@ -1,0 +1,345 @@
+//! Reads partitions side by side, forward or backward, and merges what it finds by timestamp.
+//!
+//! Each partition is a lane, which is read a window of offsets at a time. A record is taken when
+//! no other lane can have an earlier one. When time or bytes run out, what has been found is taken
+//! as it is. The cursor is behind exactly what was taken or passed over, so nothing is missed.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use highwater_client::{Client, ConsumedRecord, StartOffset};
+use highwater_commands::offset_spec::OffsetSpec;
+use highwater_commands::positions;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::cursor::Cursor;
+use super::{LOOKUPS_AT_ONCE, Selection};
+use crate::api::Call;
+use crate::error::Error;
+
+/// Partitions of one scan, so that its cursor fits a URL.
+pub(super) const MAX_PARTITIONS: usize = 1024;
+const TIME: Duration = Duration::from_secs(5);
+/// How long a scan waits for its turn, and for the offsets of a partition.
+const PATIENCE: Duration = Duration::from_secs(2);
+const MAX_SCANNED_BYTES: u64 = 64 << 20;
+/// Of what is taken, and of what one lane keeps. One record may exceed it.
+const MAX_TAKEN_BYTES: usize = 4 << 20;
+/// No further window is read while the lanes keep so much.
+const MAX_KEPT_BYTES: usize = 16 << 20;
+/// Offsets of a lane's first window. Nothing is known yet of the size of its records.
+const FIRST_WINDOW: u64 = 16;
+const WINDOW_BYTES: u64 = 2 << 20;
+/// What a record counts as beside its key and value.
+const RECORD_BYTES: u64 = 32;
+const WINDOWS_AT_ONCE: usize = 8;
+
+/// What to look for.
+pub(super) struct Scan<'a> {
+    pub(super) selection: &'a Selection,
+    /// Where partitions begin that the cursor does not have.
+    pub(super) from: OffsetSpec,
+    pub(super) is_backward: bool,
+    pub(super) limit: usize,
+    /// What to keep of a record; `None` if it is not wanted.
+    pub(super) keep: &'a dyn Fn(&ConsumedRecord) -> Option<Vec<u8>>,
+}
+
+/// What a scan has found.
+#[derive(Default)]
+pub(super) struct Page {
+    /// Each with its partition.
+    pub(super) taken: Vec<(u32, Vec<u8>)>,
+    pub(super) scanned_records: u64,
+    pub(super) scanned_bytes: u64,
+    /// Between the cursor and the end.
+    pub(super) offsets_left: u64,
+    /// Partitions that did not answer.
+    pub(super) unavailable: Vec<u32>,
+    pub(super) notes: Vec<String>,
+}
+
+impl Page {
+    pub(super) fn is_complete(&self) -> bool {
+        self.offsets_left == 0 && self.unavailable.is_empty()
+    }
+}
+
+/// One partition.
+struct Lane {
+    partition: u32,
+    /// How far it has been read. Backward, the offsets below this are left.
+    edge: u64,
+    /// Where it ends.
+    bound: u64,
+    /// That of the last record before the edge.
+    edge_rank: i64,
+    window: u64,
+    found: VecDeque<Found>,
+    has_answered: bool,
+    is_silent: bool,
+}
+
+struct Found {
+    offset: u64,
+    /// The lowest is taken first.
+    rank: i64,
+    kept: Vec<u8>,
+}
+
+/// What the lanes of a running scan share.
+struct Run<'a> {
+    scan: &'a Scan<'a>,
+    client: &'a Client,
+    deadline: Instant,
+    kept_bytes: Cell<usize>,
+    page: RefCell<Page>,
+}
+
+impl Scan<'_> {
+    /// Reads on from `cursor`, and moves it.
+    pub(super) async fn run(&self, call: &Call<'_>, cursor: &mut Cursor) -> Result<Page, Error> {
+        let turn = timeout(PATIENCE, call.api.scans.acquire()).await;
+        let _turn = turn.map_err(|_| Error::busy("reads", "server.web.max_scans"))?;
+        let run = Run {
+            scan: self,
+            client: &call.user.client,
+            deadline: Instant::now() + TIME,
+            kept_bytes: Cell::new(0),
+            page: RefCell::default(),
+        };
+        let partitions = self.selection.partitions.iter();
+        let lanes = partitions.map(|at| run.begin(*at, cursor.offsets.get(at).copied()));
+        let lanes: Vec<_> = (stream::iter(lanes).buffered(LOOKUPS_AT_ONCE).try_collect()).await?;
+        let mut lanes = Vec::from_iter(lanes.into_iter().flatten());
+        run.merge(&mut lanes).await?;
+        let mut page = run.page.take();
+        for lane in lanes {
+            let next = |found: &Found| found.offset + u64::from(self.is_backward);
+            let position = lane.found.front().map_or(lane.edge, next);
+            cursor.offsets.insert(lane.partition, position);
+            page.offsets_left += position.abs_diff(lane.bound);
+            page.unavailable
+                .extend(lane.is_silent.then_some(lane.partition));
+        }
+        page.unavailable.sort_unstable();
+        Ok(page)
+    }
+
+    fn rank(&self, record: &ConsumedRecord) -> i64 {
+        match self.is_backward {
+            true => !record.timestamp_ms,
+            false => record.timestamp_ms,
+        }
+    }
+}
+
+impl Run<'_> {
+    /// `None` if the partition does not answer.
+    async fn begin(&self, partition: u32, resumed: Option<u64>) -> Result<Option<Lane>, Error> {
+        let (scan, admin) = (self.scan, self.client.admin());
+        let from = resumed.map_or(scan.from, OffsetSpec::At);
+        let finding = positions::find_one(&admin, &scan.selection.topic, partition, from);
+        let deadline = self.deadline.min(Instant::now() + PATIENCE);
+        let position = match timeout_at(deadline, finding).await {
+            Ok(Ok(position)) => position,
+            Ok(Err(error)) if !error.is_retriable() => return Err(error.into()),
+            _ => {
+                self.page.borrow_mut().unavailable.push(partition);
+                return Ok(None);
+            }
+        };
+        let (offset, held) = (position.offset, position.held);
+        if offset < held.start && !scan.is_backward {
+            let last = held.start - 1;
+            let note = format!("partition {partition}: offsets {offset} to {last} are deleted");
+            self.page.borrow_mut().notes.push(note);
+        }
+        Ok(Some(Lane {
+            partition,
+            edge: position.nearest_held(),
+            bound: if scan.is_backward {
+                held.start
+            } else {
+                held.end
+            },
+            edge_rank: i64::MIN,
+            window: FIRST_WINDOW,
+            found: VecDeque::new(),
+            has_answered: false,
+            is_silent: false,
+        }))
+    }
+
+    async fn merge(&self, lanes: &mut [Lane]) -> Result<(), Error> {
+        let (mut taken, mut bytes) = (0, 0);
+        while taken < self.scan.limit && bytes < MAX_TAKEN_BYTES {
+            let heads = (0..lanes.len()).filter_map(|at| Some((lanes[at].found.front()?.rank, at)));
+            let first = heads.min();
+            let may_have_earlier = |lane: &&mut Lane| {
+                lane.found.is_empty()
+                    && lane.edge != lane.bound
+                    && !lane.is_silent
+                    && first.is_none_or(|(rank, _)| lane.edge_rank < rank)
+            };
+            let behind = Vec::from_iter(lanes.iter_mut().filter(may_have_earlier));
+            if !behind.is_empty() && self.may_read() {
+                let reading = behind.into_iter().map(|lane| self.advance(lane));
+                let reading = stream::iter(reading).buffer_unordered(WINDOWS_AT_ONCE);
+                reading.try_collect::<()>().await?;
+                continue;
+            }
+            let Some(lane) = first.map(|(_, at)| &mut lanes[at]) else {
+                break;
+            };
+            let kept = lane.found.pop_front().map(|it| it.kept).unwrap_or_default();
+            (taken, bytes) = (taken + 1, bytes + kept.len());
+            self.page.borrow_mut().taken.push((lane.partition, kept));
+        }
+        Ok(())
+    }
+
+    fn may_read(&self) -> bool {
+        Instant::now() < self.deadline
+            && self.page.borrow().scanned_bytes < MAX_SCANNED_BYTES
+            && self.kept_bytes.get() < MAX_KEPT_BYTES
+    }
+
+    async fn advance(&self, lane: &mut Lane) -> Result<(), Error> {
+        if !self.may_read() {
+            return Ok(());
+        }
+        // A first window gets its time in any case, so that every request makes progress.
+        let deadline = match lane.has_answered {
+            true => self.deadline,
+            false => Instant::now() + PATIENCE,
+        };
+        match timeout_at(deadline, self.read_window(lane)).await {
+            Ok(Ok(())) => lane.has_answered = true,
+            Ok(Err(error)) if !error.is_retriable() => return Err(error.into()),
+            Err(_) if lane.has_answered => {}
+            _ => lane.is_silent = true,
+        }
+        Ok(())
+    }
+
+    /// Changes the lane only when the window has been read.
+    async fn read_window(&self, lane: &mut Lane) -> Result<(), highwater_client::Error> {
+        let (scan, topic) = (self.scan, &self.scan.selection.topic);
+        let (start, end) = match scan.is_backward {
+            true => (
+                lane.bound.max(lane.edge.saturating_sub(lane.window)),
+                lane.edge,
+            ),
+            false => (
+                lane.edge,
+                lane.bound.min(lane.edge.saturating_add(lane.window)),
+            ),
+        };
+        let fetch_bytes = if lane.window > 64 * FIRST_WINDOW {
+            1 << 20
+        } else {
+            64 << 10
+        };
+        let builder = super::consumer(self.client, fetch_bytes);
+        let builder = builder.assign(topic, lane.partition, StartOffset::at(start));
+        let (mut consumer, mut window) = (builder.build().await?, Window::new(scan, start, end));
+        loop {
+            let record = match consumer.next_until_end().await {
+                Ok(Some(record)) if record.offset < end => record,
+                Ok(_) => break,
+                Err(error) => {
+                    let next = error.unreadable().ok_or_else(|| error.clone())?.end;
+                    self.page
+                        .borrow_mut()
+                        .notes
+                        .push(format!("skipped: {error}"));
+                    consumer.seek(topic, lane.partition, StartOffset::at(next))?;
+                    continue;
+                }
+            };
+            if !window.add(&record) || record.offset + 1 == end {
+                break;
+            }
+            // A batch can hold a million records, and other requests share the thread.
+            tokio::task::consume_budget().await;
+        }
+        self.kept_bytes.update(|bytes| bytes + window.kept_bytes);
+        let mut page = self.page.borrow_mut();
+        page.scanned_records += window.records;
+        page.scanned_bytes += window.bytes;
+        window.finish(lane);
+        Ok(())
+    }
+}
+
+/// The records of one window, which arrive in the order of their offsets.
+struct Window<'a> {
+    scan: &'a Scan<'a>,
+    /// Where the lane stands after it.
+    edge: u64,
+    edge_rank: Option<i64>,
+    found: VecDeque<Found>,
+    kept_bytes: usize,
+    records: u64,
+    bytes: u64,
+}
+
+impl<'a> Window<'a> {
+    fn new(scan: &'a Scan<'a>, start: u64, end: u64) -> Self {
+        Self {
+            scan,
+            edge: if scan.is_backward { start } else { end },
+            edge_rank: None,
+            found: VecDeque::new(),
+            kept_bytes: 0,
+            records: 0,
+            bytes: 0,
+        }
+    }
+
+    /// Returns whether it wants more.
+    fn add(&mut self, record: &ConsumedRecord) -> bool {
+        let (scan, offset, rank) = (self.scan, record.offset, self.scan.rank(record));
+        let parts = [&record.key, &record.value].into_iter().flatten();
+        self.bytes += RECORD_BYTES + parts.map(|bytes| bytes.len() as u64).sum::<u64>();
+        self.records += 1;
+        if !scan.is_backward || self.edge_rank.is_none() {
+            self.edge_rank = Some(rank);
+        }
+        if let Some(kept) = (scan.keep)(record) {
+            self.kept_bytes += kept.len();
+            self.found.push_back(Found { offset, rank, kept });
+        }
+        if !scan.is_backward && (self.is_full() || self.bytes >= MAX_SCANNED_BYTES) {
+            self.edge = offset + 1;
+            return false;
+        }
+        // Backward the last ones come first, and the others are read again by a later window.
+        while self.is_full()
+            && self.found.len() > 1
+            && let Some(dropped) = self.found.pop_front()
+        {
+            self.kept_bytes -= dropped.kept.len();
+            (self.edge, self.edge_rank) = (dropped.offset + 1, Some(dropped.rank));
+        }
+        true
+    }
+
+    fn is_full(&self) -> bool {
+        self.found.len() > self.scan.limit || self.kept_bytes > MAX_TAKEN_BYTES
+    }
+
+    fn finish(mut self, lane: &mut Lane) {
+        if self.scan.is_backward {
+            self.found.make_contiguous().reverse();
+        }
+        let fitting = (WINDOW_BYTES * self.records).checked_div(self.bytes);
+        let grown = lane.window.saturating_mul(8);
+        lane.window = fitting.map_or(grown, |fitting| fitting.clamp(1, grown));
+        lane.edge_rank = self.edge_rank.unwrap_or(lane.edge_rank);
+        (lane.edge, lane.found) = (self.edge, self.found);
+    }
+}

@@ -1,0 +1,199 @@
+//! Every path of the API. `openapi.json` describes them, and a test compares the two.
+
+use crate::commands::{Command, Shape};
+use crate::error::Error;
+
+/// A method at a path below `/api/v1/`.
+#[derive(Debug)]
+pub(crate) struct Route {
+    /// Such as `GET topics/{topic}`.
+    pub(crate) request: &'static str,
+    /// What the query or the body may name.
+    pub(crate) parameters: &'static [&'static str],
+    pub(crate) action: Action,
+}
+
+/// What a request does.
+#[derive(Debug)]
+pub(crate) enum Action {
+    DescribeLogins,
+    OpenSession,
+    CloseSession,
+    Produce,
+    Read,
+    Tail,
+    Keys,
+    Histogram,
+    Readers,
+    Run(Command),
+}
+
+const PAGES: &[&str] = &["search", "offset", "limit"];
+const NONE: &[&str] = &[];
+
+const fn route(request: &'static str, parameters: &'static [&str], action: Action) -> Route {
+    Route {
+        request,
+        parameters,
+        action,
+    }
+}
+
+/// The array that a command prints, searched by `field`.
+const fn list(line: &'static str, field: &'static str) -> Action {
+    let shape = Shape::List(field);
+    Action::Run(Command { line, shape })
+}
+
+/// The only element of the array that a command prints.
+const fn one(line: &'static str) -> Action {
+    let shape = Shape::One;
+    Action::Run(Command { line, shape })
+}
+
+/// What a command prints.
+const fn run(line: &'static str) -> Action {
+    let shape = Shape::Whole;
+    Action::Run(Command { line, shape })
+}
+
+#[rustfmt::skip]
+pub(crate) const ROUTES: &[Route] = &[
+    route("GET session", NONE, Action::DescribeLogins),
+    route("POST session", NONE, Action::OpenSession),
+    route("DELETE session", NONE, Action::CloseSession),
+    route("GET whoami", NONE, run("whoami")),
+
+    route("POST topics/{topic}/records",
+        &["format", "key", "key_field", "keep_partitions"], Action::Produce),
+    route("GET topics/{topic}/records",
+        &["from", "cursor", "partitions", "limit", "backward", "key", "header", "contains",
+            "field"], Action::Read),
+    route("GET topics/{topic}/tail",
+        &["from", "cursor", "partitions", "key", "header", "contains", "field"], Action::Tail),
+    route("GET topics/{topic}/keys", &["partitions"], Action::Keys),
+    route("GET topics/{topic}/histogram", &["from", "to", "partitions"], Action::Histogram),
+    route("GET topics/{topic}/readers", NONE, Action::Readers),
+
+    route("GET topics", PAGES, list("topic list", "topic")),
+    route("POST topics",
+        &["topic", "partitions", "replicas", "compact", "config", "dry_run"],
+        one("topic create {topic}")),
+    route("GET topics/{topic}", NONE, one("topic describe {topic}")),
+    route("PATCH topics/{topic}",
+        &["config", "unset", "replicas", "dry_run"], run("topic alter {topic}")),
+    route("DELETE topics/{topic}", &["topic_id", "dry_run"], one("topic delete {topic}")),
+    route("GET topics/{topic}/explain", NONE, run("topic explain {topic}")),
+    route("POST topics/{topic}/partitions",
+        &["partitions", "dry_run"], one("topic add-partitions {topic}")),
+    route("POST topics/{topic}/trim",
+        &["before", "partitions", "dry_run"], run("topic trim {topic}")),
+
+    route("GET groups", PAGES, list("group list", "group")),
+    route("GET groups/{group}", NONE, one("group describe {group}")),
+    route("DELETE groups/{group}", &["dry_run"], one("group delete {group}")),
+    route("GET groups/{group}/explain", &["commit_within"], run("group explain {group}")),
+    route("POST groups/{group}/seek", &["to", "topics", "dry_run"], run("group seek {group}")),
+
+    route("GET cluster", NONE, run("cluster info")),
+    route("GET cluster/health", NONE, run("cluster health")),
+    route("GET cluster/brokers", NONE, run("cluster brokers")),
+    route("GET cluster/config", &["all"], run("cluster config get")),
+    route("GET cluster/slowlog", &["last", "count"], run("cluster slowlog")),
+    route("GET cluster/clients", PAGES, list("cluster clients", "client_id")),
+    route("GET cluster/moves", PAGES, list("cluster moves", "topic")),
+
+    route("GET transactions",
+        &["all", "search", "offset", "limit"], list("transaction list", "owner")),
+    route("GET transactions/{owner}", NONE, run("transaction describe {owner}")),
+    route("POST transactions/{owner}/abort", NONE, run("transaction abort {owner}")),
+
+    route("GET apps", PAGES, list("app list", "app")),
+    route("GET apps/{app}", NONE, run("app describe {app}")),
+    route("GET apps/{app}/late", NONE, run("app late {app}")),
+    route("GET apps/{app}/dead", NONE, run("app dead {app}")),
+
+    route("GET users", PAGES, list("user list", "name")),
+    route("GET rules", PAGES, list("rules list", "principal")),
+    route("GET rules/explain",
+        &["principal", "operation", "resource", "name", "from"],
+        run("explain {principal} {operation} {resource} {name}")),
+    route("GET quotas", NONE, run("quota list")),
+];
+
+impl Route {
+    /// The route of a request. `path` is still percent-encoded: a name may hold a slash.
+    pub(crate) fn find(method: &str, path: &str) -> Result<&'static Self, Error> {
+        let there = Vec::from_iter(ROUTES.iter().filter(|route| route.is_at(path)));
+        let methods = there.iter().map(|route| route.parts().0);
+        match there.iter().find(|route| route.parts().0 == method) {
+            Some(route) => Ok(route),
+            None if there.is_empty() => Err(Error::no_such_path()),
+            None => Err(Error::no_such_method(&Vec::from_iter(methods).join(", "))),
+        }
+    }
+
+    /// The names in its path, each with its segment of `path`.
+    pub(crate) fn segments<'a>(&self, path: &'a str) -> Vec<(&'static str, &'a str)> {
+        let both = self.parts().1.split('/').zip(path.split('/'));
+        Vec::from_iter(both.filter_map(|(own, given)| Some((placeholder(own)?, given))))
+    }
+
+    /// Whether it is a `GET`, which changes nothing.
+    pub(crate) fn is_query(&self) -> bool {
+        self.parts().0 == "GET"
+    }
+
+    fn is_at(&self, path: &str) -> bool {
+        let (own, given) = (self.parts().1.split('/'), path.split('/'));
+        let fits = |(own, given): (&str, &str)| match placeholder(own) {
+            Some(_) => !given.is_empty(),
+            None => own == given,
+        };
+        own.clone().count() == given.clone().count() && own.zip(given).all(fits)
+    }
+
+    fn parts(&self) -> (&'static str, &'static str) {
+        self.request.split_once(' ').unwrap_or_default()
+    }
+}
+
+/// The name in `{name}`.
+pub(crate) fn placeholder(word: &str) -> Option<&str> {
+    word.strip_prefix('{')?.strip_suffix('}')
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use serde_json::Value;
+
+    use super::*;
+
+    #[test]
+    fn the_openapi_file_has_these_routes_and_parameters() {
+        let file: Value = serde_json::from_str(include_str!("../openapi.json")).unwrap();
+        let mut described = BTreeMap::new();
+        for (path, methods) in file["paths"].as_object().unwrap() {
+            for (method, operation) in methods.as_object().unwrap() {
+                let listed = operation["parameters"].as_array().into_iter().flatten();
+                let listed = listed.map(|it| match it["$ref"].as_str() {
+                    Some(place) => file.pointer(&place[1..]).unwrap(),
+                    None => it,
+                });
+                let of_query = listed.filter(|it| it["in"] == "query");
+                let of_query = of_query.map(|it| it["name"].as_str().unwrap());
+                let body = &operation["requestBody"]["content"]["application/json"]["schema"];
+                let of_body = body["properties"].as_object().into_iter().flatten();
+                let names = BTreeSet::from_iter(of_query.chain(of_body.map(|it| it.0.as_str())));
+                described.insert(format!("{} {}", method.to_uppercase(), &path[1..]), names);
+            }
+        }
+        for route in ROUTES {
+            let names = BTreeSet::from_iter(route.parameters.iter().copied());
+            assert_eq!(described.remove(route.request), Some(names), "{route:?}");
+        }
+        assert!(described.is_empty(), "{described:?}");
+    }
+}

@@ -1,0 +1,263 @@
+// Consumer groups: how far behind they are, and why.
+
+import { change } from "../api.js";
+import { Lines, meter } from "../charts.js";
+import { Action, field } from "../forms.js";
+import { adaptTo, REFRESH_MS, remember, SOON_MS, useGet } from "../load.js";
+import { href } from "../location.js";
+import {
+  badge,
+  Command,
+  card,
+  cells,
+  empty,
+  link,
+  loaded,
+  matching,
+  notice,
+  Page,
+  search,
+  stats,
+  table,
+} from "../parts.js";
+import { commandLine, count, counted, estimate, span, sum } from "../text.js";
+import { h } from "../vendor/preact.js";
+import { finding } from "./overview.js";
+
+/** @type {Column<Schemas["ListedGroup"] & {described?: Schemas["Group"]}>[]} */
+const COLUMNS = [
+  { title: "Group", kind: "grow", cell: (it) => link(["groups", it.group]) },
+  { title: "State", cell: (it) => badge(it.described?.state ?? it.state) },
+  {
+    title: "Members",
+    kind: "number wide",
+    cell: (it) => count(it.described?.members.length ?? it.members),
+  },
+  {
+    title: "Topics",
+    kind: "cut wide",
+    cell: (it) => it.described?.topics.map(({ topic }) => topic).join(", "),
+  },
+  {
+    title: "Lag",
+    kind: "number wide",
+    cell: ({ described }) => described && estimate(described.lag, described.lag_accuracy),
+  },
+  {
+    title: "Behind by",
+    kind: "number",
+    cell: ({ described }) => described && span(described.lag_seconds),
+  },
+];
+
+/** @param {{listed: Schemas["ListedGroup"]}} props */
+function Row({ listed }) {
+  const described = useGet("/groups/{group}", { group: listed.group }, 10_000).data;
+  return h("tr", null, cells(COLUMNS, { ...listed, described }));
+}
+
+/** @param {Schemas["ListedGroup"][]} groups */
+export const groupTable = (groups) =>
+  table("Groups", COLUMNS, groups, (listed) => h(Row, { key: listed.group, listed }));
+
+/** @param {Schemas["OffsetChange"][]} changes */
+export const offsetChanges = (changes) =>
+  table(
+    "Offsets",
+    [
+      { title: "Partition", kind: "grow", cell: (it) => `${it.topic}/${it.partition}` },
+      { title: "From", kind: "number", cell: (it) => count(it.from) },
+      { title: "To", kind: "number", cell: (it) => count(it.to) },
+    ],
+    changes,
+  );
+
+/** @param {{query: Record<string, string>}} props */
+export function Groups({ query: { search: text = "" } }) {
+  const groups = useGet("/groups", {}, 15_000);
+  adaptTo(groups.data?.length);
+  const list = loaded(groups, (all) => {
+    const found = matching(all, text, (it) => it.group);
+    if (found.length > 0) return groupTable(found);
+    if (all.length > 0) return empty("No group has that in its name");
+    return empty(
+      "No groups yet",
+      h("p", null, "A group shares a topic among its members, and remembers how far they are."),
+      h(Command, { line: "highwater consume TOPIC -g readers" }),
+    );
+  });
+  return h(
+    Page,
+    { title: "Groups" },
+    card(
+      groups.data ? counted(groups.data.length, "group") : "Groups",
+      search("Find a group", text),
+      list,
+    ),
+    h(Command, { line: "highwater group list" }),
+  );
+}
+
+/** @param {Schemas["Group"]} described @param {() => void} reload */
+function actions({ group, members }, reload) {
+  /** @param {Record<string, string>} entered @param {boolean} dry_run */
+  const seek = ({ to, topics }, dry_run) =>
+    change(
+      "post",
+      "/groups/{group}/seek",
+      { group },
+      { to, topics: topics?.replaceAll(" ", "") || null, dry_run },
+    );
+  const running = members.length > 0 && notice("warning", "Stop the members of the group first.");
+  return [
+    h(Action, {
+      title: `Seek ${group}`,
+      verb: "Seek",
+      fields: [
+        running,
+        field("Resume at", "to", {
+          required: true,
+          hint: "start, end, @-1h, -100 before the end, or an offset",
+        }),
+        field("Topics", "topics", { placeholder: "all with committed offsets" }),
+      ],
+      preview: async (entered) => {
+        const { data } = await seek(entered, true);
+        const skipped = sum(
+          data.map((it) => Math.max(0, Number(it.to) - Number(it.from ?? it.to))),
+        );
+        return [
+          skipped > 0 && notice("warning", `The group will skip ${counted(skipped, "record")}.`),
+          offsetChanges(data),
+        ];
+      },
+      apply: (entered) => seek(entered, false).then(reload),
+    }),
+    h(Action, {
+      title: `Delete ${group}`,
+      verb: "Delete",
+      confirm: group,
+      preview: async () => {
+        const { data } = await change("delete", "/groups/{group}", { group, dry_run: true });
+        const lost = counted(data.committed_partitions, "committed offset");
+        return [running, notice("warning", `This deletes ${lost}. It cannot be undone.`)];
+      },
+      apply: async () => {
+        await change("delete", "/groups/{group}", { group });
+        location.assign(href(["groups"]));
+      },
+    }),
+  ];
+}
+
+/** One finding for each cause, the worst first. @param {Schemas["Explanation"][]} lines */
+function causes(lines) {
+  const rank = (/** @type {Schemas["Explanation"]} */ it) =>
+    ["stuck", "waiting", "moving"].indexOf(it.progress);
+  const sorted = lines.toSorted((a, b) => rank(a) - rank(b));
+  const firsts = sorted.filter((line) => sorted.find((it) => it.cause === line.cause) === line);
+  const found = firsts.map(({ progress, cause, topic, partition, member, explanation }) => {
+    const others = lines.filter((it) => it.cause === cause).length - 1;
+    const subject = partition === null ? (topic ?? member ?? "The group") : `${topic}/${partition}`;
+    return finding(
+      badge(progress),
+      others > 0 ? `${subject} and ${others} more` : subject,
+      explanation,
+    );
+  });
+  return h("ul", { class: "findings" }, found);
+}
+
+/** @param {Schemas["Group"]} group @param {Schemas["Explanation"][]} lines */
+function partitionTable({ partitions }, lines) {
+  const most = Math.max(...partitions.map((it) => it.lag ?? 0));
+  /** @param {Schemas["PartitionLag"]} it */
+  const next = ({ topic, partition, committed }) => {
+    const query = { partitions: `${partition}`, from: `${committed ?? "start"}`, order: "oldest" };
+    return link(["topics", topic], `${topic}/${partition}`, query);
+  };
+  /** @param {Schemas["PartitionLag"]} it */
+  const cause = (it) => {
+    const line = lines.find((line) => line.topic === it.topic && line.partition === it.partition);
+    return line && [badge(line.progress), line.cause.replaceAll(/[_-]/g, " ").toLowerCase()];
+  };
+  return table(
+    "Partitions",
+    [
+      { title: "Partition", cell: next },
+      { title: "Behind by", kind: "number", cell: (it) => span(it.lag_seconds) },
+      {
+        title: "Lag",
+        kind: "number",
+        cell: (it) => (it.lag === null ? "–" : estimate(it.lag, it.lag_accuracy)),
+      },
+      { title: "Compared", kind: "wide", cell: (it) => meter((it.lag ?? 0) / most) },
+      { title: "Committed", kind: "number wide", cell: (it) => count(it.committed) },
+      { title: "End", kind: "number wide", cell: (it) => count(it.end) },
+      { title: "Cause", kind: "grow", cell: cause },
+      { title: "Member", kind: "mono cut wide", cell: (it) => it.member ?? "–" },
+    ],
+    partitions,
+  );
+}
+
+/** @param {Schemas["Member"][]} members */
+const memberTable = (members) =>
+  table(
+    "Members",
+    [
+      { title: "Member", kind: "mono grow", cell: (it) => it.instance ?? it.member },
+      { title: "Client", kind: "cut", cell: (it) => it.client },
+      { title: "Host", cell: (it) => it.host ?? "–" },
+      { title: "State", cell: (it) => badge(it.state) },
+      { title: "Partitions", kind: "number", cell: (it) => count(it.partitions) },
+    ],
+    members,
+  );
+
+/** @param {{name: string}} props */
+export function Group({ name }) {
+  const query = useGet("/groups/{group}", { group: name }, REFRESH_MS, SOON_MS);
+  const explained = useGet("/groups/{group}/explain", { group: name }, 10_000);
+  const { data, at } = query;
+  const reload = () => {
+    query.reload();
+    explained.reload();
+  };
+  const line = h(Command, { line: commandLine("highwater", "group", "explain", name) });
+  return h(
+    Page,
+    {
+      title: name,
+      section: "Groups",
+      status: data && badge(data.state),
+      actions: data && actions(data, reload),
+    },
+    card("Progress", line, loaded(explained, causes)),
+    loaded(query, (group) => {
+      const seconds = { "Oldest record waits": remember(`wait ${name}`, at, group.lag_seconds) };
+      const records = { "Records left": remember(`lag ${name}`, at, group.lag) };
+      return [
+        stats([
+          ["Behind by", span(group.lag_seconds), "age of the oldest unread record"],
+          ["Lag", estimate(group.lag, group.lag_accuracy), "records"],
+          ["Members", count(group.members.length), group.assignor && `${group.assignor} assignor`],
+          [
+            "Partitions",
+            count(group.partitions.length),
+            `of ${counted(group.topics.length, "topic")}`,
+          ],
+        ]),
+        h(
+          "div",
+          { class: "pair" },
+          card("Lag in time", null, h(Lines, { series: seconds, format: span })),
+          card("Lag in records", null, h(Lines, { series: records, format: count })),
+        ),
+        group.partitions.length > 0 &&
+          card("Partitions", null, partitionTable(group, explained.data ?? [])),
+        group.members.length > 0 && card("Members", null, memberTable(group.members)),
+      ];
+    }),
+  );
+}

@@ -1,0 +1,126 @@
+// The list of topics. Names come first; figures are asked for the rows in view only.
+
+import { change } from "../api.js";
+import { Action, check, field } from "../forms.js";
+import { adaptTo, rates, remember, SOON_MS, useGet } from "../load.js";
+import { href } from "../location.js";
+import {
+  badge,
+  Command,
+  card,
+  cells,
+  empty,
+  link,
+  loaded,
+  matching,
+  Page,
+  search,
+  table,
+} from "../parts.js";
+import { bytes, count, counted, estimate, rate, sum } from "../text.js";
+import { h } from "../vendor/preact.js";
+
+/** @param {Schemas["Topic"]} topic */
+export const size = (topic) => sum(topic.partitions.map((it) => it.log_bytes));
+
+/** Records per second, as far as this tab has seen. @param {Loaded<Schemas["Topic"]>} query */
+export function growth({ data, at }) {
+  if (!data) return [];
+  const isKnown = data.partitions.every((it) => it.error === null);
+  const end = isKnown ? sum(data.partitions.map((it) => it.high_watermark)) : null;
+  return rates(remember(`topic ${data.topic_id}`, at, end));
+}
+
+/** @param {Schemas["Topic"]} topic */
+export function condition({ partitions, moves }) {
+  const offline = partitions.filter((it) => it.leader === null || it.error !== null).length;
+  const behind = partitions.filter((it) => it.in_sync.length < it.replicas.length).length;
+  if (offline > 0) return badge(`${offline} offline`, "bad");
+  if (behind > 0) return badge(`${behind} under-replicated`, "warning");
+  return moves.length > 0 ? badge(`${moves.length} moving`, "plain") : badge("ok");
+}
+
+/** @type {Column<Schemas["ListedTopic"] & {query?: Loaded<Schemas["Topic"]>}>[]} */
+const COLUMNS = [
+  { title: "Topic", kind: "grow", cell: (it) => link(["topics", it.topic]) },
+  {
+    title: "State",
+    cell: ({ query }) => (query?.error ? badge("unknown") : query?.data && condition(query.data)),
+  },
+  { title: "Partitions", kind: "number wide", cell: (it) => count(it.partitions) },
+  { title: "Replicas", kind: "number wide", cell: (it) => it.replicas },
+  {
+    title: "Records",
+    kind: "number",
+    cell: ({ query }) => query?.data && estimate(query.data.records, query.data.records_accuracy),
+  },
+  {
+    title: "Size",
+    kind: "number wide",
+    cell: ({ query }) => query?.data && bytes(size(query.data)),
+  },
+  {
+    title: "Rate",
+    kind: "number wide",
+    cell: ({ query }) => query && rate(growth(query).at(-1)?.[1]),
+  },
+];
+
+/** @param {{listed: Schemas["ListedTopic"]}} props */
+function Row({ listed }) {
+  const query = useGet("/topics/{topic}", { topic: listed.topic }, 10_000, SOON_MS);
+  return h("tr", null, cells(COLUMNS, { ...listed, query }));
+}
+
+export function CreateTopic() {
+  const number = /** @type {const} */ ({
+    type: "number",
+    min: 1,
+    placeholder: "the broker's default",
+  });
+  return h(Action, {
+    title: "Create a topic",
+    verb: "Create",
+    label: "Create a topic",
+    kind: "primary",
+    fields: [
+      field("Name", "topic", { required: true, hint: "Letters, digits, . _ and -" }),
+      field("Partitions", "partitions", number),
+      field("Replicas", "replicas", number),
+      field("Retention", "retention", {
+        placeholder: "the broker's default",
+        hint: "Such as 7d or 12h",
+      }),
+      check("Compact: keep the last record of each key", "compact"),
+    ],
+    apply: async ({ topic = "", partitions, replicas, retention, compact }) => {
+      const counts = { partitions: partitions || null, replicas: replicas || null };
+      const config = retention ? { "retention.ms": retention } : null;
+      await change("post", "/topics", {}, { topic, ...counts, config, compact: Boolean(compact) });
+      location.assign(href(["topics", topic]));
+    },
+  });
+}
+
+/** @param {{query: Record<string, string>}} props */
+export function Topics({ query: { search: text = "" } }) {
+  const topics = useGet("/topics", {}, 15_000);
+  adaptTo(topics.data?.length);
+  const list = loaded(topics, (all) => {
+    if (all.length === 0)
+      return empty("No topics yet", h("p", null, "Create one to produce records to."));
+    const found = matching(all, text, (it) => it.topic);
+    if (found.length === 0) return empty("No topic has that in its name");
+    return table("Topics", COLUMNS, found, (listed) => h(Row, { key: listed.topic, listed }));
+  });
+  return h(
+    Page,
+    { title: "Topics", actions: h(CreateTopic, null) },
+    card(
+      topics.data ? counted(topics.data.length, "topic") : "Topics",
+      search("Find a topic", text),
+      list,
+    ),
+    h(Command, { line: "highwater topic list" }),
+  );
+}

@@ -1,0 +1,217 @@
+// What pages are made of.
+
+import { Failure, isRefusal } from "./api.js";
+import { href, setQuery } from "./location.js";
+import { count, sentence } from "./text.js";
+import { useEffect, useRef, useState } from "./vendor/hooks.js";
+import { Fragment, h } from "./vendor/preact.js";
+
+const PAGE_ROWS = 25;
+
+/** @type {Record<string, Tone>} */
+const TONES = {
+  ok: "good",
+  up: "good",
+  stable: "good",
+  moving: "good",
+  warning: "warning",
+  waiting: "warning",
+  reconciling: "warning",
+  critical: "bad",
+  down: "bad",
+  stuck: "bad",
+};
+
+/**
+ * @param {{title: string, section?: string, status?: Children, actions?: Children,
+ *   children?: Children}} props
+ */
+export function Page({ title, section, status, actions, children }) {
+  const heading = useRef(/** @type {HTMLHeadingElement | null} */ (null));
+  useEffect(() => {
+    document.title = `${title} · Highwater`;
+    heading.current?.focus();
+  }, [title]);
+  return h(
+    Fragment,
+    null,
+    h(
+      "header",
+      { class: "top" },
+      section && h("a", { class: "back", href: href([section.toLowerCase()]) }, section),
+      h("h1", { ref: heading, tabIndex: -1 }, title),
+      status,
+      h("div", { class: "actions" }, actions),
+    ),
+    children,
+  );
+}
+
+/** @param {string} title @param {Children} aside @param {Children[]} content */
+export const card = (title, aside, ...content) =>
+  h(
+    "section",
+    { class: "card" },
+    h("header", null, h("h2", null, title), aside && h("div", { class: "aside" }, aside)),
+    ...content,
+  );
+
+/** A word for a state, in its colour. @param {string} state @param {Tone} [tone] */
+export const badge = (state, tone = TONES[state] ?? "plain") =>
+  h("span", { class: `badge ${tone}` }, state);
+
+/** @param {string[]} parts @param {Children} [text] @param {Record<string, string>} [query] */
+export const link = (parts, text = parts.at(-1), query = {}) =>
+  h("a", { href: href(parts, query) }, text);
+
+/** @param {string} text @param {() => void} onClick @param {string} [kind] */
+export const button = (text, onClick, kind) =>
+  h("button", { type: "button", class: kind, onClick }, text);
+
+/** Figures at a glance. @param {[string, Children, Children?][]} figures */
+export const stats = (figures) =>
+  h(
+    "dl",
+    { class: "stats" },
+    figures.map(([name, value, detail]) =>
+      h("div", null, h("dt", null, name), h("dd", null, value, h("small", null, detail))),
+    ),
+  );
+
+/** @param {Tone} tone @param {Children[]} content */
+export const notice = (tone, ...content) =>
+  h("div", { class: `notice ${tone}`, role: tone === "bad" ? "alert" : "status" }, ...content);
+
+/** A message of the broker, with its commands and names set apart. @param {string} text */
+export const prose = (text) =>
+  sentence(text)
+    .split(/`([^`]+)`|(?<=: )(highwater [^,;]+)/)
+    .map((piece, index) => piece && (index % 3 === 0 ? piece : h("code", null, piece)));
+
+/** @param {Error} error */
+export function problem(error) {
+  const { advice = [], no_effect } = error instanceof Failure ? error.told : {};
+  return notice(
+    isRefusal(error) ? "warning" : "bad",
+    h("p", null, prose(error.message), no_effect === false && " It may have had an effect."),
+    advice.map((line) => h("p", { class: "quiet" }, prose(line))),
+  );
+}
+
+/**
+ * What a query has found, with what went wrong. The rest of the page does not wait for it.
+ * @template T
+ * @param {Loaded<T>} query @param {(data: T) => Children} show
+ */
+export const loaded = ({ data, error, notes }, show) =>
+  h(
+    Fragment,
+    null,
+    error && problem(error),
+    notes.length > 0 && notice("warning", ...notes.map((note) => h("p", null, prose(note)))),
+    data === undefined ? !error && h("p", { class: "loading" }, "Loading…") : show(data),
+  );
+
+/** Says that there is nothing, and what to do next. @param {string} title @param {Children[]} next */
+export const empty = (title, ...next) =>
+  h("div", { class: "empty" }, h("strong", null, title), ...next);
+
+/** @param {string} label @param {Children} content */
+export const scrolling = (label, content) =>
+  h("div", { class: "scrolling", role: "group", "aria-label": label, tabIndex: 0 }, content);
+
+/** @template T @param {Column<T>[]} columns @param {T} row */
+export const cells = (columns, row) =>
+  columns.map(({ cell, kind }) => h("td", { class: kind }, cell(row)));
+
+/**
+ * @template T
+ * @param {string} label @param {Column<T>[]} columns @param {Children} rows
+ */
+export function frame(label, columns, rows) {
+  const titles = columns.map(({ title, kind }) => h("th", { class: kind, scope: "col" }, title));
+  const head = h("thead", null, h("tr", null, titles));
+  return scrolling(label, h("table", null, head, h("tbody", null, rows)));
+}
+
+/**
+ * A table of any length, a page at a time.
+ * @template T
+ * @param {string} label @param {Column<T>[]} columns @param {T[]} rows
+ * @param {(row: T) => Children} [draw] Makes a row, in place of the columns' cells.
+ */
+export function table(label, columns, rows, draw = (row) => h("tr", null, cells(columns, row))) {
+  /** @param {number} start */
+  const page = (start) => frame(label, columns, rows.slice(start, start + PAGE_ROWS).map(draw));
+  return h(Paged, { key: label, total: rows.length, page });
+}
+
+/** @param {{total: number, page: (start: number) => Children}} props */
+function Paged({ total, page }) {
+  const [wanted, setStart] = useState(0);
+  const start = wanted < total ? wanted : 0;
+  const end = Math.min(start + PAGE_ROWS, total);
+  /** @param {string} text @param {number} to */
+  const turn = (text, to) =>
+    h(
+      "button",
+      { type: "button", disabled: to < 0 || to >= total, onClick: () => setStart(to) },
+      text,
+    );
+  return h(
+    Fragment,
+    null,
+    page(start),
+    total > PAGE_ROWS &&
+      h(
+        "footer",
+        null,
+        h("span", null, `${count(start + 1)}–${count(end)} of ${count(total)}`),
+        h("div", { class: "actions" }, turn("Previous", start - PAGE_ROWS), turn("Next", end)),
+      ),
+  );
+}
+
+/** A field that keeps its text in the address, as `search`. @param {string} label @param {string} text */
+export const search = (label, text) =>
+  h("input", {
+    type: "search",
+    placeholder: `${label}  ( / )`,
+    "aria-label": label,
+    defaultValue: text,
+    onInput: (event) => setQuery({ search: event.currentTarget.value }),
+  });
+
+/** @template T @param {T[]} rows @param {string} text @param {(row: T) => string} name */
+export const matching = (rows, text, name) =>
+  rows.filter((row) => name(row).toLowerCase().includes(text.toLowerCase()));
+
+/**
+ * Links to the views below `parts`, and the view that is asked for; the first by default.
+ * @param {string[]} parts @param {string | undefined} asked @param {Record<string, () => Children>} views
+ */
+export function tabs(parts, asked, views) {
+  const slug = (/** @type {string} */ title) => title.toLowerCase().replaceAll(" ", "-");
+  const titles = Object.keys(views);
+  const shown = titles.find((title) => slug(title) === asked) ?? titles[0] ?? "";
+  const links = titles.map((title) =>
+    h(
+      "a",
+      { href: href([...parts, slug(title)]), "aria-current": title === shown && "page" },
+      title,
+    ),
+  );
+  return [h("nav", { class: "tabs", "aria-label": "Views" }, links), views[shown]?.()];
+}
+
+/** The same on the command line. @param {{line: string}} props */
+export function Command({ line }) {
+  const [copied, setCopied] = useState("");
+  const copy = () => navigator.clipboard.writeText(line).then(() => setCopied(line));
+  return h(
+    "div",
+    { class: "command" },
+    h("code", null, line),
+    "clipboard" in navigator && button(copied === line ? "Copied" : "Copy", copy, "slight"),
+  );
+}

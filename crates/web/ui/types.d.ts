@@ -1,0 +1,39 @@
+// The types of the API come from openapi.json: tests/web/lint generates `#api`.
+
+type Paths = import("#api").paths;
+type Schemas = import("#api").components["schemas"];
+
+/** The paths that take a method. */
+type PathOf<M extends string> = {
+  [P in keyof Paths]: Paths[P] extends Record<M, object> ? P : never;
+}[keyof Paths];
+
+/** What a method answers at a path. */
+type AnswerOf<M extends string, P extends keyof Paths> =
+  Paths[P] extends Record<M, { responses: { 200: { content: { "application/json": infer T } } } }>
+    ? T
+    : null;
+
+/** The parameters of a request. Those without a value are left out. */
+type Values = Record<string, unknown>;
+type Children = import("preact").ComponentChildren;
+type Tone = "good" | "warning" | "bad" | "plain";
+/** A time in milliseconds, and a value. */
+type Point = [number, number];
+
+/** The state of a query. Its data stays while it is asked again, and if that fails. */
+interface Loaded<T> {
+  data?: T;
+  error?: Error;
+  notes: string[];
+  /** When the data arrived. */
+  at: number;
+  reload(): void;
+}
+
+interface Column<T> {
+  title: string;
+  cell(row: T): Children;
+  /** Classes of its cells: `number`, `mono`, `grow`, `wide` (hidden on a phone). */
+  kind?: string;
+}
