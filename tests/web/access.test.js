@@ -1,0 +1,244 @@
+// Who may do what over HTTP, at three brokers with logins.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { get } from "node:https";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { basic, Cluster, OPENAPI, until } from "./cluster.js";
+
+const [OK, REFUSED, NOT_FOUND] = [200, 403, 404];
+/** A list that succeeds, and leaves out what the user may not see. */
+const EMPTY = "empty";
+
+/**
+ * What a user without rights gets, one who may read the topic and the group, and an administrator.
+ * Changes are dry runs, so that the rows do not depend on each other.
+ */
+const MATRIX = {
+  "GET /session": [OK, OK, OK],
+  "POST /session": [OK, OK, OK],
+  "DELETE /session": [204, 204, 204],
+  "GET /whoami": [OK, OK, OK],
+  "GET /topics": [EMPTY, OK, OK],
+  "POST /topics": [REFUSED, REFUSED, OK, { topic: "new", dry_run: true }],
+  "GET /topics/{topic}": [REFUSED, OK, OK],
+  "PATCH /topics/{topic}": [REFUSED, REFUSED, OK, { unset: ["retention.ms"], dry_run: true }],
+  "DELETE /topics/{topic}?dry_run": [REFUSED, OK, OK],
+  "GET /topics/{topic}/explain": [REFUSED, REFUSED, OK],
+  "POST /topics/{topic}/partitions": [REFUSED, REFUSED, OK, { partitions: 9, dry_run: true }],
+  "POST /topics/{topic}/trim": [REFUSED, REFUSED, OK, { before: "start" }],
+  "POST /topics/{topic}/records": [REFUSED, REFUSED, OK, { value: "more" }],
+  "GET /topics/{topic}/records": [REFUSED, OK, OK],
+  "GET /topics/{topic}/tail": [REFUSED, OK, OK],
+  "GET /topics/{topic}/keys": [REFUSED, OK, OK],
+  "GET /topics/{topic}/histogram": [REFUSED, OK, OK],
+  "GET /topics/{topic}/readers": [REFUSED, OK, OK],
+  "GET /groups": [EMPTY, OK, OK],
+  "GET /groups/{group}": [REFUSED, OK, OK],
+  "DELETE /groups/{group}?dry_run": [REFUSED, OK, OK],
+  "GET /groups/{group}/explain": [REFUSED, REFUSED, OK],
+  "POST /groups/{group}/seek": [REFUSED, OK, OK, { to: "start" }],
+  "GET /cluster": [REFUSED, REFUSED, OK],
+  "GET /cluster/health": [REFUSED, REFUSED, OK],
+  "GET /cluster/brokers": [REFUSED, REFUSED, OK],
+  "GET /cluster/config": [REFUSED, REFUSED, OK],
+  "GET /cluster/slowlog": [REFUSED, REFUSED, OK],
+  "GET /cluster/clients": [REFUSED, REFUSED, OK],
+  "GET /cluster/moves": [REFUSED, REFUSED, OK],
+  "GET /transactions": [EMPTY, EMPTY, EMPTY],
+  "GET /transactions/{owner}": [REFUSED, REFUSED, NOT_FOUND],
+  "POST /transactions/{owner}/abort": [REFUSED, REFUSED, NOT_FOUND],
+  "GET /apps": [EMPTY, EMPTY, EMPTY],
+  "GET /apps/{app}": [NOT_FOUND, NOT_FOUND, NOT_FOUND],
+  "GET /apps/{app}/late": [NOT_FOUND, NOT_FOUND, NOT_FOUND],
+  "GET /apps/{app}/dead": [NOT_FOUND, NOT_FOUND, NOT_FOUND],
+  "GET /users": [REFUSED, REFUSED, OK],
+  "GET /rules": [REFUSED, REFUSED, OK],
+  "GET /rules/explain?principal=admin&operation=read&resource=topic&name=t": [REFUSED, REFUSED, OK],
+  "GET /quotas": [REFUSED, REFUSED, OK],
+};
+
+let cluster;
+const createUser = (name) =>
+  cluster.cli(`user create ${name} --new-password-file ${cluster.passwordFile}`);
+
+before(async () => {
+  const settings = (id) => ({ "server.web.read_only": id === 3 });
+  cluster = await Cluster.start({ logins: true, settings });
+  for (const name of ["nobody", "reader"]) await createUser(name);
+  await cluster.create("secret");
+  for (const at of [0, 1, 2]) await cluster.cli(`produce secret -p ${at}`, "classified\n");
+  await cluster.cli("group seek secret --to start --topics secret");
+  for (const type of ["topic", "group"]) await cluster.cli(`grant reader read ${type} secret`);
+  await cluster.cli("quota set nobody --produce 1MiB/s");
+});
+after(() => cluster.stop());
+
+test("every route has a row in the matrix", () => {
+  const routes = Object.entries(OPENAPI.paths).flatMap(([path, methods]) =>
+    Object.keys(methods).map((method) => `${method.toUpperCase()} ${path}`),
+  );
+  assert.deepEqual(
+    Object.keys(MATRIX)
+      .map((it) => it.split("?")[0])
+      .sort(),
+    routes.sort(),
+  );
+});
+
+test("each user gets what the matrix says", async () => {
+  const [found, expected] = [{}, {}];
+  for (const [row, [stranger, reader, admin, body]] of Object.entries(MATRIX)) {
+    const request = row.replace(/{\w+}/, "secret");
+    expected[row] = [row === "GET /session" ? OK : 401, stranger, reader, admin];
+    found[row] = [];
+    for (const [column, user] of [false, "nobody", "reader", "admin"].entries()) {
+      if (row.endsWith("/tail")) {
+        const answer = await cluster.fetch(request, { user });
+        found[row].push(answer.status);
+        await answer.body.cancel();
+        continue;
+      }
+      const { status, text } = await cluster.ask(request, { user, body });
+      found[row].push(expected[row][column] === EMPTY && text.trim() === "[]" ? EMPTY : status);
+      if (column < 2 && !row.includes("{")) assert.doesNotMatch(text, /secret|classified/, row);
+    }
+  }
+  assert.deepEqual(found, expected);
+});
+
+test("a reader deletes nothing, and one who may only describe reads nothing", async () => {
+  for (const path of ["/topics/secret", "/groups/secret"]) {
+    assert.equal((await cluster.ask(`DELETE ${path}`, { user: "reader" })).status, REFUSED);
+  }
+  await createUser("watcher");
+  await cluster.cli("grant watcher describe topic secret");
+  for (const path of ["records", "keys"]) {
+    assert.equal(
+      (await cluster.ask(`GET /topics/secret/${path}`, { user: "watcher" })).status,
+      REFUSED,
+    );
+  }
+  const tail = await cluster.tail("/topics/secret/tail?from=start", { user: "watcher" });
+  assert.equal((await tail.next()).data.reason, "TOPIC_AUTHORIZATION_FAILED");
+});
+
+test("other brokers judge and audit the user and its address, not the broker that relays", async () => {
+  await createUser("remote");
+  await cluster.cli("grant remote describe topic secret");
+  await cluster.cli("grant remote read topic secret --host 10.0.0.0/8");
+  const { partitions } = await cluster.api("GET /topics/secret");
+  const { partition, leader } = partitions.find((it) => it.leader !== 1);
+  const read = () =>
+    cluster.ask(`GET /topics/secret/records?partitions=${partition}`, { user: "remote" });
+  assert.equal((await read()).status, REFUSED);
+  const audited = () =>
+    readFileSync(join(cluster.folder, `audit-${leader}`), "utf8")
+      .split("\n")
+      .find((line) => line.includes('"refused"') && line.includes("User:remote"));
+  const { from, listener } = JSON.parse(await until("the audit line", audited));
+  assert.deepEqual([from, listener], ["127.0.0.1", "web"]);
+  await cluster.cli("grant remote read topic secret --host 127.0.0.1");
+  assert.ok((await read()).json.records.length > 0);
+});
+
+test("a quota binds a user at the brokers that it is relayed to", async () => {
+  await createUser("greedy");
+  await cluster.cli("grant greedy all topic secret");
+  await cluster.cli("quota set greedy --connections 1");
+  const { partitions } = await cluster.api("GET /topics/secret");
+  const { partition } = partitions.find((it) => it.leader === 3) ?? partitions[0];
+  const read = (at) =>
+    cluster.ask(`GET /topics/secret/records?partitions=${partition}`, { user: "greedy", at });
+  assert.ok((await read(1)).json.records.length > 0);
+  const second = await read(2);
+  assert.ok(second.status === 429 || second.json.unavailable.length > 0, second.text);
+});
+
+test("a tail ends with its login", async () => {
+  await createUser("leaver");
+  await cluster.cli("grant leaver read topic secret");
+  const other = cluster.write("other", "another password");
+  const session = async () => {
+    const { token } = await cluster.api("POST /session", { user: "leaver" });
+    return { headers: { authorization: `Bearer ${token}` } };
+  };
+  for (const end of [
+    (login) => cluster.api("DELETE /session", login),
+    () => cluster.cli("user block leaver").then(() => cluster.cli("user unblock leaver")),
+    () => cluster.cli(`user passwd leaver --new-password-file ${other}`),
+  ]) {
+    const login = await session();
+    assert.equal((await cluster.api("GET /whoami", login)).principal, "User:leaver");
+    assert.equal((await cluster.ask("GET /whoami", { ...login, at: 2 })).status, 401);
+    const tail = await cluster.tail("/topics/secret/tail", login);
+    await end(login);
+    assert.equal((await tail.next()).event, "failure");
+    assert.equal((await cluster.ask("GET /whoami", login)).status, 401);
+  }
+});
+
+test("a user who is blocked is told why the tail ends", async () => {
+  await createUser("blocked");
+  await cluster.cli("grant blocked read topic secret");
+  const tail = await cluster.tail("/topics/secret/tail", { user: "blocked" });
+  await cluster.cli("user block blocked");
+  assert.equal((await tail.next()).event, "failure");
+  assert.equal((await cluster.ask("GET /whoami", { user: "blocked" })).status, 401);
+});
+
+test("a wrong password is refused, and a browser is not asked to remember one", async () => {
+  const headers = { authorization: basic("admin", "wrong") };
+  const challenge = async (more) => {
+    const answer = await cluster.ask("GET /whoami", { headers: { ...headers, ...more } });
+    assert.equal(answer.json.reason, "AUTHENTICATION_FAILED");
+    return answer.headers.get("www-authenticate");
+  };
+  assert.match(await challenge(), /Basic/);
+  assert.doesNotMatch(await challenge({ "user-agent": "Mozilla/5.0" }), /Basic/);
+});
+
+test("a read-only port refuses every change, also an administrator's", async () => {
+  for (const [row, [, , , body]] of Object.entries(MATRIX)) {
+    if (row.startsWith("GET") || row.endsWith("/session")) continue;
+    const { json } = await cluster.ask(row.replace(/{\w+}/, "secret"), { body, at: 3 });
+    assert.equal(json.reason, "POLICY_VIOLATION", row);
+  }
+  await cluster.api("GET /topics/secret/records", { at: 3 });
+});
+
+test("with TLS, a certificate logs in, and its user is relayed", async (t) => {
+  const made = JSON.parse(
+    await cluster.cli(
+      `tls dev-ca ${cluster.folder}/tls --broker 1@localhost,2@localhost --format json`,
+    ),
+  );
+  const settings = (id) => ({
+    "server.web.tls": true,
+    "server.peer.tls": true,
+    "server.tls.certificate": made.brokers[id - 1].certificate,
+    "server.tls.key": made.brokers[id - 1].key,
+    "server.tls.peer_ca": made.ca,
+    "server.tls.client_ca": made.ca,
+    "auth.methods": "scram,certificate",
+  });
+  const secure = await Cluster.start({ count: 2, logins: true, settings });
+  t.after(() => secure.stop());
+  const [ca, cert, key] = [made.ca, made.client.certificate, made.client.key].map((it) =>
+    readFileSync(it),
+  );
+  const ask = async (path) => {
+    const address = secure.url(`/api/v1${path}`).replace("http:", "https:");
+    const options = { ca, cert, key, servername: "localhost" };
+    const answer = await new Promise((done, fail) => get(address, options, done).on("error", fail));
+    return JSON.parse(Buffer.concat(await answer.toArray()));
+  };
+  const { principal, method } = await ask("/whoami");
+  assert.equal(method, "certificate");
+  await secure.cli("topic create both -p 2 -r 1");
+  for (const partition of [0, 1]) await secure.cli(`produce both -p ${partition}`, "hello\n");
+  assert.equal((await ask("/topics/both/records")).reason, "TOPIC_AUTHORIZATION_FAILED");
+  await secure.cli(["grant", principal, "read", "topic", "both"]);
+  assert.equal((await ask("/topics/both/records")).records.length, 2);
+});

@@ -1,0 +1,324 @@
+// The HTTP API at three brokers.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { after, before, test } from "node:test";
+import { Cluster, until } from "./cluster.js";
+
+let cluster;
+before(async () => {
+  cluster = await Cluster.start();
+});
+after(() => cluster.stop());
+
+const range = (count) => [...Array(count).keys()];
+const produce = (topic, body, query = "") =>
+  cluster.api(`POST /topics/${topic}/records${query}`, { body });
+const values = (records) => records.map((it) => it.value);
+const printed = async (line) => JSON.parse(await cluster.cli(`${line} --format json`));
+
+/** Follows the cursor to the end. */
+async function readAll(topic, query) {
+  const records = [];
+  for (let page = { cursor: "" }; !page.is_complete; records.push(...page.records)) {
+    page = await cluster.api(
+      `GET /topics/${topic}/records?${query}${page.cursor && `&cursor=${page.cursor}`}`,
+    );
+  }
+  return records;
+}
+
+test("records come back as `consume` prints them, through any broker", async () => {
+  await cluster.create("forms");
+  const body =
+    '\ufeff{"key":"a","value":{"n":18446744073709551615}}\r\n{"key":"b","value":null,"headers":{"h":"1"}}\r\n' +
+    '{"key":"c","value":{"base64":"/wA="},"timestamp":"2026-01-01T00:00:00Z"}';
+  const { records: stored } = await produce("forms", body);
+  assert.equal(stored.length, 3);
+  const lines = (await cluster.cli("consume forms -e --format json")).trim().split("\n");
+  assert.match(lines.join(), /18446744073709551615/);
+  for (const at of [1, 2, 3]) {
+    const { text, json } = await cluster.ask("GET /topics/forms/records", { at });
+    for (const line of lines) assert.ok(text.includes(line), `${line} is not in ${text}`);
+    const places = json.records.map(({ partition, offset }) => ({ partition, offset }));
+    assert.deepEqual(new Set(places), new Set(stored));
+  }
+  await produce("forms", "one\ntwo\n", "?format=text&key=k");
+  await produce("forms", [{ id: "k", n: 3 }], "?key_field=id");
+  assert.deepEqual(values(await readAll("forms", "key=k")), ["one", "two", '{"id":"k","n":3}']);
+});
+
+test("a malformed body stores nothing, and a refused record is named", async () => {
+  await cluster.create("refusals", 1, { config: { "max.message.bytes": 4096 } });
+  const good = '{"value":"good"}\n'.repeat(20_000);
+  for (const [body, query, status] of [
+    [`${good}{"value":`, "", 400],
+    [`${good}hello`, "", 400],
+    [Buffer.from('{"value":"\xff"}', "latin1"), "", 400],
+    ['[{"value":"a"},{"value":"b","partition":1}]', "?keep_partitions=true", 404],
+    [good, "?format=xml", 400],
+    [good, "?partition=0", 400],
+  ]) {
+    const answer = await cluster.ask(`POST /topics/refusals/records${query}`, { body });
+    assert.deepEqual([answer.status, answer.json.no_effect], [status, true], answer.text);
+  }
+  assert.deepEqual(await readAll("refusals", ""), []);
+  const body = [{ value: "a" }, { value: "x".repeat(9000) }, { value: "b" }];
+  const { status, json } = await cluster.ask("POST /topics/refusals/records", { body });
+  assert.deepEqual([status, json.reason, json.no_effect], [413, "MESSAGE_TOO_LARGE", false]);
+  assert.deepEqual(
+    json.done.records.map((it) => it.reason ?? it.offset),
+    [0, "MESSAGE_TOO_LARGE", 1],
+  );
+  assert.equal((await cluster.ask("POST /topics/nowhere/records", { body })).status, 404);
+});
+
+test("a refused record fails no other request", async () => {
+  await cluster.create("keyed", 1, { compact: true });
+  const send = (n) =>
+    cluster.ask("POST /topics/keyed/records", { body: { key: n % 5 ? `${n}` : null, value: "v" } });
+  const answers = await Promise.all(range(100).map(send));
+  assert.deepEqual(
+    answers.map((it) => it.status),
+    range(100).map((n) => (n % 5 ? 200 : 400)),
+  );
+  assert.equal((await readAll("keyed", "")).length, 80);
+});
+
+test("keys go to new partitions at once, as through every broker", async () => {
+  await cluster.create("grown", 1);
+  await cluster.api("GET /topics/grown/records");
+  await cluster.api("POST /topics/grown/partitions", { body: { partitions: 4 } });
+  const body = [..."abcdef"].map((key) => ({ key, value: "" }));
+  const { records } = await produce("grown", body);
+  assert.deepEqual(
+    records.map((it) => it.partition),
+    [0, 0, 2, 1, 2, 3],
+  );
+});
+
+test("pages hold each record once, in the order of time, in both directions", async () => {
+  await cluster.create("pages", 5);
+  const at = (n) => ({ key: `k${n % 7 ? n % 11 : 0}`, value: `${n}`, timestamp: 1e12 + n });
+  await produce("pages", range(3000).map(at));
+  const all = range(3000).map(String);
+  for (const limit of [97, 1000]) {
+    assert.deepEqual(values(await readAll("pages", `limit=${limit}`)), all);
+    assert.deepEqual(
+      values(await readAll("pages", `limit=${limit}&backward=true`)),
+      all.toReversed(),
+    );
+  }
+  const from = `from=@${1e12 + 2990}`;
+  assert.deepEqual(values(await readAll("pages", from)), all.slice(2990));
+  const before = await cluster.api(`GET /topics/pages/records?${from}&backward=true&limit=2`);
+  assert.deepEqual(values(before.records), ["2989", "2988"]);
+  const last = await cluster.api("GET /topics/pages/records?key=k3&backward=true&limit=1");
+  assert.deepEqual(values(last.records), [`${range(3000).findLast((n) => at(n).key === "k3")}`]);
+
+  const buckets = await cluster.api("GET /topics/pages/histogram");
+  assert.deepEqual(
+    buckets.map((it) => it.offsets),
+    Array(60).fill(50),
+  );
+  const sample = await cluster.api("GET /topics/pages/keys");
+  const zeros = range(3000).filter((n) => at(n).key === "k0").length;
+  assert.deepEqual(
+    [sample.sampled_records, sample.distinct_keys, sample.is_complete],
+    [3000, 11, true],
+  );
+  assert.deepEqual([sample.keys[0].key, sample.keys[0].records], ["k0", zeros]);
+});
+
+test("large records end a page early, and none is lost", async () => {
+  await cluster.create("large", 2);
+  for (const part of range(3)) {
+    await produce(
+      "large",
+      range(10).map((n) => ({ key: `${10 * part + n}`, value: "x".repeat(700_000) })),
+    );
+  }
+  for (const backward of [false, true]) {
+    const first = await cluster.ask(`GET /topics/large/records?backward=${backward}`);
+    assert.ok(first.text.length < 5 << 20 && !first.json.is_complete);
+    const keys = (await readAll("large", `backward=${backward}`)).map((it) => Number(it.key));
+    assert.deepEqual(
+      keys.sort((a, b) => a - b),
+      range(30),
+    );
+  }
+});
+
+test("a search looks at keys, values, headers and fields", async () => {
+  await cluster.create("search");
+  await produce(
+    "search",
+    range(5000).map((n) => ({ key: `k${n}`, value: { n } })),
+  );
+  const value = '{"user": {"ids": [1, 9007199254740993], "name": "Zoë"}}';
+  await produce("search", { key: "needle", value, headers: { trace: "abc:d" } });
+  for (const [query, found] of [
+    ["key=needle", 1],
+    ["key=need", 0],
+    ["contains=need", 1],
+    ["contains=Zo%C3%AB&backward=true", 1],
+    ["contains=abc", 1],
+    ["header=trace", 1],
+    ["header=trace:abc:d", 1],
+    ["header=trace:abc", 0],
+    ["field=user.ids.1=9007199254740993", 1],
+    ["field=user.ids.1=9007199254740992", 0],
+    ["field=n=4999", 1],
+    ["field=n=4999&key=needle", 0],
+  ]) {
+    assert.equal((await readAll("search", query)).length, found, query);
+  }
+});
+
+test("a cursor tells of deleted records, and fits no other topic", async () => {
+  await cluster.create("trimmed", 1);
+  await produce(
+    "trimmed",
+    range(10).map((n) => ({ value: `${n}` })),
+  );
+  const { cursor } = await cluster.api("GET /topics/trimmed/records?limit=2");
+  await cluster.api("POST /topics/trimmed/trim", { body: { before: 8 } });
+  const { json, notes } = await cluster.ask(`GET /topics/trimmed/records?cursor=${cursor}`);
+  assert.deepEqual(
+    [values(json.records), notes],
+    [["8", "9"], ["partition 0: offsets 2 to 7 are deleted"]],
+  );
+  const tail = await cluster.tail("/topics/trimmed/tail", { headers: { "last-event-id": cursor } });
+  assert.deepEqual((await tail.next()).data, {
+    partition: 0,
+    from: 2,
+    to: 8,
+    reason: "OFFSET_OUT_OF_RANGE",
+  });
+  assert.deepEqual([(await tail.next()).data.value, (await tail.next()).data.value], ["8", "9"]);
+  await cluster.api("DELETE /topics/trimmed");
+  assert.equal((await tail.next()).event, "failure");
+  await cluster.create("trimmed", 1);
+  assert.equal(
+    (await cluster.ask(`GET /topics/trimmed/records?cursor=${cursor}`)).json.reason,
+    "UNKNOWN_TOPIC_ID",
+  );
+});
+
+test("topics and groups are what the commands print", async () => {
+  const dry = await cluster.create("orders", 2, { dry_run: true });
+  assert.equal(dry.topic_id, null);
+  await cluster.create("orders", 2, { config: { "retention.ms": "1h" } });
+  assert.equal((await cluster.ask("POST /topics", { body: { topic: "orders" } })).status, 409);
+  await cluster.api("POST /topics/orders/partitions", { body: { partitions: "+1" } });
+  const changes = await cluster.api("PATCH /topics/orders", { body: { unset: ["retention.ms"] } });
+  assert.deepEqual(changes, [
+    { topic: "orders", config: "retention.ms", from: "3600000", to: null },
+  ]);
+  const group = "--help/a b?ü";
+  const path = `/groups/${encodeURIComponent(group)}`;
+  await cluster.api(`POST ${path}/seek`, { body: { to: "start", topics: ["orders"] } });
+  const isSame = async (request, line, pick = (it) => it) =>
+    JSON.stringify(await cluster.api(request)) === JSON.stringify(pick(await printed(line)));
+  await until("the same topic", () =>
+    isSame("GET /topics/orders", "topic describe orders", (it) => it[0]),
+  );
+  assert.ok(await isSame("GET /topics", "topic list"));
+  assert.ok(await isSame("GET /groups", "group list"));
+  assert.ok(await isSame("GET /topics/orders/readers", "group list"));
+  assert.equal((await cluster.api(`GET ${path}`)).group, group);
+  const explained = await cluster.api(`GET ${path}/explain`);
+  assert.equal(explained.length, 3);
+  assert.ok(explained[0].explanation.endsWith(`-g '${group}'`), explained[0].explanation);
+
+  await cluster.create("orders-2");
+  const page = await cluster.ask("GET /topics?search=ORD&offset=1&limit=5");
+  assert.deepEqual(
+    [page.json.map((it) => it.topic), page.headers.get("highwater-total")],
+    [["orders-2"], "2"],
+  );
+  assert.equal(
+    (await cluster.ask(`DELETE /topics/orders?topic_id=${page.json[0].topic_id}`)).status,
+    404,
+  );
+  for (const doomed of [path, "/topics/orders"]) {
+    await cluster.api(`DELETE ${doomed}?dry_run=true`);
+    await cluster.api(`DELETE ${doomed}`);
+    assert.equal((await cluster.ask(`GET ${doomed}`)).status, 404);
+  }
+  const wrong = await cluster.ask("PUT /topics");
+  assert.deepEqual([wrong.status, wrong.headers.get("allow")], [405, "GET, POST"]);
+});
+
+test("an app and its transactions are described", async () => {
+  for (const word of ["--feed", "--to-end"]) await once(cluster.example("iot", word), "exit");
+  const [{ app }] = await cluster.api("GET /apps");
+  assert.deepEqual(await cluster.api(`GET /apps/${app}`), await printed(`app describe ${app}`));
+  assert.deepEqual(await cluster.api(`GET /apps/${app}/late`), await printed(`app late ${app}`));
+  const [{ owner }] = await cluster.api("GET /transactions?all=true");
+  assert.equal((await cluster.api(`GET /transactions/${encodeURIComponent(owner)}`)).owner, owner);
+});
+
+test("a tail misses and repeats nothing when a leader is killed, and when its own broker is", async () => {
+  await cluster.create("tailed");
+  const tail = await cluster.tail("/topics/tailed/tail");
+  const send = async (round, at) => {
+    const body = range(100).map((n) => ({ key: `${n}`, value: `${100 * round + n}` }));
+    await cluster.api("POST /topics/tailed/records", { body, at });
+  };
+  const seen = [];
+  const take = async (from, count) => {
+    for (const _ of range(count)) seen.push(await from.next());
+  };
+  await send(0, 2);
+  const { partitions } = await cluster.api("GET /topics/tailed");
+  const victim = partitions.find((it) => it.leader !== 1).leader;
+  await cluster.kill(victim);
+  await send(1, 1);
+  await take(tail, 150);
+  await cluster.boot(victim);
+  await cluster.kill(1);
+  await send(2, 3);
+  const resumed = await cluster.tail("/topics/tailed/tail", {
+    at: 2,
+    headers: { "last-event-id": seen.at(-1).id },
+  });
+  await take(resumed, 150);
+  assert.deepEqual(
+    seen.map((it) => Number(it.data.value)).sort((a, b) => a - b),
+    range(300),
+  );
+  await cluster.boot(1);
+  assert.equal(await cluster.kill(2, "SIGTERM"), 0);
+  assert.equal(await resumed.next(), undefined);
+  await cluster.boot(2);
+});
+
+test("without a majority, what is known is shown, and what is missing is said", async () => {
+  await cluster.create("single", 3, { replicas: 1 });
+  await produce(
+    "single",
+    range(30).map((n) => ({ key: `${n}`, value: `${n}` })),
+  );
+  const { partitions } = await cluster.api("GET /topics/single");
+  await Promise.all([cluster.kill(2), cluster.kill(3)]);
+  await until(
+    "the finding",
+    async () => (await cluster.api("GET /cluster/health")).health === "critical",
+  );
+  const listed = await cluster.ask("GET /topics?search=single");
+  assert.equal(listed.json.length, 1);
+  assert.match(listed.notes.join(), /out of date/);
+  const page = await cluster.api("GET /topics/single/records");
+  const lost = partitions.filter((it) => it.leader !== 1).map((it) => it.partition);
+  assert.deepEqual([page.unavailable, page.is_complete], [lost, false]);
+  await Promise.all([cluster.boot(2), cluster.boot(3)]);
+  let [records, cursor] = [page.records, page.cursor];
+  await until("the other partitions", async () => {
+    const next = await cluster.api(`GET /topics/single/records?cursor=${cursor}`);
+    [records, cursor] = [[...records, ...next.records], next.cursor];
+    return next.is_complete;
+  });
+  assert.equal(new Set(values(records)).size, 30);
+  assert.equal(records.length, 30);
+});

@@ -1,0 +1,140 @@
+// Requests past a limit, and requests that make no sense.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { connect } from "node:net";
+import { after, before, test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { Cluster, until } from "./cluster.js";
+
+const MIB = 1 << 20;
+
+let cluster;
+before(async () => {
+  const settings = () => ({ "server.web.max_tails": 2, "server.web.stall_timeout_ms": 5000 });
+  cluster = await Cluster.start({ count: 1, settings });
+  await cluster.create("t", 1);
+});
+after(() => cluster.stop());
+
+/** Sends these bytes, and keeps the connection open. */
+function open(text) {
+  const socket = connect(cluster.brokers.get(1).web, "127.0.0.1").on("error", () => {});
+  socket.write(text);
+  return socket;
+}
+
+/** All that the broker says until it closes the connection. */
+async function answerTo(text) {
+  let answer = "";
+  const socket = open(text).on("data", (data) => {
+    answer += data;
+  });
+  await new Promise((closed) => socket.on("close", closed));
+  return answer;
+}
+
+const post = (headers) =>
+  `POST /api/v1/topics/t/records HTTP/1.1\r\nhost: localhost\r\n${headers}\r\n\r\n`;
+
+test("what is too large or stalls is refused", async () => {
+  assert.match(await answerTo(post(`content-length: ${2 ** 40}`)), /^HTTP\/1.1 413/);
+  assert.match(await answerTo(`${post("content-length: 100")}{`), /^HTTP\/1.1 408/);
+  assert.equal(await answerTo("GET /ui/ HTTP/1.1\r\nhos"), "");
+  assert.match(
+    await answerTo("GET /ui/ HTTP/1.1\r\nhost: rebound.example\r\n\r\n"),
+    /^HTTP\/1.1 403/,
+  );
+  assert.match(
+    await answerTo("GET /ui/../openapi.json HTTP/1.1\r\nconnection: close\r\n\r\n"),
+    /^HTTP\/1.1 404/,
+  );
+  const chunk = `${MIB.toString(16)}\r\n${" ".repeat(MIB)}\r\n`;
+  assert.doesNotMatch(
+    await answerTo(`${post("transfer-encoding: chunked")}${chunk.repeat(17)}0\r\n\r\n`),
+    /200 OK/,
+  );
+  assert.equal(
+    (await cluster.ask("POST /topics/t/records", { body: "{}\n".repeat(100_001) })).status,
+    413,
+  );
+  const deep = await cluster.ask("POST /topics", { body: `{"config":${"[".repeat(50_000)}` });
+  assert.equal(deep.status, 400);
+});
+
+test("a flood of bodies that grow when they are read stays within the memory for requests", async () => {
+  const bodies = [
+    `[${"{},".repeat(5 * MIB)}{}]`,
+    `{"value":"","headers":{${'"":"",'.repeat(2 * MIB)}"":""}}`,
+  ];
+  const send = (body) =>
+    cluster.fetch("POST /topics/t/records", { body }).then(
+      (it) => it.status,
+      () => 429,
+    );
+  const statuses = await Promise.all([...Array(40).keys()].map((n) => send(bodies[n % 2])));
+  assert.deepEqual(
+    statuses.filter((it) => it !== 413 && it !== 429),
+    [],
+  );
+  const status = readFileSync(`/proc/${cluster.brokers.get(1).process.pid}/status`, "utf8");
+  const peak = Number(status.match(/VmHWM:\s*(\d+) kB/)[1]) * 1024;
+  assert.ok(peak < 400 * MIB, `${peak} bytes`);
+  await until("free memory", async () => (await send('{"value":"still there"}')) === 200);
+});
+
+test("tails are limited, and one that is not read gives its place back", async () => {
+  const body = Array(15).fill({ value: "x".repeat(900_000) });
+  for (const _ of [1, 2]) await cluster.api("POST /topics/t/records", { body });
+  const reading = await cluster.tail("/topics/t/tail");
+  const stalled = open("GET /api/v1/topics/t/tail?from=start HTTP/1.1\r\nhost: localhost\r\n\r\n");
+  await once(stalled, "readable");
+  const third = async () => {
+    const answer = await cluster.fetch("GET /topics/t/tail");
+    await answer.body.cancel();
+    return answer.status;
+  };
+  assert.equal(await third(), 429);
+  await until("the end of the stalled tail", async () => (await third()) === 200);
+  stalled.destroy();
+  reading.close();
+});
+
+test("schemathesis finds no server error, and no answer that the OpenAPI file does not allow", async () => {
+  await cluster.cli("group seek t --to start --topics t");
+  const program = fileURLToPath(new URL("node_modules/.python/bin/schemathesis", import.meta.url));
+  const checks = "not_a_server_error,content_type_conformance,response_schema_conformance";
+  const words = [
+    "run",
+    cluster.url("/api/v1/openapi.json"),
+    "--checks",
+    checks,
+    "--phases",
+    "examples,fuzzing",
+  ];
+  // A tail does not end, and a list of clients takes a second.
+  words.push(
+    "--exclude-path-regex",
+    "/tail$|/clients$",
+    "--max-examples",
+    "25",
+    "--seed",
+    "1",
+    "--request-timeout",
+    "60",
+  );
+  cluster.write(
+    "schemathesis.toml",
+    '[[operations]]\ninclude-path-regex = "/topics/.*/(records|keys|histogram)"\nparameters = { "path.topic" = "fuzzed" }\n',
+  );
+  await cluster.create("fuzzed", 2);
+  await cluster.cli("produce fuzzed", "one\ntwo\n");
+  const child = spawn(program, words, {
+    cwd: cluster.folder,
+    env: { ...process.env, NO_PROXY: "127.0.0.1" },
+  });
+  const [output, [status]] = await Promise.all([child.stdout.toArray(), once(child, "exit")]);
+  assert.equal(status, 0, Buffer.concat(output).toString());
+});
