@@ -80,14 +80,17 @@ class Ports:
 
     def __init__(self) -> None:
         self.grpc, self._http, kafka = free_address(), free_address(), free_address()
+        web = free_address()
         prefix = free_port_prefix([tens + broker for tens in (10, 20, 30) for broker in (1, 2, 3)])
         self._addresses = {
             "127.0.0.1:7410": self.grpc,
             "127.0.0.1:7412": self._http,
+            "127.0.0.1:8081": web,
             "127.0.0.1:9092": kafka,
             "127.0.0.1:75": f"127.0.0.1:{prefix}",
         }
         self._dev = f"--listen {self.grpc} --http-listen {self._http} --kafka-listen {kafka}"
+        self._dev += f" --web-listen {web}"
 
     def in_command(self, command: str) -> str:
         for shown, free in self._addresses.items():
@@ -170,6 +173,7 @@ class Terminal:
 
 def test_the_quick_start_prints_what_it_shows_and_leaves_nothing(tmp_path: Path) -> None:
     require("kcat")
+    require("curl")
     played = list(steps(PAGE.read_text()))
     assert len(played) > 20, "the search for commands is broken"
     with Terminal(tmp_path) as terminal:
