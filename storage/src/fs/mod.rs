@@ -22,6 +22,7 @@
 mod conformance;
 mod discard;
 mod error;
+mod mappings;
 mod memory;
 mod mmap;
 mod overlay;
@@ -46,6 +47,7 @@ use crate::SlowLog;
 pub use error::FsOperation as Operation;
 pub use error::{Error, FsOperation, Shortage};
 pub use memory::MemoryFs;
+pub use mmap::exit_if_unreadable;
 pub(crate) use overlay::OverlayFs;
 pub use real::RealFs;
 #[cfg(target_os = "linux")]
@@ -212,7 +214,8 @@ pub trait Map: Debug + Send + Sync {
     /// The bytes of `range`, without a copy where the system allows; they keep the map alive.
     ///
     /// `range` must not be written while the slice lives. Bytes that are not in memory are read on
-    /// access, and a read error then kills the process, so call [`Map::populate`] first.
+    /// access, and a read error then ends the process with status 74, so call [`Map::populate`]
+    /// first.
     ///
     /// # Panics
     /// When `range` is not inside the file.

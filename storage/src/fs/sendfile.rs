@@ -5,57 +5,19 @@
 //! another log's records. So a file is marked with an extended attribute before its first use here,
 //! and a marked file is removed instead of recycled.
 
-use std::collections::BTreeMap;
+use std::io;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
-use std::{fs, io};
+use std::sync::Arc;
 
 use rustix::fs::XattrFlags;
 use rustix::io::Errno;
 
+use super::mappings::{self, Mapping};
+
 const MARK: &str = "user.highwater.sendfile";
 /// Shorter slices are copied, many in one system call. At 16 KiB that is cheaper than `sendfile`.
 const MIN_BYTES: usize = 128 << 10;
-
-/// The mappings of this process by their addresses. A slice has no other link to its file.
-static MAPPINGS: RwLock<BTreeMap<usize, Arc<Mapping>>> = RwLock::new(BTreeMap::new());
-
-#[derive(Debug)]
-struct Mapping {
-    file: Arc<fs::File>,
-    len: usize,
-    /// Empty until marking was tried.
-    is_marked: OnceLock<bool>,
-}
-
-/// Lets [`FileRegion::of`] find a mapping. It must be dropped before the mapping.
-#[derive(Debug)]
-pub(super) struct Registration {
-    address: usize,
-}
-
-impl Registration {
-    /// `map` shows `file` from its start.
-    pub(super) fn new(map: &[u8], file: Arc<fs::File>) -> Self {
-        let address = map.as_ptr().addr();
-        let mapping = Mapping {
-            file,
-            len: map.len(),
-            is_marked: OnceLock::new(),
-        };
-        let mut mappings = MAPPINGS.write().unwrap_or_else(PoisonError::into_inner);
-        mappings.insert(address, Arc::new(mapping));
-        Self { address }
-    }
-}
-
-impl Drop for Registration {
-    fn drop(&mut self) {
-        let mut mappings = MAPPINGS.write().unwrap_or_else(PoisonError::into_inner);
-        mappings.remove(&self.address);
-    }
-}
 
 /// The part of a file that a slice shows. It borrows the slice, which prevents recycling.
 #[derive(Debug)]
@@ -71,12 +33,9 @@ impl<'a> FileRegion<'a> {
         if bytes.len() < MIN_BYTES {
             return None;
         }
-        let address = bytes.as_ptr().addr();
-        let mappings = MAPPINGS.read().unwrap_or_else(PoisonError::into_inner);
-        let (start, mapping) = mappings.range(..=address).next_back()?;
-        let position = address - start;
-        (position + bytes.len() <= mapping.len).then(|| Self {
-            mapping: Arc::clone(mapping),
+        let (mapping, position) = mappings::find(bytes.as_ptr().addr())?;
+        (position + bytes.len() <= mapping.len).then_some(Self {
+            mapping,
             position: position as u64,
             bytes,
         })
@@ -102,7 +61,8 @@ impl<'a> FileRegion<'a> {
     /// Sends as many bytes as `socket` takes, and returns their number.
     ///
     /// # Errors
-    /// Those of the socket and of the disk.
+    /// Those of the socket, and of the disk as [`exit_if_unreadable`](super::exit_if_unreadable)
+    /// knows them.
     ///
     /// # Panics
     /// If it is not [sendable](Self::is_sendable).
@@ -110,8 +70,10 @@ impl<'a> FileRegion<'a> {
         assert!(self.is_sendable(), "the file could still be recycled");
         let (file, mut position) = (&self.mapping.file, self.position);
         match rustix::fs::sendfile(socket, file, Some(&mut position), self.bytes.len()) {
-            // The file system does not support it.
-            Err(Errno::INVAL | Errno::NOSYS) => Ok(rustix::io::write(socket, self.bytes)?),
+            // The file system does not support it, or the file has failed: a write tells which.
+            Ok(0) | Err(Errno::INVAL | Errno::NOSYS | Errno::IO) => {
+                Ok(rustix::io::write(socket, self.bytes)?)
+            }
             sent => Ok(sent?),
         }
     }

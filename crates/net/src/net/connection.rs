@@ -9,6 +9,7 @@ use std::{fmt, io};
 use bytes::Bytes;
 use highwater_access::{Login, Method};
 use highwater_proto::{ApiError, BrokerId, Reason};
+use highwater_storage::fs::exit_if_unreadable;
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
@@ -263,6 +264,9 @@ impl AsyncWrite for Connection {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = self.transport.io().poll_write(cx, bytes);
+        if let Poll::Ready(Err(error)) = &written {
+            exit_if_unreadable(error, &[io::IoSlice::new(bytes)]);
+        }
         self.after_write(cx, written)
     }
 
@@ -276,6 +280,9 @@ impl AsyncWrite for Connection {
             (true, Transport::Socket(socket, _)) => super::sendfile::poll_write(socket, cx, slices),
             (_, transport) => transport.io().poll_write_vectored(cx, slices),
         };
+        if let Poll::Ready(Err(error)) = &written {
+            exit_if_unreadable(error, slices);
+        }
         self.after_write(cx, written)
     }
 
