@@ -45,6 +45,7 @@ class Highwater:
         }
         self._processes: dict[int, Process] = {}
         self._own_settings: dict[int, dict[str, object]] = {}
+        self._programs: dict[int, Path] = {}
         self.bootstrap = ",".join(self._addresses["kafka"].values())
         self.grpc = ",".join(self._addresses["client"].values())
 
@@ -65,11 +66,16 @@ class Highwater:
         """Gives one broker further settings for its next starts."""
         self._own_settings[broker] = settings
 
+    def install(self, broker: int, program: Path) -> None:
+        """Gives one broker another `highwater-broker` for its next starts."""
+        self._programs[broker] = program
+
     def start(self, *brokers: int) -> None:
         for broker in brokers:
             flags = [f"--set={key}={value}" for key, value in self._settings_of(broker).items()]
             log = self._folder / f"broker-{broker}.log"
-            self._processes[broker] = Process(log, binary("highwater-broker"), *flags)
+            program = self._programs.get(broker, binary("highwater-broker"))
+            self._processes[broker] = Process(log, program, *flags)
         for broker in brokers:
             self._processes[broker].wait_for_output("ready 127.0.0.1:")
 

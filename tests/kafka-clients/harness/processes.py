@@ -165,8 +165,11 @@ class Process:
     def output(self) -> str:
         return self._log.read_bytes()[self._log_start :].decode(errors="replace")
 
+    def is_running(self) -> bool:
+        return self._child.poll() is None
+
     def assert_running(self) -> None:
-        assert self._child.poll() is None, f"{self._log} has ended:\n{self.output()[-3000:]}"
+        assert self.is_running(), f"{self._log} has ended:\n{self.output()[-3000:]}"
 
     def wait_for_output(self, text: str) -> None:
         def printed() -> bool:

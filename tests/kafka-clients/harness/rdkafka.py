@@ -2,9 +2,9 @@
 
 import threading
 import uuid
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
 from typing import Any, Self
 
 from confluent_kafka import (
@@ -221,3 +221,29 @@ class Member:
         indexes = {partition.partition for partition in partitions}
         self.revoked = self.revoked | indexes
         self.assigned = self.assigned - indexes
+
+
+@contextmanager
+def checked_load(client: Client, topic: str) -> Iterator[None]:
+    """Produces meanwhile. No record may fail, be lost or be stored twice."""
+    producer = Producer({**client.settings, "enable.idempotence": True})
+    reports: list[Message] = []
+    is_over = threading.Event()
+
+    def produce() -> int:
+        count = 0
+        while not is_over.wait(0.02):
+            text = str(count)
+            producer.produce(topic, text, text, on_delivery=lambda _, it: reports.append(it))
+            count += 1
+        return count
+
+    with ThreadPoolExecutor(1) as pool:
+        producing = pool.submit(produce)
+        try:
+            yield
+        finally:
+            is_over.set()
+    assert producer.flush(TIMEOUT_S) == 0
+    assert [report.error() for report in reports] == [None] * producing.result()
+    assert sorted(map(int, values(client.read(topic)))) == list(range(producing.result()))

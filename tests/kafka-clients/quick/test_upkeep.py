@@ -4,48 +4,18 @@ import json
 import os
 import re
 import signal
-import threading
 from collections import Counter
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from confluent_kafka import Message, Producer
-
 from harness.brokers import Highwater, binary
-from harness.processes import TIMEOUT_S, Process, attempt, run, wait_for
-from harness.rdkafka import Client, retried, values
+from harness.processes import Process, attempt, run, wait_for
+from harness.rdkafka import Client, checked_load, retried
 
 
 def reasons(cluster: Highwater) -> set[str]:
     return {finding["reason"] for finding in cluster.cli_json("cluster health")["findings"]}
-
-
-@contextmanager
-def checked_load(client: Client, topic: str) -> Iterator[None]:
-    """Produces meanwhile. No record may fail, be lost or be stored twice."""
-    producer = Producer({**client.settings, "enable.idempotence": True})
-    reports: list[Message] = []
-    is_over = threading.Event()
-
-    def produce() -> int:
-        count = 0
-        while not is_over.wait(0.02):
-            text = str(count)
-            producer.produce(topic, text, text, on_delivery=lambda _, it: reports.append(it))
-            count += 1
-        return count
-
-    with ThreadPoolExecutor(1) as pool:
-        producing = pool.submit(produce)
-        try:
-            yield
-        finally:
-            is_over.set()
-    assert producer.flush(TIMEOUT_S) == 0
-    assert [report.error() for report in reports] == [None] * producing.result()
-    assert sorted(map(int, values(client.read(topic)))) == list(range(producing.result()))
 
 
 @contextmanager
