@@ -12,6 +12,7 @@ from harness.processes import TIMEOUT_S, run
 
 ROOT = Path(__file__).parents[2]
 TOOLS = ROOT / "target" / "deploy-tools" / "bin"
+PLAIN, SECURE = "docker-compose.yml", "docker-compose.secure.yml"
 # Small files, and no elections on a busy machine.
 MODEST = {**SMALL_FILES, "cluster.missed_heartbeats": 20, "cluster.stall_timeout_ms": 60_000}
 

@@ -9,13 +9,22 @@ from typing import Any
 
 import pytest
 
-from deploy.programs import MODEST, ROOT, TOOLS, cli, env, loopback_network, variables
+from deploy.programs import (
+    MODEST,
+    PLAIN,
+    ROOT,
+    SECURE,
+    TOOLS,
+    cli,
+    env,
+    loopback_network,
+    variables,
+)
 from harness.brokers import binary
 from harness.processes import TIMEOUT_S, Process, attempt, free_address, run, wait_for
 from harness.rdkafka import Client
 
 IDS = (1, 2, 3)
-PLAIN, SECURE = "docker-compose.yml", "docker-compose.secure.yml"
 
 
 def services(file: str) -> Any:
