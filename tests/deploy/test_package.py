@@ -106,6 +106,21 @@ def test_the_tarball_works_where_it_is_unpacked(packages: Path, tmp_path: Path) 
     assert run("bash", "-c", tab, "bash", prefix / "bin", bash) == "cluster\n"
 
 
+@pytest.mark.parametrize("command", ["", "fork", "config print"])
+def test_the_brokers_pages_say_what_its_help_says(
+    packages: Path, tmp_path: Path, command: str
+) -> None:
+    name = "-".join(["highwater-broker", *command.split()])
+    archive = only(packages, "*.tar.gz")
+    run("tar", "-xf", archive, "-C", tmp_path, "--wildcards", f"*/man1/{name}.1.gz")
+    man = ["env", "LC_ALL=C", "man", "--warnings", "--no-hyphenation", "--local-file"]
+    page = attempt(*man, only(tmp_path, "**/*.1.gz"))
+    assert (page.returncode, page.stderr) == (0, "")
+    shown = "".join(page.stdout.split())
+    for line in run(binary("highwater-broker"), *command.split(), "--help").splitlines():
+        assert "".join(re.sub(r"^[A-Z][a-z]+:", "", line).split()) in shown, line
+
+
 def test_the_data_outlives_upgrade_removal_and_purge(packages: Path, tmp_path: Path) -> None:
     package, machine = only(packages, "*.deb"), Machine(tmp_path / "root")
     machine.dpkg("--install", package)
