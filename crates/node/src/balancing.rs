@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use highwater_cluster::{ControllerClient, DiskSurvey};
 use highwater_consensus::machine::Role;
-use highwater_controller::{Balancer, Cause, Response};
+use highwater_controller::{Absence, Balancer, Cause, Command, Response};
 use highwater_proto::ApiError;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -39,8 +39,9 @@ async fn look(
     began: Instant,
 ) -> Result<(), ApiError> {
     let (image, absence) = (survey.cluster.image(), controller.absence());
-    if let Some(undo) = Balancer::undo(&image, &absence) {
-        controller.execute_here(undo).await?;
+    if Balancer::must_undo(&image, &absence) {
+        let Absence { down: avoid, dead } = absence.clone();
+        (controller.execute_here(Command::ContinueMoves { avoid, dead })).await?;
         info!("moves to dead brokers are undone");
     }
     let config = controller.config();

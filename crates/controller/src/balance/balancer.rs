@@ -6,14 +6,12 @@
 //!
 //! It stores nothing. A new leader waits again, and plans from what it finds.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_proto::BrokerId;
 
 use super::{Absence, BalancePlan, Cause};
-use crate::command::Command;
-use crate::image::{Broker, ClusterImage};
+use crate::image::ClusterImage;
 use crate::machine::MOVES_UNDER_WAY;
 
 /// The least time between two rounds of one plan.
@@ -33,14 +31,10 @@ pub struct Balancer {
 }
 
 impl Balancer {
-    /// The command that undoes moves to dead brokers, if there are any. They would never end.
-    pub fn undo(image: &ClusterImage, absence: &Absence) -> Option<Command> {
+    /// Whether a move leads to a dead broker. It would never end, so `ContinueMoves` must undo it.
+    pub fn must_undo(image: &ClusterImage, absence: &Absence) -> bool {
         let mut moving = image.reassigned();
-        let is_needed = moving.any(|(.., partition)| partition.leads_elsewhere(&absence.dead));
-        is_needed.then(|| Command::ContinueMoves {
-            avoid: BTreeSet::new(),
-            dead: BTreeSet::new(),
-        })
+        moving.any(|(.., partition)| partition.leads_elsewhere(&absence.dead))
     }
 
     /// Whether it is time for a plan. Call it about once a second. It visits no partition.
@@ -51,9 +45,7 @@ impl Balancer {
         calm: Duration,
         now: Duration,
     ) -> bool {
-        let is_ready =
-            |it: &&Broker| !absence.down.contains(&it.id) && !image.is_in_maintenance(it.id);
-        let ready = image.brokers().map(AsRef::as_ref).filter(is_ready);
+        let ready = image.brokers().filter(|it| !absence.down.contains(&it.id));
         let ready = Vec::from_iter(ready.map(|broker| (broker.id, broker.start.run_id)));
         let under_way = image.reassigned().len();
         if ready != self.ready

@@ -53,18 +53,32 @@ fn followers(members: &Members, leader: u64, matched: u64, committed: u64) -> Ve
         .collect()
 }
 
-fn decided(partition: &Partition, members: &Members, matched: u64, committed: u64) -> Step {
-    let leader = members.voters[0].0;
-    decide(&ReassignmentView {
+/// A settled group whose move may begin, with no broker away.
+fn view<'a>(
+    partition: &'a Partition,
+    members: &'a Members,
+    followers: &'a [FollowerStatus],
+) -> ReassignmentView<'a> {
+    static NOBODY: BTreeSet<BrokerId> = BTreeSet::new();
+    ReassignmentView {
         partition,
         members,
         members_since: SINCE,
         is_changing: false,
-        followers: &followers(members, leader, matched, committed),
+        followers,
         commit: COMMIT,
         may_begin: true,
-        away: &BTreeSet::new(),
-    })
+        away: &NOBODY,
+    }
+}
+
+fn decided(partition: &Partition, members: &Members, matched: u64, committed: u64) -> Step {
+    let leader = members.voters[0].0;
+    decide(&view(
+        partition,
+        members,
+        &followers(members, leader, matched, committed),
+    ))
 }
 
 fn change(changes: &[MemberChange]) -> Step {
@@ -115,16 +129,7 @@ fn a_lost_voter_need_not_know_that_a_change_was_made() {
             let members = members(&[1, 2, 4], &[]);
             let mut followers = followers(&members, 1, 5_000, 5_000);
             followers[1].committed = RaftIndex(0);
-            let step = decide(&ReassignmentView {
-                partition: &partition,
-                members: &members,
-                members_since: SINCE,
-                is_changing: false,
-                followers: &followers,
-                commit: COMMIT,
-                may_begin: true,
-                away: &BTreeSet::new(),
-            });
+            let step = decide(&view(&partition, &members, &followers));
             assert_eq!(step, expected, "{lost}");
         }
     }
@@ -145,14 +150,8 @@ fn a_minority_that_is_away_need_not_know_that_a_change_was_made() {
             }
         }
         let step = decide(&ReassignmentView {
-            partition: &moving(&[1, 2, 3], &[1, 2, 4], false),
-            members: &members,
-            members_since: SINCE,
-            is_changing: false,
-            followers: &followers,
-            commit: COMMIT,
-            may_begin: true,
             away: &away.iter().copied().map(BrokerId).collect(),
+            ..view(&moving(&[1, 2, 3], &[1, 2, 4], false), &members, &followers)
         });
         assert_eq!(step, expected, "{unaware:?} {away:?}");
     }
@@ -186,16 +185,11 @@ fn no_change_is_made_to_voters_without_a_majority_in_sync() {
         let members = members(&[1, 2, 3], learners);
         let mut followers = followers(&members, 1, 5_000, 5_000);
         followers[1].is_in_sync = false;
-        let step = decide(&ReassignmentView {
-            partition: &moving(&[1, 2, 3], target, false),
-            members: &members,
-            members_since: SINCE,
-            is_changing: false,
-            followers: &followers,
-            commit: COMMIT,
-            may_begin: true,
-            away: &BTreeSet::new(),
-        });
+        let step = decide(&view(
+            &moving(&[1, 2, 3], target, false),
+            &members,
+            &followers,
+        ));
         assert_eq!(step != Step::Wait, goes_on, "{target:?}");
     }
 }
@@ -213,16 +207,7 @@ fn before_voters_leave_those_that_stay_in_sync_are_asked_for_damage() {
         let mut followers = followers(&members, 1, 5_000, 5_000);
         followers[1].is_in_sync = false;
         let partition = moving(&[1, 2, 3], target, is_cancelled);
-        let view = ReassignmentView {
-            partition: &partition,
-            members: &members,
-            members_since: SINCE,
-            is_changing: false,
-            followers: &followers,
-            commit: COMMIT,
-            may_begin: true,
-            away: &BTreeSet::new(),
-        };
+        let view = view(&partition, &members, &followers);
         let expected = expected.map(|ids| ids.iter().copied().map(BrokerId).collect::<Vec<_>>());
         assert_eq!(view.heirs(&decide(&view)), expected, "{target:?}");
     }
@@ -233,14 +218,8 @@ fn nothing_is_begun_before_a_change_is_over() {
     let partition = moving(&[1, 2, 3], &[1, 2, 4], false);
     let members = members(&[1, 2, 3], &[4]);
     let step = decide(&ReassignmentView {
-        partition: &partition,
-        members: &members,
-        members_since: SINCE,
         is_changing: true,
-        followers: &followers(&members, 1, 5_000, 5_000),
-        commit: COMMIT,
-        may_begin: true,
-        away: &BTreeSet::new(),
+        ..view(&partition, &members, &followers(&members, 1, 5_000, 5_000))
     });
     assert_eq!(step, Step::Wait);
 }
@@ -250,14 +229,8 @@ fn only_so_many_begin_and_who_has_begun_goes_on() {
     let partition = moving(&[1], &[1, 4, 5], false);
     let step = |members: Members| {
         decide(&ReassignmentView {
-            partition: &partition,
-            members: &members,
-            members_since: SINCE,
-            is_changing: false,
-            followers: &followers(&members, 1, 0, 0),
-            commit: COMMIT,
             may_begin: false,
-            away: &BTreeSet::new(),
+            ..view(&partition, &members, &followers(&members, 1, 0, 0))
         })
     };
     assert_eq!(step(members(&[1], &[])), Step::Wait);
@@ -271,14 +244,9 @@ fn a_replica_that_was_never_heard_becomes_no_voter_of_a_short_log() {
     let members = members(&[1, 2, 3], &[4]);
     let step = |matched| {
         decide(&ReassignmentView {
-            partition: &partition,
-            members: &members,
             members_since: RaftIndex(8),
-            is_changing: false,
-            followers: &followers(&members, 1, matched, 10),
             commit: RaftIndex(10),
-            may_begin: true,
-            away: &BTreeSet::new(),
+            ..view(&partition, &members, &followers(&members, 1, matched, 10))
         })
     };
     assert_eq!(step(0), Step::Wait);

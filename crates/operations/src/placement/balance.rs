@@ -1,6 +1,6 @@
 //! Starts the moves that balance the cluster.
 
-use highwater_controller::{Cause, ClusterImage, PartitionMove, PlannedMove};
+use highwater_controller::{Cause, ClusterImage, Obstacle, PartitionMove, PlannedMove};
 use highwater_net::access::Caller;
 use highwater_proto::{ApiError, Reason};
 
@@ -24,11 +24,15 @@ impl Placement {
         may_alter(caller)?;
         let image = self.controller.image_to_change().await?;
         let absence = self.controller.absence();
+        let refusal = |it: Obstacle| ApiError::new(Reason::PolicyViolation, it.to_string());
         let obstacle = image.obstacle_to_balancing(&absence);
+        if let Some(obstacle) = obstacle.filter(|_| absence.dead.is_empty()) {
+            return Err(refusal(obstacle));
+        }
         let percent = self.controller.config().cluster.balance_disk_percent;
         let plan = self.disks.plan(&image, absence, percent).await?;
         if let Some(obstacle) = obstacle.filter(|_| plan.cause != Some(Cause::DeadBroker)) {
-            return Err(ApiError::new(Reason::PolicyViolation, obstacle.to_string()));
+            return Err(refusal(obstacle));
         }
         if dry_run {
             let moves = plan.moves.into_iter();

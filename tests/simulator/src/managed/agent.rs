@@ -192,7 +192,7 @@ impl World {
             Some(Step::RemoveBroker(broker)) => self.execute(id, Command::RemoveBroker { broker }),
             None => {}
         }
-        if image.wants_moves() || Balancer::undo(image, &absence).is_some() {
+        if image.wants_moves() || Balancer::must_undo(image, &absence) {
             let Absence { down: avoid, dead } = absence.clone();
             self.execute(id, Command::ContinueMoves { avoid, dead });
         }

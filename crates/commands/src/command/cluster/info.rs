@@ -23,7 +23,7 @@ fn obstacle(broker: &BrokerDescription) -> Option<&'static str> {
     match broker.state {
         BrokerState::Draining => Some("is being decommissioned"),
         _ if broker.is_in_maintenance => Some("is in maintenance"),
-        _ if !broker.is_up => Some("is down and does not count as dead"),
+        _ if !broker.is_up => Some("is down, unless that counts as dead"),
         _ => None,
     }
 }
