@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use highwater_kit::PATIENCE;
+use highwater_net::tls::testing::{Authority, CertificateFolder};
 use highwater_proto::v1;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
@@ -20,8 +21,8 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tonic::metadata::MetadataValue;
-use tonic::transport::Channel;
 use tonic::transport::server::TcpIncoming;
+use tonic::transport::{Channel, Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status};
 use v1::admin_service_client::AdminServiceClient;
 use v1::auth_service_client::AuthServiceClient;
@@ -48,10 +49,14 @@ impl TraceService for Collector {
 }
 
 async fn collect() -> (String, mpsc::Receiver<Span>) {
+    collect_at("http", Server::builder()).await
+}
+
+async fn collect_at(scheme: &str, mut server: Server) -> (String, mpsc::Receiver<Span>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    let endpoint = format!("{scheme}://{}", listener.local_addr().unwrap());
     let (spans, collected) = mpsc::channel(1_000);
-    let serving = tonic::transport::Server::builder()
+    let serving = server
         .add_service(TraceServiceServer::new(Collector(spans)))
         .serve_with_incoming(TcpIncoming::from(listener));
     tokio::spawn(serving);
@@ -84,6 +89,7 @@ async fn start(
         .args(settings.iter().map(|setting| format!("--set={setting}")))
         .env("OTEL_BSP_SCHEDULE_DELAY", "20")
         .stdout(Stdio::piped())
+        .stderr(std::fs::File::create(data_dir.with_extension("log")).unwrap())
         .spawn()
         .unwrap();
     let mut lines = BufReader::new(broker.stdout.take().unwrap()).lines();
@@ -201,6 +207,41 @@ async fn spans_show_no_credentials() {
     // The first administrator may not be stored yet.
     let logging_in = async { while !is_accepted("Basic", &right).await {} };
     tokio::time::timeout(PATIENCE, logging_in).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn spans_go_over_tls_only_to_a_trusted_collector_and_a_failure_is_logged() {
+    let directory = tempfile::tempdir().unwrap();
+    let [own, foreign] =
+        [(); 2].map(|()| CertificateFolder::new(1, &["127.0.0.1"], &Authority::new()));
+    let (tls, read) = (&own.config.server.tls, |path| std::fs::read(path).unwrap());
+    let identity = Identity::from_pem(read(&tls.certificate), read(&tls.key));
+    let server = Server::builder().tls_config(ServerTlsConfig::new().identity(identity));
+    let (endpoint, mut collected) = collect_at("https", server.unwrap()).await;
+    let call_trusting = async |name: &str, files: &CertificateFolder| {
+        let ca = format!("otlp.ca={}", files.config.server.tls.peer_ca.display());
+        let (broker, channel) = start(&endpoint, &directory.path().join(name), &[&ca]).await;
+        let request = traced(v1::WhoAmIRequest::default());
+        AuthServiceClient::new(channel)
+            .who_am_i(request)
+            .await
+            .unwrap();
+        broker
+    };
+
+    let _deceived = call_trusting("deceived", &foreign).await;
+    let log = directory.path().join("deceived.log");
+    let is_logged = async || {
+        std::fs::read_to_string(&log)
+            .unwrap()
+            .contains("ExportError")
+    };
+    highwater_kit::until("the failed export is logged", is_logged).await;
+    assert!(collected.is_empty());
+
+    let _trusting = call_trusting("trusting", &own).await;
+    let span = tokio::time::timeout(PATIENCE, collected.recv()).await;
+    assert_eq!(span.unwrap().unwrap().name, "WhoAmI");
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -4,22 +4,28 @@
 //! `traceparent` header (W3C Trace Context). Left out: spans within a call and per batch of a
 //! stream; what those take is in the metrics.
 
+use std::time::Duration;
+
 use anyhow::Context as _;
-use highwater_config::Config;
+use highwater_auth::tls;
+use highwater_config::{Config, OtlpConfig};
 use highwater_net::{CALL_TARGET, trace_calls};
 use http::{HeaderMap, HeaderName};
 use opentelemetry::KeyValue;
 use opentelemetry::propagation::{Extractor, TextMapPropagator as _};
 use opentelemetry::trace::TracerProvider as _;
-use opentelemetry_otlp::WithExportConfig as _;
+use opentelemetry_otlp::WithTonicConfig as _;
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tracing::{Span, Subscriber, warn};
 use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::registry::LookupSpan;
+
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Exports in the background until stopped. What the collector does not take is lost after a few
 /// tries.
@@ -32,11 +38,11 @@ impl Exporter {
     /// start later.
     ///
     /// # Errors
-    /// An endpoint that is no URL.
+    /// An endpoint that is no URL, or authorities that cannot be read.
     pub(crate) fn start(config: &Config) -> anyhow::Result<Self> {
         let exporter = opentelemetry_otlp::SpanExporter::builder()
             .with_tonic()
-            .with_endpoint(&config.otlp.endpoint)
+            .with_channel(channel(&config.otlp).context("otlp.endpoint cannot be used")?)
             .build()
             .context("spans cannot be exported to otlp.endpoint")?;
         let resource = Resource::builder()
@@ -76,6 +82,26 @@ impl Exporter {
             warn!(%error, "some spans were not exported");
         }
     }
+}
+
+fn channel(config: &OtlpConfig) -> anyhow::Result<Channel> {
+    let endpoint = Endpoint::from_shared(config.endpoint.clone())?.timeout(EXPORT_TIMEOUT);
+    if endpoint.uri().scheme_str() != Some("https") {
+        return Ok(endpoint.connect_lazy());
+    }
+    let tls = match config.ca.as_os_str().is_empty() {
+        true => ClientTlsConfig::new().with_native_roots(),
+        false => {
+            let read = || {
+                let pem = tls::read(&config.ca)?;
+                tls::certificates(&pem)?;
+                anyhow::Ok(Certificate::from_pem(&pem[..]))
+            };
+            let named = || format!("otlp.ca names {}", config.ca.display());
+            ClientTlsConfig::new().ca_certificate(read().with_context(named)?)
+        }
+    };
+    Ok(endpoint.tls_config(tls)?.connect_lazy())
 }
 
 fn join_trace(span: &Span, headers: &HeaderMap) {

@@ -1,5 +1,7 @@
 //! Where traces go.
 
+use std::path::PathBuf;
+
 use super::check::Check;
 use super::setting::settings;
 
@@ -8,8 +10,11 @@ settings! {
     /// feature `otlp`.
     pub struct OtlpConfig {
         /// URL of the collector's gRPC endpoint, such as `http://127.0.0.1:4317`; empty: calls are
-        /// not traced. The exporter has no TLS: run a collector beside the broker.
+        /// not traced. With `https`, the collector must show a certificate for its host.
         pub endpoint: String = String::new();
+        /// PEM file with the authorities of an `https` endpoint; empty: those that the machine
+        /// trusts.
+        pub ca: PathBuf = PathBuf::new();
         /// Percentage of calls that are traced, among those that are not part of a caller's trace.
         /// Tracing each call costs some microseconds.
         pub sample_percent: u32 = 1, in 0..=100;
