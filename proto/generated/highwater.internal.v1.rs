@@ -5146,6 +5146,452 @@ pub mod relay_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Asks for batches.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadSchemaLogRequest {
+    /// UUID of the cluster, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    /// The number of the broker that asks.
+    #[prost(uint32, tag = "2")]
+    pub asking_broker_id: u32,
+    /// From the batch that holds this offset.
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+}
+/// A piece of the log.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadSchemaLogResponse {
+    /// Record batches.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub batches: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Where the next piece begins.
+    #[prost(uint64, tag = "2")]
+    pub next_offset: u64,
+    /// Where the log ends.
+    #[prost(uint64, tag = "3")]
+    pub high_watermark: u64,
+}
+/// Appends a batch.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendToSchemaLogRequest {
+    /// UUID of the cluster, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    /// The number of the broker that asks.
+    #[prost(uint32, tag = "2")]
+    pub asking_broker_id: u32,
+    /// The offset that its first record must get.
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    /// A record batch.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub batch: ::prost::bytes::Bytes,
+}
+/// The outcome of an append.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendToSchemaLogResponse {
+    /// Whether it is on the disks of a majority. Otherwise the log ends elsewhere, and nothing was
+    /// written.
+    #[prost(bool, tag = "1")]
+    pub appended: bool,
+}
+/// Generated client implementations.
+pub mod schema_log_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The log of the schema registry, at the leader of its partition, on the listener for brokers.
+    #[derive(Debug, Clone)]
+    pub struct SchemaLogServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl SchemaLogServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> SchemaLogServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SchemaLogServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            SchemaLogServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Committed batches, up to an end that includes all that was acknowledged before the call.
+        pub async fn read_schema_log(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadSchemaLogRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadSchemaLogResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.SchemaLogService/ReadSchemaLog",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.SchemaLogService",
+                        "ReadSchemaLog",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Appends a batch if the log ends where the caller has read it to.
+        pub async fn append_to_schema_log(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AppendToSchemaLogRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendToSchemaLogResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.SchemaLogService/AppendToSchemaLog",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.SchemaLogService",
+                        "AppendToSchemaLog",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod schema_log_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with SchemaLogServiceServer.
+    #[async_trait]
+    pub trait SchemaLogService: std::marker::Send + std::marker::Sync + 'static {
+        /// Committed batches, up to an end that includes all that was acknowledged before the call.
+        async fn read_schema_log(
+            &self,
+            request: tonic::Request<super::ReadSchemaLogRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadSchemaLogResponse>,
+            tonic::Status,
+        >;
+        /// Appends a batch if the log ends where the caller has read it to.
+        async fn append_to_schema_log(
+            &self,
+            request: tonic::Request<super::AppendToSchemaLogRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendToSchemaLogResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The log of the schema registry, at the leader of its partition, on the listener for brokers.
+    #[derive(Debug)]
+    pub struct SchemaLogServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> SchemaLogServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for SchemaLogServiceServer<T>
+    where
+        T: SchemaLogService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.internal.v1.SchemaLogService/ReadSchemaLog" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadSchemaLogSvc<T: SchemaLogService>(pub Arc<T>);
+                    impl<
+                        T: SchemaLogService,
+                    > tonic::server::UnaryService<super::ReadSchemaLogRequest>
+                    for ReadSchemaLogSvc<T> {
+                        type Response = super::ReadSchemaLogResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadSchemaLogRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaLogService>::read_schema_log(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadSchemaLogSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.SchemaLogService/AppendToSchemaLog" => {
+                    #[allow(non_camel_case_types)]
+                    struct AppendToSchemaLogSvc<T: SchemaLogService>(pub Arc<T>);
+                    impl<
+                        T: SchemaLogService,
+                    > tonic::server::UnaryService<super::AppendToSchemaLogRequest>
+                    for AppendToSchemaLogSvc<T> {
+                        type Response = super::AppendToSchemaLogResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AppendToSchemaLogRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaLogService>::append_to_schema_log(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AppendToSchemaLogSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for SchemaLogServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.internal.v1.SchemaLogService";
+    impl<T> tonic::server::NamedService for SchemaLogServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// One step of a transaction.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TakeStepRequest {

@@ -9133,6 +9133,1250 @@ pub mod recovery_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A schema as it is written.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaDefinition {
+    /// `AVRO`, `JSON` or `PROTOBUF`; empty: `AVRO`.
+    #[prost(string, tag = "1")]
+    pub format: ::prost::alloc::string::String,
+    /// Its text; for Protobuf also a `FileDescriptorProto` in base64.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+    /// The schemas that it names.
+    #[prost(message, repeated, tag = "3")]
+    pub references: ::prost::alloc::vec::Vec<SchemaReference>,
+    /// A JSON object that is stored with it; empty: none.
+    #[prost(string, tag = "4")]
+    pub metadata: ::prost::alloc::string::String,
+}
+/// A schema that another one names.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaReference {
+    /// An Avro type's full name, the path of a Protobuf import, or the URL of a `$ref`.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The subject that has it.
+    #[prost(string, tag = "2")]
+    pub subject: ::prost::alloc::string::String,
+    /// Its version there; in a request, 0 is the latest.
+    #[prost(uint32, tag = "3")]
+    pub version: u32,
+}
+/// A schema in the registry.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegisteredSchema {
+    /// It never names another schema.
+    #[prost(uint32, tag = "1")]
+    pub id: u32,
+    /// A UUID of 16 bytes, by which record headers name it.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub guid: ::prost::bytes::Bytes,
+    /// The schema.
+    #[prost(message, optional, tag = "3")]
+    pub definition: ::core::option::Option<SchemaDefinition>,
+}
+/// A version of a subject.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaVersion {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// From 1.
+    #[prost(uint32, tag = "2")]
+    pub version: u32,
+    /// The id of its schema.
+    #[prost(uint32, tag = "3")]
+    pub id: u32,
+    /// The format of its schema.
+    #[prost(string, tag = "4")]
+    pub format: ::prost::alloc::string::String,
+    /// Whether it is soft-deleted.
+    #[prost(bool, tag = "5")]
+    pub deleted: bool,
+}
+/// Adds a schema to a subject.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegisterSchemaRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The schema.
+    #[prost(message, optional, tag = "2")]
+    pub definition: ::core::option::Option<SchemaDefinition>,
+    /// Ignore orders that mean nothing, also if the settings do not say so.
+    #[prost(bool, tag = "3")]
+    pub normalize: bool,
+    /// In the mode `IMPORT`, the id that it keeps; otherwise 0.
+    #[prost(uint32, tag = "4")]
+    pub id: u32,
+    /// The version that it must get; 0: the next.
+    #[prost(uint32, tag = "5")]
+    pub version: u32,
+    /// In the mode `IMPORT`, the GUID that it keeps; may be empty.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub guid: ::prost::bytes::Bytes,
+}
+/// The version that has the schema.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegisterSchemaResponse {
+    /// The version.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+    /// The schema as it is stored.
+    #[prost(message, optional, tag = "2")]
+    pub schema: ::core::option::Option<RegisteredSchema>,
+}
+/// Looks for a schema in a subject, ignoring orders that mean nothing.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindSchemaRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The schema.
+    #[prost(message, optional, tag = "2")]
+    pub definition: ::core::option::Option<SchemaDefinition>,
+    /// Also among soft-deleted versions.
+    #[prost(bool, tag = "3")]
+    pub include_deleted: bool,
+}
+/// The version that has the schema.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindSchemaResponse {
+    /// The version.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+    /// The schema as it is stored.
+    #[prost(message, optional, tag = "2")]
+    pub schema: ::core::option::Option<RegisteredSchema>,
+}
+/// Checks a schema at the subject's level of compatibility.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckSchemaRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The schema.
+    #[prost(message, optional, tag = "2")]
+    pub definition: ::core::option::Option<SchemaDefinition>,
+    /// Only against this version; 0 is the latest. Absent: as a registration would.
+    #[prost(uint32, optional, tag = "3")]
+    pub version: ::core::option::Option<u32>,
+}
+/// The result of a check.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckSchemaResponse {
+    /// Sentences for people; none if it is compatible.
+    #[prost(string, repeated, tag = "1")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Asks for a schema.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSchemaRequest {
+    /// Its id, unless a GUID is given.
+    #[prost(uint32, tag = "1")]
+    pub id: u32,
+    /// Its GUID, or empty.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub guid: ::prost::bytes::Bytes,
+    /// Give a Protobuf schema as a `FileDescriptorProto` in base64.
+    #[prost(bool, tag = "3")]
+    pub serialized: bool,
+    /// Add the schemas that are needed to parse it.
+    #[prost(bool, tag = "4")]
+    pub with_imports: bool,
+    /// Add the versions that have it.
+    #[prost(bool, tag = "5")]
+    pub with_versions: bool,
+}
+/// A schema.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetSchemaResponse {
+    /// The schema.
+    #[prost(message, optional, tag = "1")]
+    pub schema: ::core::option::Option<RegisteredSchema>,
+    /// Those that it refers to, also through others, each behind those that it needs.
+    #[prost(message, repeated, tag = "2")]
+    pub imports: ::prost::alloc::vec::Vec<SchemaImport>,
+    /// Those that the caller may describe, also soft-deleted ones.
+    #[prost(message, repeated, tag = "3")]
+    pub versions: ::prost::alloc::vec::Vec<SchemaVersion>,
+}
+/// A schema that another one needs.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaImport {
+    /// The name in the reference.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Its text.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+}
+/// Asks for a version.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSchemaVersionRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// 0: the latest.
+    #[prost(uint32, tag = "2")]
+    pub version: u32,
+    /// Also if it is soft-deleted.
+    #[prost(bool, tag = "3")]
+    pub include_deleted: bool,
+    /// Give a Protobuf schema as a `FileDescriptorProto` in base64.
+    #[prost(bool, tag = "4")]
+    pub serialized: bool,
+}
+/// A version.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetSchemaVersionResponse {
+    /// The version.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+    /// Its schema.
+    #[prost(message, optional, tag = "2")]
+    pub schema: ::core::option::Option<RegisteredSchema>,
+    /// The ids of the schemas in use that refer to it.
+    #[prost(uint32, repeated, tag = "3")]
+    pub referenced_by: ::prost::alloc::vec::Vec<u32>,
+}
+/// Asks for versions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSchemaVersionsRequest {
+    /// Those of this subject, which must exist; empty: of all.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// Also soft-deleted ones.
+    #[prost(bool, tag = "2")]
+    pub include_deleted: bool,
+}
+/// Versions.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSchemaVersionsResponse {
+    /// By subject and number.
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<SchemaVersion>,
+}
+/// Deletes versions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSchemaVersionsRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// Only this one; 0 is the latest. Absent: all.
+    #[prost(uint32, optional, tag = "2")]
+    pub version: ::core::option::Option<u32>,
+    /// Remove what is soft-deleted. Otherwise the schemas stay readable by their ids.
+    #[prost(bool, tag = "3")]
+    pub permanent: bool,
+}
+/// What was deleted.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSchemaVersionsResponse {
+    /// The numbers of the versions.
+    #[prost(uint32, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<u32>,
+}
+/// Settings of a subject or of the registry. Each is absent if it is not set.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaSettings {
+    /// `NONE`, `BACKWARD`, `FORWARD`, `FULL`, or one of the last three with `_TRANSITIVE`.
+    #[prost(string, optional, tag = "1")]
+    pub compatibility: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether registrations ignore orders that mean nothing.
+    #[prost(bool, optional, tag = "2")]
+    pub normalize: ::core::option::Option<bool>,
+    /// `READWRITE`, `READONLY`, `READONLY_OVERRIDE` or `IMPORT`.
+    #[prost(string, optional, tag = "3")]
+    pub mode: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Asks for settings.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSchemaSettingsRequest {
+    /// The subject, which need not exist; empty: the registry.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+}
+/// Settings.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSchemaSettingsResponse {
+    /// What it sets itself.
+    #[prost(message, optional, tag = "1")]
+    pub own: ::core::option::Option<SchemaSettings>,
+    /// What holds for it. Nothing is absent.
+    #[prost(message, optional, tag = "2")]
+    pub effective: ::core::option::Option<SchemaSettings>,
+}
+/// Changes settings.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterSchemaSettingsRequest {
+    /// The subject, which need not exist; empty: the registry.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// What is set.
+    #[prost(message, optional, tag = "2")]
+    pub set: ::core::option::Option<SchemaSettings>,
+    /// What is unset before that: `compatibility`, `normalize` or `mode`.
+    #[prost(string, repeated, tag = "3")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Begin the mode `IMPORT` although there are schemas.
+    #[prost(bool, tag = "4")]
+    pub force: bool,
+}
+/// The change is made.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterSchemaSettingsResponse {}
+/// Generated client implementations.
+pub mod schema_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The schema registry. Any broker answers, with all changes that were acknowledged before the call.
+    ///
+    /// A refusal has the metadata `error_code`, the code that the registry's REST API gives it.
+    #[derive(Debug, Clone)]
+    pub struct SchemaServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl SchemaServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> SchemaServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SchemaServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            SchemaServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Adds a schema to a subject, unless the subject has it.
+        pub async fn register_schema(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RegisterSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RegisterSchemaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/RegisterSchema",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SchemaService", "RegisterSchema"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The version of a subject that has this schema.
+        pub async fn find_schema(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindSchemaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/FindSchema",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SchemaService", "FindSchema"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Whether a schema could follow the versions of a subject. Changes nothing.
+        pub async fn check_schema(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckSchemaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/CheckSchema",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SchemaService", "CheckSchema"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// A schema by its id or GUID. A broker that knows it answers also while the registry has no
+        /// leader, unless its versions are asked for.
+        pub async fn get_schema(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/GetSchema",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SchemaService", "GetSchema"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// A version of a subject.
+        pub async fn get_schema_version(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSchemaVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaVersionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/GetSchemaVersion",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.SchemaService", "GetSchemaVersion"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// The versions of one subject, or of all that the caller may describe.
+        pub async fn list_schema_versions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSchemaVersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSchemaVersionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/ListSchemaVersions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.SchemaService", "ListSchemaVersions"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes one version of a subject, or all.
+        pub async fn delete_schema_versions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteSchemaVersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSchemaVersionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/DeleteSchemaVersions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.SchemaService", "DeleteSchemaVersions"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// The settings of a subject or of the registry.
+        pub async fn get_schema_settings(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSchemaSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaSettingsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/GetSchemaSettings",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.SchemaService", "GetSchemaSettings"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes them.
+        pub async fn alter_schema_settings(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterSchemaSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterSchemaSettingsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/AlterSchemaSettings",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.SchemaService", "AlterSchemaSettings"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod schema_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with SchemaServiceServer.
+    #[async_trait]
+    pub trait SchemaService: std::marker::Send + std::marker::Sync + 'static {
+        /// Adds a schema to a subject, unless the subject has it.
+        async fn register_schema(
+            &self,
+            request: tonic::Request<super::RegisterSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RegisterSchemaResponse>,
+            tonic::Status,
+        >;
+        /// The version of a subject that has this schema.
+        async fn find_schema(
+            &self,
+            request: tonic::Request<super::FindSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindSchemaResponse>,
+            tonic::Status,
+        >;
+        /// Whether a schema could follow the versions of a subject. Changes nothing.
+        async fn check_schema(
+            &self,
+            request: tonic::Request<super::CheckSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckSchemaResponse>,
+            tonic::Status,
+        >;
+        /// A schema by its id or GUID. A broker that knows it answers also while the registry has no
+        /// leader, unless its versions are asked for.
+        async fn get_schema(
+            &self,
+            request: tonic::Request<super::GetSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaResponse>,
+            tonic::Status,
+        >;
+        /// A version of a subject.
+        async fn get_schema_version(
+            &self,
+            request: tonic::Request<super::GetSchemaVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaVersionResponse>,
+            tonic::Status,
+        >;
+        /// The versions of one subject, or of all that the caller may describe.
+        async fn list_schema_versions(
+            &self,
+            request: tonic::Request<super::ListSchemaVersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSchemaVersionsResponse>,
+            tonic::Status,
+        >;
+        /// Deletes one version of a subject, or all.
+        async fn delete_schema_versions(
+            &self,
+            request: tonic::Request<super::DeleteSchemaVersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSchemaVersionsResponse>,
+            tonic::Status,
+        >;
+        /// The settings of a subject or of the registry.
+        async fn get_schema_settings(
+            &self,
+            request: tonic::Request<super::GetSchemaSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaSettingsResponse>,
+            tonic::Status,
+        >;
+        /// Changes them.
+        async fn alter_schema_settings(
+            &self,
+            request: tonic::Request<super::AlterSchemaSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterSchemaSettingsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The schema registry. Any broker answers, with all changes that were acknowledged before the call.
+    ///
+    /// A refusal has the metadata `error_code`, the code that the registry's REST API gives it.
+    #[derive(Debug)]
+    pub struct SchemaServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> SchemaServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for SchemaServiceServer<T>
+    where
+        T: SchemaService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.SchemaService/RegisterSchema" => {
+                    #[allow(non_camel_case_types)]
+                    struct RegisterSchemaSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::RegisterSchemaRequest>
+                    for RegisterSchemaSvc<T> {
+                        type Response = super::RegisterSchemaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RegisterSchemaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::register_schema(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RegisterSchemaSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/FindSchema" => {
+                    #[allow(non_camel_case_types)]
+                    struct FindSchemaSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::FindSchemaRequest>
+                    for FindSchemaSvc<T> {
+                        type Response = super::FindSchemaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FindSchemaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::find_schema(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindSchemaSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/CheckSchema" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckSchemaSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::CheckSchemaRequest>
+                    for CheckSchemaSvc<T> {
+                        type Response = super::CheckSchemaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckSchemaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::check_schema(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckSchemaSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/GetSchema" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSchemaSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::GetSchemaRequest>
+                    for GetSchemaSvc<T> {
+                        type Response = super::GetSchemaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSchemaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::get_schema(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSchemaSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/GetSchemaVersion" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSchemaVersionSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::GetSchemaVersionRequest>
+                    for GetSchemaVersionSvc<T> {
+                        type Response = super::GetSchemaVersionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSchemaVersionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::get_schema_version(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSchemaVersionSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/ListSchemaVersions" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSchemaVersionsSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::ListSchemaVersionsRequest>
+                    for ListSchemaVersionsSvc<T> {
+                        type Response = super::ListSchemaVersionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSchemaVersionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::list_schema_versions(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSchemaVersionsSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/DeleteSchemaVersions" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteSchemaVersionsSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::DeleteSchemaVersionsRequest>
+                    for DeleteSchemaVersionsSvc<T> {
+                        type Response = super::DeleteSchemaVersionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteSchemaVersionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::delete_schema_versions(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteSchemaVersionsSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/GetSchemaSettings" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSchemaSettingsSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::GetSchemaSettingsRequest>
+                    for GetSchemaSettingsSvc<T> {
+                        type Response = super::GetSchemaSettingsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSchemaSettingsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::get_schema_settings(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSchemaSettingsSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/AlterSchemaSettings" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterSchemaSettingsSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::AlterSchemaSettingsRequest>
+                    for AlterSchemaSettingsSvc<T> {
+                        type Response = super::AlterSchemaSettingsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterSchemaSettingsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::alter_schema_settings(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterSchemaSettingsSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for SchemaServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.SchemaService";
+    impl<T> tonic::server::NamedService for SchemaServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// Asks to scrub.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScrubRequest {

@@ -101,9 +101,9 @@ reasons! {
     ClusterAuthorizationFailed "CLUSTER_AUTHORIZATION_FAILED" PermissionDenied No None
         "The principal may not do this with the cluster."
     ResourceNotFound "RESOURCE_NOT_FOUND" NotFound No None
-        "There is no such user or credential."
+        "There is no such user, credential, subject or schema."
     DuplicateResource "DUPLICATE_RESOURCE" AlreadyExists No None
-        "A user of this name exists already."
+        "A user of this name, or another schema with this id, exists already."
 
     // Leaders.
     NotLeaderOrFollower "NOT_LEADER_OR_FOLLOWER" Unavailable Yes None
@@ -213,6 +213,12 @@ reasons! {
         "The classic group is in another generation than the member; join again."
     RebalanceInProgress "REBALANCE_IN_PROGRESS" FailedPrecondition No None
         "The classic group is rebalancing; join again."
+
+    // Schemas.
+    InvalidSchema "INVALID_SCHEMA" InvalidArgument No None
+        "The text is not a schema of its format, or what it refers to does not exist."
+    IncompatibleSchema "INCOMPATIBLE_SCHEMA" FailedPrecondition No None
+        "The schema may not follow the versions of its subject; the message says why."
 
     // Transactions.
     ConcurrentTransactions "CONCURRENT_TRANSACTIONS" Unavailable Yes None

@@ -242,7 +242,9 @@ fn counterpart(reason: Reason) -> Option<ErrorCode> {
         Reason::DataLoss => Some(CorruptMessage),
         Reason::DiskFull | Reason::StorageError => Some(KafkaStorageError),
         Reason::InvalidTopic => Some(InvalidTopicException),
-        Reason::LimitExceeded => Some(InvalidRequest),
+        Reason::LimitExceeded | Reason::InvalidSchema | Reason::IncompatibleSchema => {
+            Some(InvalidRequest)
+        }
         Reason::Unsupported => Some(UnsupportedVersion),
         // Kafka's clients do not retry the codes of these names.
         Reason::BrokerNotAvailable | Reason::InconsistentClusterId => Option::None,

@@ -49,9 +49,10 @@ pub use iterate::{BadBatch, Headers, Record, Records};
 pub use normalize::normalize;
 pub use patch::{set_log_append_time, set_position, set_producer, set_transactional};
 pub use placeholder::placeholder;
-pub use readable::{CompressedRecords, check_readable};
+pub use readable::{CompressedRecords, check_readable, visit_records};
 pub use record::{
     Header, MAX_HEADERS, MIN_HEADER_BYTES, MIN_RECORD_BYTES, NewRecord, Problem as RecordProblem,
+    RecordView,
 };
 pub use sparse::{KeyedRecord, Retained};
 pub use validate::{Limits, validate, validate_with_gaps};

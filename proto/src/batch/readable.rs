@@ -2,7 +2,7 @@
 //! to the end.
 
 use super::compression::Pieces;
-use super::record::{self, Problem};
+use super::record::{self, Problem, RecordView};
 use super::validate::check_limits;
 use super::{BatchHeader, Compression, Error, HEADER_BYTES, Limits, varint};
 
@@ -33,12 +33,57 @@ pub fn check_readable(
     if header.compression == Compression::None {
         return Ok(None);
     }
+    visit_records(batch, header, limits, max_decompressed_bytes, |_| {})
+}
+
+/// As [`check_readable`], and shows each record to `visit`, also those of an uncompressed batch,
+/// which are not checked again. The batch may have gaps.
+///
+/// # Errors
+/// As [`check_readable`].
+pub fn visit_records(
+    batch: &[u8],
+    header: &BatchHeader,
+    limits: &Limits,
+    max_decompressed_bytes: usize,
+    mut visit: impl FnMut(RecordView<'_>),
+) -> Result<Option<CompressedRecords>, Error> {
+    let body = batch.get(HEADER_BYTES..).unwrap_or_default();
+    if header.compression != Compression::None {
+        return read_compressed(body, header, limits, max_decompressed_bytes, &mut visit).map(Some);
+    }
+    let mut at = 0;
+    for record in 0..header.record_count {
+        let skimmed = RecordView::skim(body, at);
+        let (view, end) = skimmed.map_err(|problem| Error::Record { record, problem })?;
+        visit(view);
+        at = end;
+    }
+    Ok(None)
+}
+
+fn read_compressed(
+    body: &[u8],
+    header: &BatchHeader,
+    limits: &Limits,
+    max_decompressed_bytes: usize,
+    visit: &mut dyn FnMut(RecordView<'_>),
+) -> Result<CompressedRecords, Error> {
+    let parse = |bytes: &[u8], at, index| {
+        let parsed = match header.is_dense() {
+            true => record::parse(bytes, at, index),
+            false => record::parse_stored(bytes, at, index..header.offset_count),
+        };
+        parsed.map_err(|problem| Error::Record {
+            record: index,
+            problem,
+        })
+    };
     let mut found = CompressedRecords {
         max_timestamp_ms: i64::MIN,
         header_count: 0,
     };
-    let compressed = batch.get(HEADER_BYTES..).unwrap_or_default();
-    let mut pieces = Pieces::new(header.compression, compressed, max_decompressed_bytes)?;
+    let mut pieces = Pieces::new(header.compression, body, max_decompressed_bytes)?;
     let (mut bytes, mut at) = (Vec::new(), 0);
     for index in 0..header.record_count {
         if !is_whole(&bytes[at..]) {
@@ -53,16 +98,16 @@ pub fn check_readable(
                 most: u64::from(index),
             });
         }
-        let malformed = |problem| Error::Record {
-            record: index,
-            problem,
-        };
-        let layout = record::parse(&bytes, at, index).map_err(malformed)?;
+        let layout = parse(&bytes, at, index)?;
         check_limits(index, &layout, limits)?;
         let timestamp_ms = header
             .base_timestamp_ms
             .checked_add(layout.timestamp_delta_ms)
-            .ok_or_else(|| malformed(Problem::Timestamp))?;
+            .ok_or(Error::Record {
+                record: index,
+                problem: Problem::Timestamp,
+            })?;
+        visit(RecordView::new(&bytes, &layout));
         found.max_timestamp_ms = found.max_timestamp_ms.max(timestamp_ms);
         found.header_count += u64::from(layout.header_count);
         at = layout.end;
@@ -70,7 +115,7 @@ pub fn check_readable(
     bytes.drain(..at);
     while bytes.is_empty() && pieces.append_next(&mut bytes)? {}
     if bytes.is_empty() {
-        return Ok(Some(found));
+        return Ok(found);
     }
     Err(Error::BytesAfterRecords {
         bytes: bytes.len() as u64,

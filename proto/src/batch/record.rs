@@ -179,6 +179,65 @@ fn parse_with(
     })
 }
 
+/// A checked record, borrowed from its batch.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordView<'a> {
+    /// Its key.
+    pub key: Option<&'a [u8]>,
+    /// Its value.
+    pub value: Option<&'a [u8]>,
+    headers: &'a [u8],
+}
+
+impl<'a> RecordView<'a> {
+    #[inline]
+    pub(super) fn new(bytes: &'a [u8], layout: &Layout) -> Self {
+        Self {
+            key: layout.key.clone().map(|range| &bytes[range]),
+            value: layout.value.clone().map(|range| &bytes[range]),
+            headers: &bytes[layout.headers.clone()],
+        }
+    }
+
+    /// The record that begins at `start`, and its end. It checks only that its parts are there.
+    #[inline(always)]
+    pub(super) fn skim(bytes: &'a [u8], start: usize) -> Result<(Self, usize), Problem> {
+        let mut cursor = Cursor { bytes, at: start };
+        let whole = cursor.nullable_range()?.ok_or(Problem::NegativeLength)?;
+        let (end, bytes) = (whole.end, &bytes[whole]);
+        // Behind the attributes: timestamp delta and offset delta.
+        let mut cursor = Cursor { bytes, at: 1 };
+        cursor.varlong()?;
+        cursor.varint()?;
+        let key = cursor.nullable_range()?.map(|range| &bytes[range]);
+        let value = cursor.nullable_range()?.map(|range| &bytes[range]);
+        cursor.varint()?;
+        let headers = &bytes[cursor.at..];
+        Ok((
+            Self {
+                key,
+                value,
+                headers,
+            },
+            end,
+        ))
+    }
+
+    /// The value of the last header with this key.
+    #[inline]
+    pub fn header(&self, key: &str) -> Option<&'a [u8]> {
+        let (bytes, mut found) = (self.headers, None);
+        let mut cursor = Cursor { bytes, at: 0 };
+        while cursor.at < bytes.len() {
+            let (name, value) = (cursor.range().ok()?, cursor.nullable_range().ok()?);
+            if bytes[name] == *key.as_bytes() {
+                found = value;
+            }
+        }
+        found.map(|range| &bytes[range])
+    }
+}
+
 /// One header as its bytes are: key and value.
 pub(super) type ExactHeader = (Bytes, Option<Bytes>);
 
@@ -275,6 +334,7 @@ struct Cursor<'a> {
 }
 
 impl Cursor<'_> {
+    #[inline(always)]
     fn rest(&self) -> &[u8] {
         self.bytes.get(self.at..).unwrap_or_default()
     }

@@ -28,7 +28,7 @@ pub(super) fn write(value: i64, out: &mut [u8]) -> usize {
 
 /// Reads an [`i32`] from the start of `bytes`: the value and the bytes it took. `None` when the
 /// bytes end inside it or it does not fit.
-#[inline]
+#[inline(always)]
 pub(super) fn read_i32(bytes: &[u8]) -> Option<(i32, usize)> {
     let (raw, len) = read_raw(bytes, MAX_I32_BYTES)?;
     let raw = u32::try_from(raw).ok()?;
@@ -44,7 +44,7 @@ pub(super) fn read_i64(bytes: &[u8]) -> Option<(i64, usize)> {
 }
 
 /// Most integers of a record take one or two bytes.
-#[inline]
+#[inline(always)]
 fn read_raw(bytes: &[u8], max_bytes: usize) -> Option<(u64, usize)> {
     match *bytes {
         [only @ ..0x80, ..] => Some((only.into(), 1)),

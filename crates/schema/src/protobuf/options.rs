@@ -1,0 +1,296 @@
+//! Makes the options of a file the same whether they came as text or encoded in a descriptor.
+//!
+//! Settings are encoded, and all is decoded again. That sorts options by number, merges those that
+//! set parts of one message, and spells each value in one way. An encoded option that no visible
+//! file declares has no name to be printed by, and is dropped.
+
+use std::collections::BTreeSet;
+
+use super::file::{Field, File, Label, Literal, Options, Scope, Setting, qualified, quoted};
+use super::scalar::{Scalar, low_bits};
+use super::symbols::{Meaning, ROOT, Symbols};
+use super::types::{Kind, Member, MessageType, Types};
+use super::wire::Raw;
+use crate::limits::{MAX_DEPTH, MAX_SCHEMA_BYTES};
+
+type Result<T> = std::result::Result<T, String>;
+
+pub(super) struct Interpreter<'a> {
+    types: &'a Types,
+    symbols: &'a Symbols,
+    visible: &'a BTreeSet<usize>,
+    /// Of the names and words decoded so far. One encoded byte can stand for a long name.
+    decoded_bytes: usize,
+}
+
+impl<'a> Interpreter<'a> {
+    pub(super) fn new(
+        types: &'a Types,
+        symbols: &'a Symbols,
+        visible: &'a BTreeSet<usize>,
+    ) -> Self {
+        Self {
+            types,
+            symbols,
+            visible,
+            decoded_bytes: 0,
+        }
+    }
+
+    pub(super) fn file(mut self, file: &mut File, at: usize) -> Result<()> {
+        self.options(&mut file.options, "File", at, "")?;
+        for service in &mut file.services {
+            self.options(&mut service.options, "Service", at, &service.name)?;
+            let inner = self.symbols.inner(at, &service.name);
+            for method in &mut service.methods {
+                self.options(&mut method.options, "Method", inner, &method.name)?;
+            }
+        }
+        self.scope(&mut file.scope, at)
+    }
+
+    fn scope(&mut self, scope: &mut Scope, at: usize) -> Result<()> {
+        for message in &mut scope.messages {
+            self.options(&mut message.options, "Message", at, &message.name)?;
+            let inner = self.symbols.inner(at, &message.name);
+            self.fields(&mut message.fields, inner)?;
+            for oneof in &mut message.oneofs {
+                self.options(&mut oneof.options, "Oneof", inner, &oneof.name)?;
+            }
+            self.scope(&mut message.scope, inner)?;
+        }
+        for one in &mut scope.enums {
+            self.options(&mut one.options, "Enum", at, &one.name)?;
+            for value in &mut one.values {
+                self.options(&mut value.options, "EnumValue", at, &value.name)?;
+            }
+        }
+        self.fields(&mut scope.extensions, at)
+    }
+
+    fn fields(&mut self, fields: &mut [Field], at: usize) -> Result<()> {
+        let mut fields = fields.iter_mut();
+        fields.try_for_each(|field| self.options(&mut field.options, "Field", at, &field.name))
+    }
+
+    /// The options of the `sort` of thing that is called `name` in the scope `at`.
+    fn options(&mut self, options: &mut Options, sort: &str, at: usize, name: &str) -> Result<()> {
+        if options.is_empty() {
+            return Ok(());
+        }
+        let (types, symbols) = (self.types, self.symbols);
+        let mut interpret = || {
+            let index = types.by_name.get(&format!("google.protobuf.{sort}Options"));
+            let message = &types.messages[*index.ok_or("descriptor.proto does not define them")?];
+            options
+                .encoded
+                .extend(self.encode(message, &options.settings, at)?);
+            let parts = [Raw {
+                bytes: &options.encoded,
+                ..Raw::default()
+            }];
+            options.settings = self.decode(message, &parts, at, 0)?;
+            options.encoded = self.encode(message, &options.settings, at)?;
+            Ok(())
+        };
+        interpret().map_err(|problem: String| match name {
+            "" => format!("the options of the file: {problem}"),
+            _ => format!(
+                "the options of {}: {problem}",
+                qualified(&symbols.get(at).name, name)
+            ),
+        })
+    }
+
+    fn encode(&self, message: &MessageType, settings: &[Setting], at: usize) -> Result<Vec<u8>> {
+        let mut out = Vec::new();
+        for setting in settings {
+            let member = self.member(message, setting, at).ok_or_else(|| {
+                let name = quoted(&setting.name);
+                match setting.is_extension {
+                    true => format!("{name} is not known here: import the file that declares it"),
+                    false => format!("{} has no field {name}", message.name),
+                }
+            })?;
+            let items = match &setting.value {
+                Literal::List(items) if member.label == Label::Repeated => items,
+                value => std::slice::from_ref(value),
+            };
+            for item in items {
+                self.encode_value(member, item, at, &mut out)?;
+            }
+        }
+        Ok(out)
+    }
+
+    fn member<'m>(
+        &self,
+        message: &'m MessageType,
+        setting: &Setting,
+        at: usize,
+    ) -> Option<&'m Member> {
+        let index = match setting.is_extension {
+            true => message
+                .by_name
+                .get(&format!("[{}]", self.extension(&setting.name, at)?)),
+            // A group goes by the name of its message.
+            false => (message.by_name.get(&setting.name))
+                .or_else(|| message.by_name.get(&setting.name.to_ascii_lowercase())),
+        };
+        Some(&message.members[*index?])
+    }
+
+    fn extension(&self, name: &str, at: usize) -> Option<&'a str> {
+        let is_extension = |meaning| meaning == Meaning::Extension;
+        Some(
+            &self
+                .symbols
+                .resolve(at, name, self.visible, is_extension)?
+                .name,
+        )
+    }
+
+    fn encode_value(
+        &self,
+        member: &Member,
+        value: &Literal,
+        at: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<()> {
+        let wrong = || {
+            format!(
+                "{} takes a value of {}",
+                member.name,
+                self.types.name_of(member.kind)
+            )
+        };
+        match (member.kind, value) {
+            (Kind::Message(index) | Kind::Group(index), Literal::Message(settings)) => {
+                member.put(
+                    out,
+                    0,
+                    &self.encode(&self.types.messages[index], settings, at)?,
+                );
+            }
+            (Kind::Scalar(Scalar::String | Scalar::Bytes), Literal::Text(bytes)) => {
+                member.put(out, 0, bytes)
+            }
+            (Kind::Scalar(scalar), Literal::Word(word)) => {
+                member.put(out, parse_scalar(scalar, word).ok_or_else(wrong)?, &[]);
+            }
+            (Kind::Enum(index), Literal::Word(word)) => {
+                member.put(
+                    out,
+                    self.types.enums[index].parse(word).ok_or_else(wrong)?,
+                    &[],
+                );
+            }
+            _ => return Err(wrong()),
+        }
+        Ok(())
+    }
+
+    fn decode(
+        &mut self,
+        message: &MessageType,
+        parts: &[Raw<'_>],
+        at: usize,
+        depth: usize,
+    ) -> Result<Vec<Setting>> {
+        if depth > MAX_DEPTH {
+            return Err(format!("they are nested more than {MAX_DEPTH} levels deep"));
+        }
+        let mut settings = Vec::new();
+        for (index, raws) in message.values(parts).map_err(|error| error.to_string())? {
+            let member = &message.members[index];
+            let is_implicit = member.label == Label::None || message.is_map_entry;
+            let name = self.name(member, at, depth);
+            let Some(name) = name.filter(|_| !(is_implicit && raws.iter().all(Raw::is_zero)))
+            else {
+                continue;
+            };
+            let value = if member.label == Label::Repeated {
+                let mut items = Vec::new();
+                for raw in member.items(&raws) {
+                    let raw = raw.map_err(|error| error.to_string())?;
+                    items.push(self.decode_value(member, &[raw], at, depth)?);
+                }
+                if self.types.map_entry(member).is_some() {
+                    items.sort();
+                }
+                if items.is_empty() {
+                    continue;
+                }
+                Literal::List(items)
+            } else {
+                self.decode_value(member, &raws, at, depth)?
+            };
+            settings.push(Setting {
+                name,
+                is_extension: member.name.starts_with('['),
+                value,
+            });
+        }
+        Ok(settings)
+    }
+
+    /// What a setting calls `member`, unless that is an extension from a file that is not imported.
+    fn name(&self, member: &Member, at: usize, depth: usize) -> Option<String> {
+        let Some(name) = member.name.strip_prefix('[') else {
+            return match member.kind {
+                Kind::Group(_) => self
+                    .types
+                    .name_of(member.kind)
+                    .rsplit('.')
+                    .next()
+                    .map(String::from),
+                _ => Some(member.name.clone()),
+            };
+        };
+        let name = self.extension(name.trim_end_matches(']'), ROOT)?;
+        let first = name.split('.').next()?;
+        // A name without a package could also mean a field, which the symbols do not have.
+        let needs_dot = self.symbols.is_shadowed(at, first) || (depth == 0 && first == name);
+        Some(format!("{}{name}", if needs_dot { "." } else { "" }))
+    }
+
+    fn decode_value(
+        &mut self,
+        member: &Member,
+        raws: &[Raw<'_>],
+        at: usize,
+        depth: usize,
+    ) -> Result<Literal> {
+        let (types, raw) = (self.types, raws.last().copied().unwrap_or_default());
+        let value = match member.kind {
+            Kind::Message(index) | Kind::Group(index) => {
+                Literal::Message(self.decode(&types.messages[index], raws, at, depth + 1)?)
+            }
+            Kind::Scalar(Scalar::String | Scalar::Bytes) => Literal::Text(raw.bytes.to_vec()),
+            Kind::Scalar(scalar) => Literal::Word(scalar.format(raw.bits)),
+            Kind::Enum(index) => {
+                let name = types.enums[index].names.get(&low_bits(raw.bits)).cloned();
+                Literal::Word(name.unwrap_or_else(|| Scalar::Int32.format(raw.bits)))
+            }
+        };
+        self.decoded_bytes += member.name.len();
+        if let Literal::Word(word) = &value {
+            self.decoded_bytes += word.len();
+        }
+        match self.decoded_bytes > MAX_SCHEMA_BYTES {
+            true => Err(format!(
+                "all options together have more than {MAX_SCHEMA_BYTES} bytes"
+            )),
+            false => Ok(value),
+        }
+    }
+}
+
+/// The text format has more words for a bool than JSON.
+pub(super) fn parse_scalar(scalar: Scalar, word: &str) -> Option<u64> {
+    match (scalar, word) {
+        (Scalar::Bool, "True" | "t" | "1") => Some(1),
+        (Scalar::Bool, "False" | "f" | "0") => Some(0),
+        _ => scalar.parse(word),
+    }
+}
