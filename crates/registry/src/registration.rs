@@ -1,0 +1,317 @@
+//! Finding a schema in a subject, and adding it.
+
+use highwater_schema::limits::{MAX_IMPORTS, MAX_SCHEMA_BYTES};
+use highwater_schema::{
+    Definition, LATEST, Mode, Reference, Registered, Schema, SchemaId, Version,
+};
+use uuid::Uuid;
+
+use crate::decider::{Decider, Decision, Edits, check_subject};
+use crate::error::{Error, Missing};
+use crate::record::{Key, StoredSchema, StoredVersion, Value, guid_of};
+
+/// Clients hold ids and versions in signed numbers of 32 bits.
+const MAX_NUMBER: u32 = i32::MAX.unsigned_abs();
+/// Bytes of a schema's metadata, and of the name in a reference.
+const MAX_METADATA_BYTES: usize = 64 << 10;
+const MAX_NAME_BYTES: usize = 1024;
+
+/// A request to add a schema to a subject.
+#[derive(Clone, Debug, Default)]
+pub struct Registration {
+    /// The subject.
+    pub subject: String,
+    /// The schema.
+    pub definition: Definition,
+    /// Ignore orders that mean nothing, also if the settings do not say so.
+    pub normalize: bool,
+    /// The version that it must get.
+    pub version: Option<u32>,
+    /// For an import, the id that it keeps.
+    pub id: Option<u32>,
+    /// For an import, the GUID that it keeps.
+    pub guid: Option<Uuid>,
+}
+
+/// A schema of a request, with its text as it would be stored.
+pub(crate) struct Candidate {
+    definition: Definition,
+    /// An import keeps a text that cannot be parsed.
+    pub(crate) model: Result<Schema, Error>,
+}
+
+impl Decider<'_> {
+    /// The version of a subject that has this schema, or one that differs only in orders that mean
+    /// nothing.
+    pub fn find(
+        &self,
+        subject: &str,
+        definition: &Definition,
+        deleted: bool,
+    ) -> Result<(Version, Registered), Error> {
+        self.registry.version(subject, LATEST, deleted)?;
+        let candidate = self.candidate(definition, false, deleted)?;
+        match self.matching(subject, &candidate, true, deleted)? {
+            Some(version) => self.with_schema(version),
+            None => candidate
+                .model
+                .and(Err(Missing::Match(subject.to_owned()).into())),
+        }
+    }
+
+    /// Adds a schema to a subject. If the subject has it, nothing is checked and nothing changes.
+    pub fn register(&self, asked: &Registration) -> Result<Decision<(Version, Registered)>, Error> {
+        let subject = &asked.subject;
+        check_subject(subject)?;
+        let settings = self.registry.effective_settings(subject);
+        let is_import = asked.id.is_some();
+        let normalize = asked.normalize || settings.normalize == Some(true) && !is_import;
+        let candidate = self.candidate(&asked.definition, normalize, is_import)?;
+        if let Some(id) = asked.id {
+            return self.import(asked, id, candidate.definition);
+        }
+        if let Some(found) = self.matching(subject, &candidate, normalize, false)?
+            && asked.version.is_none_or(|number| number == found.version)
+        {
+            return self.decide(&Edits::new(), self.with_schema(found)?);
+        }
+        let model = candidate.model?;
+        if self.writable_mode(subject)? == Mode::Import {
+            return Err(Error::WrongMode {
+                mode: Mode::Import,
+                consequence: "so a new schema must bring its id until it is READWRITE",
+            });
+        }
+        let number = self.next_version(subject);
+        if let Some(wanted) = asked.version.filter(|wanted| *wanted != number) {
+            let problem = format!("the next version of {subject:?} is {number}, not {wanted}");
+            return Err(Error::InvalidVersion(problem));
+        }
+        self.check_successor(subject, &model)?;
+        let definition = candidate.definition;
+        let guid = guid_of(&definition);
+        let mut same = self.registry.under(guid);
+        let schema = match same.find(|it| it.definition == definition) {
+            Some(known) => Registered::clone(known),
+            None => Registered::new(self.registry.highest_id + 1, guid, definition),
+        };
+        self.add(subject, number, schema)
+    }
+
+    /// Adds a schema under the id that it has elsewhere.
+    fn import(
+        &self,
+        asked: &Registration,
+        id: u32,
+        definition: Definition,
+    ) -> Result<Decision<(Version, Registered)>, Error> {
+        let (registry, subject) = (self.registry, &asked.subject);
+        let guid = asked.guid.unwrap_or_else(|| guid_of(&definition));
+        let schema = match registry.schema(SchemaId::Number(id)) {
+            Ok(known) if known.definition == definition => Registered::clone(known),
+            Err(_) if registry.retired.get(&id).is_none_or(|old| *old == guid) => {
+                Registered::new(id, guid, definition)
+            }
+            _ => return Err(Error::Taken(format!("the id {id}"))),
+        };
+        if (registry.under(schema.guid)).any(|other| other.definition != schema.definition) {
+            return Err(Error::Taken(format!("the GUID {guid}")));
+        }
+        let there =
+            (registry.versions(subject, true).into_iter()).rfind(|it| match asked.version {
+                Some(number) => it.version == number,
+                None => it.id == id && !it.is_deleted,
+            });
+        let number = match there {
+            Some(it) if it.id != id => {
+                let number = it.version;
+                return Err(Error::Taken(format!("version {number} of {subject:?}")));
+            }
+            Some(it) if !it.is_deleted => {
+                return self.decide(&Edits::new(), (it, schema));
+            }
+            _ => asked.version.unwrap_or_else(|| self.next_version(subject)),
+        };
+        match self.writable_mode(subject)? {
+            Mode::Import => self.add(subject, number, schema),
+            mode => Err(Error::WrongMode {
+                mode,
+                consequence: "and only in the mode IMPORT can a schema bring its id",
+            }),
+        }
+    }
+
+    fn add(
+        &self,
+        subject: &str,
+        number: u32,
+        schema: Registered,
+    ) -> Result<Decision<(Version, Registered)>, Error> {
+        let (id, is_deleted) = (schema.id, false);
+        if id.max(number) > MAX_NUMBER {
+            let problem = format!("ids and versions end at {MAX_NUMBER}");
+            return Err(Error::InvalidVersion(problem));
+        }
+        let versions = self.registry.versions.get(subject);
+        let most = self.limits.max_versions;
+        if versions.is_some_and(|it| it.len() >= most && !it.contains_key(&number)) {
+            return Err(Error::TooLarge {
+                what: "the versions of the subject would be",
+                most,
+                remedy: "delete some permanently, or raise schemas.max_versions",
+            });
+        }
+        let mut edits = Edits::new();
+        if self.registry.schema(SchemaId::Number(id)).is_err() {
+            let (guid, definition) = (schema.guid, Some(schema.definition.clone()));
+            let stored = Value::Schema(StoredSchema { guid, definition });
+            edits.push((Key::Schema(id), Some(stored)));
+        }
+        let stored = Value::Version(StoredVersion { id, is_deleted });
+        edits.push((Key::Version(subject.to_owned(), number), Some(stored)));
+        let version = Version {
+            subject: subject.to_owned(),
+            version: number,
+            id,
+            format: schema.definition.format,
+            is_deleted,
+        };
+        self.decide(&edits, (version, schema))
+    }
+
+    fn next_version(&self, subject: &str) -> u32 {
+        let versions = self.registry.versions.get(subject);
+        let highest = versions.and_then(|versions| versions.last_key_value());
+        highest.map_or(1, |(number, _)| number + 1)
+    }
+
+    fn with_schema(&self, version: Version) -> Result<(Version, Registered), Error> {
+        let schema = self.registry.schema(SchemaId::Number(version.id))?;
+        Ok((version, Registered::clone(schema)))
+    }
+
+    /// Resolves the references, to soft-deleted versions only with `deleted`, and parses.
+    pub(crate) fn candidate(
+        &self,
+        given: &Definition,
+        normalize: bool,
+        deleted: bool,
+    ) -> Result<Candidate, Error> {
+        check_sizes(given)?;
+        let mut definition = given.clone();
+        definition.metadata = given.metadata.as_deref().map(sorted_metadata).transpose()?;
+        for it in &mut definition.references {
+            check_subject(&it.subject)?;
+            let found = self.registry.version(&it.subject, it.version, deleted);
+            let unknown =
+                |why| Error::InvalidSchema(format!("it refers to {:?}, but {why}", it.name));
+            it.version = found.map_err(unknown)?.version;
+        }
+        let imports = self.registry.imports(&definition)?;
+        let model = Schema::parse(definition.format, &definition.text, &imports);
+        match &model {
+            Ok(model) if normalize => {
+                definition.text = model.normalized_text();
+                definition.references.sort();
+            }
+            Ok(model) => definition.text = model.text(),
+            Err(_) => {}
+        }
+        // What is served must be taken again.
+        check_sizes(&definition)?;
+        let model = model.map_err(Error::from);
+        Ok(Candidate { definition, model })
+    }
+
+    /// The highest version that has the candidate. One without metadata matches one with any.
+    pub(crate) fn matching(
+        &self,
+        subject: &str,
+        candidate: &Candidate,
+        normalize: bool,
+        deleted: bool,
+    ) -> Result<Option<Version>, Error> {
+        let (wanted, mut similar) = (&candidate.definition, Vec::new());
+        for version in self.registry.versions(subject, deleted).into_iter().rev() {
+            let stored = &self
+                .registry
+                .schema(SchemaId::Number(version.id))?
+                .definition;
+            if stored.format != wanted.format
+                || wanted.metadata.is_some() && stored.metadata != wanted.metadata
+                || sorted(&stored.references) != sorted(&wanted.references)
+            {
+                continue;
+            }
+            if stored.text == wanted.text {
+                return Ok(Some(version));
+            }
+            similar.push(version);
+        }
+        let (Ok(model), true) = (&candidate.model, normalize) else {
+            return Ok(None);
+        };
+        let normal = model.normalized_text();
+        for version in similar {
+            match self.model(version.id) {
+                Ok(stored) if stored.normalized_text() == normal => return Ok(Some(version)),
+                Err(Error::OutOfTime) => return Err(Error::OutOfTime),
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn sorted(references: &[Reference]) -> Vec<&Reference> {
+    let mut sorted = Vec::from_iter(references);
+    sorted.sort();
+    sorted
+}
+
+fn check_sizes(definition: &Definition) -> Result<(), Error> {
+    let names = definition.references.iter().map(|it| it.name.len());
+    let metadata = definition.metadata.as_ref().map_or(0, String::len);
+    let sizes = [
+        (
+            "the bytes of the schema are",
+            definition.text.len(),
+            MAX_SCHEMA_BYTES,
+        ),
+        (
+            "its references are",
+            definition.references.len(),
+            MAX_IMPORTS,
+        ),
+        (
+            "the bytes of a reference's name are",
+            names.max().unwrap_or(0),
+            MAX_NAME_BYTES,
+        ),
+        (
+            "the bytes of its metadata are",
+            metadata,
+            MAX_METADATA_BYTES,
+        ),
+    ];
+    match sizes.into_iter().find(|(_, found, most)| found > most) {
+        Some((what, _, most)) => {
+            let remedy = "make it smaller";
+            Err(Error::TooLarge { what, most, remedy })
+        }
+        None => Ok(()),
+    }
+}
+
+/// Clients write the keys of their maps in any order.
+fn sorted_metadata(text: &str) -> Result<String, Error> {
+    match serde_json::from_str(text) {
+        Ok(mut object @ serde_json::Value::Object(_)) => {
+            object.sort_all_objects();
+            Ok(object.to_string())
+        }
+        _ => Err(Error::InvalidSchema(
+            "its metadata is not a JSON object".into(),
+        )),
+    }
+}
