@@ -80,6 +80,8 @@ macro_rules! ask {
             .await
     }};
 }
+#[cfg(feature = "schemas")]
+pub(crate) use ask;
 
 mod access;
 mod broker_config;

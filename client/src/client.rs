@@ -71,24 +71,6 @@ impl Client {
         Admin::new(Arc::clone(&self.cluster))
     }
 
-    /// Refreshes what it has cached of a topic, if that is not this id and number of partitions.
-    /// Returns whether it did; producers that were built before may still use the old.
-    #[doc(hidden)] // For our own tools.
-    pub async fn correct_topic(
-        &self,
-        name: &str,
-        id: crate::TopicId,
-        partitions: usize,
-    ) -> Result<bool, Error> {
-        let cached = self.cluster.metadata().shared_topic(name);
-        let is_old =
-            cached.is_some_and(|it| it.id != id || (it.partitions() as usize) < partitions);
-        if is_old {
-            self.cluster.refresh(&[name.to_owned()]).await?;
-        }
-        Ok(is_old)
-    }
-
     /// The problems that currently stall this client's producers and consumers, for a health probe.
     /// This makes no request, so an idle client does not notice a lost broker.
     #[must_use]

@@ -35,7 +35,10 @@ impl ConsumedRecord {
         serde_json::from_slice(value).map_err(|error| self.undecodable(error))
     }
 
-    fn undecodable(&self, why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+    pub(crate) fn undecodable(
+        &self,
+        why: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+    ) -> Error {
         Error::Decode {
             topic: Arc::clone(&self.topic),
             partition: self.partition,

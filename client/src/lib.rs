@@ -40,6 +40,7 @@
 //! - To tell an idle client from one that is cut off, use [`Client::health`] or [`Client::events`].
 //! - To write atomically, use [`TransactionalProducer`]. To process each record exactly once, use
 //!   [`GroupConsumer::commit_and_produce`].
+//! - To write and read Avro, Protobuf or JSON with a schema, use the module `schemas`.
 //! - To manage topics, groups and brokers, use [`Admin`]. See there which method does what.
 //!
 //! The client finds the leaders of partitions and follows them when they move. Every [`Error`] says
@@ -77,6 +78,8 @@ mod random;
 mod raw;
 mod recovery;
 mod retry;
+#[cfg(feature = "schemas")]
+pub mod schemas;
 mod tls;
 mod transaction;
 mod watch;

@@ -158,6 +158,21 @@ fn request(method: &str) -> Vec<u8> {
                 producer: Some(v1::ProducerIdentity::default())
             })
         }
+        "RegisterSchema" => {
+            let definition = v1::SchemaDefinition {
+                text: "\"int\"".to_owned(),
+                ..Default::default()
+            };
+            message!(RegisterSchemaRequest {
+                subject: format!("{TOPIC}-value"),
+                definition: Some(definition)
+            })
+        }
+        "GetSchema" => message!(GetSchemaRequest { id: 1 }),
+        // Their requests begin with the subject.
+        _ if method.contains("Schema") => message!(GetSchemaSettingsRequest {
+            subject: format!("{TOPIC}-key")
+        }),
         // Nothing that could be named.
         _ => Vec::new(),
     }
@@ -213,6 +228,10 @@ async fn each_method_needs_exactly_the_rights_of_its_row() {
     let broker = Broker::builder().in_memory().start().await.unwrap();
     let path = "/highwater.v1.AdminService/CreateTopic";
     call(as_user(&broker, "root"), path, request("CreateTopic"))
+        .await
+        .unwrap();
+    let path = "/highwater.v1.SchemaService/RegisterSchema";
+    call(as_user(&broker, "root"), path, request("RegisterSchema"))
         .await
         .unwrap();
     for (path, access) in METHODS.iter().filter(|(_, access)| *access != Access::Open) {

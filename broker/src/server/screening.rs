@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_cluster::SchemaLog;
 use highwater_config::Config;
-use highwater_consensus::{Acks, Reply};
+use highwater_consensus::{Acks, Clock, Reply};
 use highwater_machines::HostedPartition;
 use highwater_net::budget::Budget;
 use highwater_net::metrics::{Catalog, Metrics};
-use highwater_operations::{CheckedBatch, Lanes, Screening, Sending};
+use highwater_operations::{CheckedBatch, Lanes, SchemaStore, Screening, Sending};
 use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression, NewRecord};
 use highwater_proto::v1::CreateTopicRequest;
 use highwater_proto::v1::admin_service_client::AdminServiceClient;
@@ -42,7 +43,14 @@ async fn batches_that_wait_take_memory_though_their_clients_have_gone() {
     let broker = Broker::builder().in_memory().start().await.unwrap();
     let (partition, batch) = (partition_of(&broker).await, batch());
     let metrics = Arc::new(Metrics::new(&mut Catalog::default(), &[]));
-    let screening = Screening::new(&Config::default(), broker.transaction_steps(), metrics);
+    let (config, steps) = (Config::default(), broker.transaction_steps());
+    let log = SchemaLog::new(
+        steps.partitions.clone(),
+        steps.peers.clone(),
+        steps.controller.clone(),
+    );
+    let schemas = SchemaStore::new(log, &config.schemas, Clock::default());
+    let screening = Screening::new(&config, steps, schemas, metrics);
     let all = u32::try_from(Config::default().produce.check_threads).unwrap();
     let busy = screening.threads.acquire_many(all).await.unwrap();
     let (budget, lanes) = (Budget::new(100), Lanes::default());

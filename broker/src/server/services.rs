@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_cluster::{Partitions, ProducerIds};
+use highwater_cluster::{Partitions, ProducerIds, SchemaLog};
 use highwater_config::Config;
 use highwater_consensus::Clock;
 use highwater_net::access::Authorizer;
@@ -42,12 +42,20 @@ impl Services<'_> {
         }
     }
 
-    fn appender(&self) -> Appender {
+    fn schemas(&self) -> ops::Schemas {
+        let (peers, controller) = (self.node.peers.clone(), self.node.controller.clone());
+        let log = SchemaLog::new(self.partitions.clone(), peers, controller);
+        let store = ops::SchemaStore::new(log, &self.config.schemas, self.clock.clone());
+        ops::Schemas(store)
+    }
+
+    fn appender(&self, schemas: &ops::Schemas) -> Appender {
         let broker = BrokerId(self.config.broker_id);
         Appender::new(
             Arc::clone(self.config),
             self.node.transaction_steps.clone(),
             ProducerIds::new(self.node.controller.clone(), broker),
+            Arc::clone(&schemas.0),
             Arc::clone(self.metrics),
             self.clock.clone(),
             self.stop.clone(),
@@ -153,7 +161,8 @@ impl Services<'_> {
     pub(super) fn operations(&self) -> Operations {
         let access = self.access();
         let groups = self.groups();
-        let appender = Arc::new(self.appender());
+        let schemas = self.schemas();
+        let appender = Arc::new(self.appender(&schemas));
         Operations {
             authenticator: Arc::new(self.authenticator()),
             authorizer: Arc::clone(&access.authorizer),
@@ -170,6 +179,7 @@ impl Services<'_> {
             reader: Arc::new(self.reader()),
             groups,
             topics: self.topics(),
+            schemas,
             cluster: self.cluster(),
             placement: self.placement(),
             recovery: self.recovery(),

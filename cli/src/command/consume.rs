@@ -5,21 +5,21 @@ use std::io::{self, IsTerminal};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use futures::FutureExt;
-use highwater_client::{
-    Client, ConsumedRecord, Consumer, ConsumerBuilder, Header, Isolation, Offset, StartOffset,
-};
+use highwater_client::{Client, Consumer, ConsumerBuilder, Isolation, Offset, StartOffset};
+use highwater_formats::Format;
 use highwater_formats::format_string::FormatString;
 use highwater_formats::printer::{Form, Printer, Reader};
-use highwater_formats::{Format, Record};
+use highwater_formats::schemas::Decoding;
 use highwater_terminal::{Progress, counted, parse_count, parse_partition};
 use jiff::Timestamp;
 
 use super::consume_group::{self, Job};
+use super::printing::{check_printable, decode, explain_reading, print_record, tell_of_skipped};
 use crate::broker_watch::{self, Activity};
 use crate::consume_limits::ConsumeLimits;
 use crate::key_table::{KeyScan, KeyTable};
 use crate::last_records;
-use highwater_commands::context::{CommandContext, tell};
+use highwater_commands::context::CommandContext;
 use highwater_commands::explain::explain;
 use highwater_commands::failure::Failure;
 use highwater_commands::group_names;
@@ -31,8 +31,6 @@ use highwater_commands::topic_names;
 
 /// At most this many buffered records are printed between two checks of signals and progress.
 const RECORDS_PER_TURN: u64 = 1024;
-/// The most headers of one record that are printed. Each takes up to 200 bytes of memory for that.
-const MAX_PRINTED_HEADERS: usize = 1 << 20;
 
 /// Options of `highwater consume`.
 #[derive(Debug, Args)]
@@ -100,6 +98,10 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "group")]
     table: bool,
 
+    /// Print keys and values that name a schema of the registry as JSON
+    #[arg(long)]
+    decode: bool,
+
     /// Skip unreadable batches with a note, instead of stopping
     #[arg(long)]
     skip_unreadable: bool,
@@ -126,19 +128,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let form = options.form(context)?;
     let named = (options.client_id.iter()).fold(context.client(), |it, id| it.client_id(id));
     let client = context.connect_by(named, &what).await?;
+    let decoding = (options.decode).then(|| Decoding::new(client.schemas().decoder()));
     if let Some(group) = &options.group {
-        let job = Job {
-            group,
-            client_id: options.client_id.as_deref().unwrap_or("highwater"),
-            topic,
-            offset: options.offset,
-            count: options.count,
-            exits_at_end: options.exit,
-            rack: options.rack.as_deref(),
-            isolation: options.isolation,
-            skips_unreadable: options.skip_unreadable,
-            form,
-        };
+        let job = options.job(group, form, decoding);
         return tokio::select! {
             biased;
             never = broker_watch::relay_problems(context, &client) => match never {},
@@ -168,7 +160,15 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let mut interrupts = Interrupts::listen_even_if_blocked()?;
     let mut printer = Printer::new(io::stdout().lock(), form);
     let activity = || activity(&progress, has_total);
-    let printing = print(consumer, topic, table, &mut limits, &mut printer, &progress);
+    let printing = print(
+        consumer,
+        topic,
+        table,
+        decoding,
+        &mut limits,
+        &mut printer,
+        &progress,
+    );
     let printed = tokio::select! {
         printed = printing => printed,
         status = interrupts.next() => {
@@ -247,6 +247,22 @@ impl Options {
             context.note(r"the template puts nothing between records; for lines, end it with \n");
         }
         Form::Text(template.clone())
+    }
+
+    fn job<'a>(&'a self, group: &'a str, form: Form, decoding: Option<Decoding>) -> Job<'a> {
+        Job {
+            group,
+            client_id: self.client_id.as_deref().unwrap_or("highwater"),
+            topic: &self.topic,
+            offset: self.offset,
+            count: self.count,
+            exits_at_end: self.exit,
+            rack: self.rack.as_deref(),
+            isolation: self.isolation,
+            skips_unreadable: self.skip_unreadable,
+            form,
+            decoding,
+        }
     }
 
     /// Where reading begins in each partition.
@@ -351,22 +367,6 @@ fn note_what_is_not_held(context: &CommandContext, topic: &str, position: &Posit
     }
 }
 
-/// Explains a read failure, and how to continue if only a bad batch caused it.
-pub(super) fn explain_reading(what: String, error: &highwater_client::Error) -> Failure {
-    let failure = explain(what, error);
-    match error.unreadable() {
-        Some(_) => failure
-            .remedy("if a disk has damaged it, this repairs it: highwater cluster scrub TOPIC")
-            .remedy("later records can be read: add --skip-unreadable to skip such batches"),
-        None => failure,
-    }
-}
-
-/// Reports a skipped batch to the user.
-pub(super) fn tell_of_skipped(error: &highwater_client::Error) {
-    tell(&format!("skipped: {error}\n"));
-}
-
 /// Why printing failed.
 enum Error {
     Read(highwater_client::Error),
@@ -397,6 +397,7 @@ async fn print(
     mut consumer: Consumer,
     topic: &str,
     mut table: Option<KeyTable>,
+    decoding: Option<Decoding>,
     limits: &mut ConsumeLimits,
     printer: &mut Printer<impl io::Write>,
     progress: &Progress,
@@ -416,7 +417,7 @@ async fn print(
                 }
             }
         };
-        let Some(received) = received.map_err(Error::Read)? else {
+        let Some(mut received) = received.map_err(Error::Read)? else {
             let position = |partition| consumer.position(topic, partition);
             limits.reach_all(|partition| position(partition).map(|offset| offset.0));
             continue;
@@ -428,6 +429,9 @@ async fn print(
         }
         if !limits.take(received.partition, received.offset) {
             continue;
+        }
+        if let Some(decoding) = &decoding {
+            decode(decoding, &mut received).await.map_err(Error::Read)?;
         }
         check_printable(&received, printer).map_err(Error::Unprintable)?;
         let printed = print_record(&received, &mut headers, printer).map_err(Error::Write)?;
@@ -442,70 +446,5 @@ async fn print(
     match table.map_or(0, |table| table.rows_left()) {
         rows @ 1.. if limits.is_at_end() => Err(Error::RowsRemoved(rows)),
         _ => Ok(()),
-    }
-}
-
-/// Refuses a record whose headers would take too much memory to print.
-pub(super) fn check_printable(
-    record: &ConsumedRecord,
-    printer: &Printer<impl io::Write>,
-) -> Result<(), Failure> {
-    let count = record.headers.len();
-    if count <= MAX_PRINTED_HEADERS || !printer.shows_headers() {
-        return Ok(());
-    }
-    let (topic, partition, offset) = (&record.topic, record.partition, record.offset);
-    let what = format!("cannot print the record at offset {offset} of {topic}/{partition}");
-    let why = format!("it has {count} headers, and at most {MAX_PRINTED_HEADERS} can be printed");
-    Err(Failure::new(what, why).remedy(r"print records without their headers: -f '%k\t%v\n'"))
-}
-
-/// Prints one record that has passed [`check_printable`]. `headers` is a reusable buffer.
-pub(super) fn print_record(
-    received: &ConsumedRecord,
-    headers: &mut Vec<Header>,
-    printer: &mut Printer<impl io::Write>,
-) -> io::Result<Reader> {
-    headers.clear();
-    if printer.shows_headers() {
-        headers.extend(received.headers.iter());
-    }
-    printer.print(&Record {
-        topic: &received.topic,
-        partition: received.partition,
-        offset: received.offset,
-        key: received.key.as_deref(),
-        value: received.value.as_deref(),
-        headers,
-        timestamp_ms: received.timestamp_ms,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use highwater_proto::batch;
-
-    use super::*;
-
-    #[test]
-    fn a_batch_that_cannot_be_read_is_told_with_the_way_on() {
-        let problem = batch::Error::Empty { found: 0 };
-        let error = highwater_client::Error::BadBatch {
-            topic: "t".into(),
-            partition: 3,
-            offset: Offset(7),
-            problem: Arc::new(batch::Error::unreadable(Offset(7), Offset(9), problem)),
-        };
-        let told = explain_reading("cannot consume topic \"t\"".into(), &error).to_string();
-        for part in [
-            "partition 3 of topic t cannot be read at offset 7",
-            "begins at offset 7, what follows it at offset 9",
-            "highwater cluster scrub",
-            "--skip-unreadable",
-        ] {
-            assert!(told.contains(part), "{told}");
-        }
     }
 }

@@ -20,12 +20,13 @@ use highwater_client::{
     Client, ConsumedRecord, GroupConsumer, Header, Isolation, OffsetReset, Rebalance,
 };
 use highwater_formats::printer::{Form, Printer};
+use highwater_formats::schemas::Decoding;
 use tokio::time::{sleep, timeout};
 
 use self::backlog::Backlog;
 use self::reader::Reader;
 use self::writer::Writer;
-use super::consume::{check_printable, explain_reading, print_record, tell_of_skipped};
+use super::printing::{check_printable, decode, explain_reading, print_record, tell_of_skipped};
 use highwater_commands::context::{CommandContext, tell};
 use highwater_commands::explain::explain;
 use highwater_commands::failure::Failure;
@@ -49,6 +50,7 @@ pub(super) struct Job<'a> {
     /// Whether to step over batches that cannot be read.
     pub(super) skips_unreadable: bool,
     pub(super) form: Form,
+    pub(super) decoding: Option<Decoding>,
 }
 
 /// The size of one write, if enough records are ready.
@@ -101,7 +103,7 @@ pub(super) async fn run(
     let cannot_write = |error| Failure::new("cannot write to stdout", error);
     let mut output = Output::start(job.form).map_err(cannot_write)?;
     let mut ended = tokio::select! {
-        ended = print(&mut consumer, job.count, backlog, &mut output) => ended,
+        ended = print(&mut consumer, job.count, backlog, job.decoding, &mut output) => ended,
         status = interrupts.next() => {
             context.end_with(status);
             Ok(End::Interrupted)
@@ -297,6 +299,7 @@ async fn print(
     consumer: &mut GroupConsumer,
     count: Option<u64>,
     mut backlog: Option<Backlog<'_>>,
+    decoding: Option<Decoding>,
     output: &mut Output,
 ) -> Result<End, Error> {
     let mut reader_gone = pin!(reader_gone());
@@ -316,7 +319,13 @@ async fn print(
             }
         };
         let mut next = Ok(Some(received));
-        while let Ok(Some(received)) = &next {
+        while let Ok(Some(received)) = &mut next {
+            if let Some(decoding) = &decoding
+                && let Err(error) = decode(decoding, received).await
+            {
+                next = Err(error.into());
+                break;
+            }
             if let Err(failure) = check_printable(received, &output.printer) {
                 next = Err(Error::Unprintable(failure));
                 break;

@@ -6,4 +6,5 @@ pub(crate) mod consume;
 mod consume_group;
 pub(crate) mod dev;
 pub(crate) mod man;
+mod printing;
 pub(crate) mod produce;

@@ -9,9 +9,12 @@ use std::pin::pin;
 use bytes::Bytes;
 use clap::{Args, ValueEnum, ValueHint};
 use futures::FutureExt;
-use highwater_client::{Acks, Compression, Delivery, Header, Producer, Reason};
+use highwater_client::{
+    Acks, Client, Compression, Delivery, Header, Producer, ProducerBuilder, Reason,
+};
 use highwater_formats::InputRecord;
-use highwater_formats::input::{Chunk, InputOptions, Misuse};
+use highwater_formats::input::{self, Chunk, InputOptions, Misuse};
+use highwater_formats::schemas::{Encoding, SchemaOptions};
 use highwater_terminal::{Progress, counted, parse_partition};
 use tokio::sync::mpsc;
 
@@ -39,6 +42,7 @@ Examples:
   highwater produce flights flights.log                  each line is a record
   highwater produce flights -K '\\t' < keyed.tsv          the key ends at the first tab of the line
   highwater produce flights flights.csv --format csv --key-column carrier
+  highwater produce orders --schema orders-value < orders.jsonl
   echo hello | highwater produce greetings -k me -H lang:en
   highwater consume a -e --format json | highwater produce b --format json
 With --format json, csv or tsv the input is what `consume` prints, or any objects or rows.")]
@@ -53,6 +57,9 @@ pub(crate) struct Options {
 
     #[command(flatten)]
     input: InputOptions,
+
+    #[command(flatten)]
+    schemas: SchemaOptions,
 
     /// A header for all records; may be repeated
     #[arg(
@@ -140,26 +147,22 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let admin = client.admin();
     let wanted = options.partition.as_slice();
     positions::partitions(&admin, &what, &options.topic, wanted, "write").await?;
-    let producer = options
-        .ownership
-        .producer(&client)
-        .max_batch_bytes(BATCH_BYTES_MAX)
-        .compression(options.compression.into())
-        .acks(options.acks.into())
-        .enable_idempotence(options.acks == When::Quorum)
-        .build()
-        .map_err(|error| explain(&what, &error))?;
+    let encoding = Encoding::new(&client.schemas(), &options.schemas).await;
+    let encoding = encoding.map_err(|error| explain(&what, &error))?;
+    let producer = (options.producer(&client).build()).map_err(|error| explain(&what, &error))?;
     if input.is_typed() {
         context.note("reading records from the terminal, one per line; Ctrl-D ends them");
     }
     let progress = input.progress();
     let input_name = input.name().to_owned();
     let interrupts = Interrupts::listen()?;
-    let chunks = input.read_ahead(options.input.clone(), context.format)?;
+    let reading = (options.input.clone()).for_json(options.schemas.schema.is_some());
+    let chunks = input.read_ahead(reading, context.format)?;
 
     let counts = Counts::after(options.input.skip_records);
     let mut sending = Sending {
         producer,
+        encoding,
         topic: &options.topic,
         partition: options.partition,
         headers: options.headers(),
@@ -209,6 +212,14 @@ fn misused(Misuse { why, remedy }: Misuse) -> Failure {
 }
 
 impl Options {
+    fn producer(&self, client: &Client) -> ProducerBuilder {
+        (self.ownership.producer(client))
+            .max_batch_bytes(BATCH_BYTES_MAX)
+            .compression(self.compression.into())
+            .acks(self.acks.into())
+            .enable_idempotence(self.acks == When::Quorum)
+    }
+
     fn headers(&self) -> Vec<Header> {
         self.headers
             .iter()
@@ -234,6 +245,7 @@ enum Ending {
 /// Lines on their way to a topic.
 struct Sending<'a> {
     producer: Producer,
+    encoding: Encoding,
     topic: &'a str,
     partition: Option<u32>,
     /// For all records, before their own.
@@ -332,6 +344,8 @@ impl Sending<'_> {
     }
 
     async fn send_record(&mut self, line: u64, mut record: InputRecord) -> Result<(), Refusal> {
+        let encoded = self.encoding.apply(&mut record);
+        encoded.map_err(|why| Refusal::Input(input::Error::Line(line, why)))?;
         self.early.look_at(line, record.timestamp_ms);
         record.partition = record.partition.or(self.partition);
         if !self.headers.is_empty() {

@@ -299,9 +299,8 @@ fn one_interrupt_behind_the_end_of_the_input_gives_up_nothing() {
     assert_eq!(printed.next().unwrap(), "first");
     // The broker stands still while the rest comes, and the input ends.
     signal(broker.id(), rustix::process::Signal::STOP);
-    for record in 0..RECORDS {
-        writeln!(input, "{record}").unwrap();
-    }
+    let rest = String::from_iter((0..RECORDS).map(|record| format!("{record}\n")));
+    input.write_all(rest.as_bytes()).unwrap();
     drop(input);
     // The broker may have stopped before it told that the first one is stored, too.
     let tells_of_all = |line: &str| line.contains("1000 records") || line.contains("1001 records");

@@ -95,6 +95,11 @@ fn files_are_read_as_they_are_saved_and_output_can_be_read_back() {
 }
 
 #[test]
+fn schemas_are_kept_and_encode_records() {
+    run("schemas");
+}
+
+#[test]
 fn habits_from_other_tools_work() {
     run("habits");
 }

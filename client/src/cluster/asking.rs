@@ -60,12 +60,19 @@ pub(super) fn is_stranger(error: &ApiError) -> bool {
 }
 
 /// The last attempt often meets a broker that is down, or has no time left. What another broker
-/// said about the controller tells more.
-fn with_cause(mut last: ApiError, without_controller: Option<String>) -> ApiError {
-    if let Some(cause) = without_controller.filter(|_| last.reason != Reason::NotController) {
+/// said about a missing leader tells more.
+fn with_cause(mut last: ApiError, leaderless: Option<String>) -> ApiError {
+    if let Some(cause) = leaderless.filter(|_| !is_leaderless(&last)) {
         last.message = format!("{cause} (the last attempt: {})", last.message);
     }
     last
+}
+
+fn is_leaderless(error: &ApiError) -> bool {
+    matches!(
+        error.reason,
+        Reason::NotController | Reason::LeaderNotAvailable
+    )
 }
 
 impl Cluster {
@@ -108,7 +115,7 @@ impl Cluster {
         Box::pin(async move {
             let give_up_at = Instant::now() + self.settings.request_timeout;
             let addresses = self.own_addresses().await?;
-            let mut without_controller = None;
+            let mut leaderless = None;
             for (failures, address) in (1_u32..).zip(addresses.iter().cycle()) {
                 let limit = repeat.share(give_up_at.saturating_duration_since(Instant::now()));
                 let asked = within(limit, address, async {
@@ -134,10 +141,10 @@ impl Cluster {
                     return Err(Error::Api(error));
                 }
                 if Instant::now() + wait > give_up_at {
-                    return Err(Error::Api(with_cause(error, without_controller)));
+                    return Err(Error::Api(with_cause(error, leaderless)));
                 }
-                if error.reason == Reason::NotController {
-                    without_controller = Some(error.message.clone());
+                if is_leaderless(&error) {
+                    leaderless = Some(error.message.clone());
                 }
                 tokio::time::sleep(wait).await;
             }

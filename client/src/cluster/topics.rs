@@ -42,6 +42,16 @@ impl Cluster {
         }
     }
 
+    /// A topic, looked up again if it is known: it may have grown, or been created anew. What is
+    /// known does if no broker answers soon.
+    pub(crate) async fn current_topic(&self, name: &str) -> Result<Arc<Topic>, Error> {
+        if self.metadata().topic(name).is_some() {
+            let names = [name.to_owned()];
+            drop(tokio::time::timeout(PATIENCE_WITH_DETAILS, self.refresh(&names)).await);
+        }
+        self.topic(name).await
+    }
+
     /// A topic, looked up if it is not known yet.
     ///
     /// # Errors

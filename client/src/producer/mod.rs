@@ -426,7 +426,7 @@ impl Producer {
     }
 
     async fn look_up(&self, name: &str) -> Result<(), Error> {
-        self.cluster.topic(name).await?;
+        self.cluster.current_topic(name).await?;
         // Metadata that is read under the core's lock is never older than the core's topic.
         self.shared.settle(|core| {
             let metadata = self.cluster.metadata();

@@ -29,7 +29,11 @@ pub(crate) const MAY_BE_STARTING: &str = "a broker answers only when it has star
 
 /// Whether nothing answered in time.
 pub(crate) fn is_silence(error: &Error) -> bool {
-    error.reason() == Reason::RequestTimedOut || error.to_string().contains("time")
+    match error {
+        // It has only the words of the layer that gave up.
+        Error::Connect { problem, .. } => problem.contains("time"),
+        _ => error.reason() == Reason::RequestTimedOut,
+    }
 }
 
 /// The failure to do `what` because no broker could be talked to at `addresses`.

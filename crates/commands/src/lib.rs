@@ -31,6 +31,7 @@ pub mod pair;
 pub mod positions;
 pub mod profile;
 mod retention_change;
+pub mod schema_json;
 mod selection;
 mod text_file;
 pub mod tls_options;

@@ -243,7 +243,7 @@ pub fn is_loopback_url(url: &Uri) -> bool {
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-fn items(list: &str, separator: char) -> impl Iterator<Item = &str> {
+pub(super) fn items(list: &str, separator: char) -> impl Iterator<Item = &str> {
     list.split(separator)
         .map(str::trim)
         .filter(|item| !item.is_empty())

@@ -27,6 +27,7 @@ mod named_listener;
 mod otlp;
 mod reference;
 mod requests;
+mod schemas;
 mod scrub;
 mod server;
 mod setting;
@@ -53,6 +54,7 @@ pub use named_listener::{CLIENT_LISTENER, default_listener};
 pub use otlp::OtlpConfig;
 pub use reference::reference;
 pub use requests::{AdminConfig, FetchConfig, OffsetsConfig, ProduceConfig, RequestsConfig};
+pub use schemas::SchemasConfig;
 pub use scrub::ScrubConfig;
 pub use server::{
     AUDIT_TARGET, Http2Config, HttpListenerConfig, KafkaListenerConfig, ListenerConfig, LogConfig,
@@ -106,6 +108,8 @@ settings! {
         pub transactions: TransactionsConfig = TransactionsConfig::default();
         /// Defaults and limits of topics.
         pub topics: TopicsConfig = TopicsConfig::default();
+        /// The schema registry.
+        pub schemas: SchemasConfig = SchemasConfig::default();
         /// The threads that own the partitions.
         pub shards: ShardsConfig = ShardsConfig::default();
         /// The data directory.

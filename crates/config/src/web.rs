@@ -1,5 +1,6 @@
-//! The listener for the HTTP API and the console.
+//! The listener for the HTTP API, the schema registry and the console.
 
+use super::auth::items;
 use super::check::Check;
 use super::server::{ListenerConfig, check_address};
 use super::setting::settings;
@@ -8,10 +9,10 @@ use super::setting::settings;
 pub const WEB_LISTENER: &str = "web";
 
 settings! {
-    /// The listener for the HTTP API and the console.
+    /// The listener for the HTTP API, the schema registry and the console.
     pub struct WebListenerConfig {
         /// IP address and port, such as `127.0.0.1:8081`; port 0 takes any free one; empty: the
-        /// broker serves neither.
+        /// broker serves none of them.
         pub address: String = String::new();
         /// Takes connections with TLS only (`server.tls`).
         pub tls: bool = false;
@@ -47,12 +48,12 @@ impl WebListenerConfig {
 
     /// The entries of [`hosts`](Self::hosts).
     pub fn hosts(&self) -> impl Iterator<Item = &str> {
-        entries(&self.hosts)
+        items(&self.hosts, ',')
     }
 
     /// The entries of [`origins`](Self::origins).
     pub fn origins(&self) -> impl Iterator<Item = &str> {
-        entries(&self.origins)
+        items(&self.origins, ',')
     }
 
     pub(super) fn check(&self, client: &ListenerConfig, check: &mut Check) {
@@ -83,8 +84,4 @@ impl WebListenerConfig {
             "origins without a path or a star, such as https://example.com, separated by commas",
         );
     }
-}
-
-fn entries(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|it| !it.is_empty())
 }

@@ -16,7 +16,7 @@ use super::error::Error;
 use super::event::Event;
 use super::image::{Broker, BrokerState, ClusterImage, Topic};
 use super::machine::{ControllerMachine, Decided, new_partitions, propose};
-use super::name::COORDINATOR_TOPIC;
+use super::name::{COORDINATOR_TOPIC, SCHEMAS_TOPIC_ID};
 use super::partition::{Partition, ReplicaAssignment};
 
 /// Size of a segment of a coordinator's log: snapshots replace what is older.
@@ -45,21 +45,24 @@ impl ClusterImage {
         self.partition_count() - coordinators
     }
 
-    /// Coordinators that were created with fewer brokers and can now be fully replicated. A
-    /// coordinator goes to three replicas or stays as it is: with two, losing either broker loses
-    /// the majority.
-    pub(super) fn small_coordinators(
+    /// The coordinators, and the schema registry, that were created with fewer brokers and can now
+    /// be fully replicated. Each goes to three replicas or stays as it is: with two, losing either
+    /// broker loses the majority. A registry with two is left alone, because an administrator sets
+    /// that to go from three brokers to two.
+    pub(super) fn due_to_grow(
         &self,
     ) -> impl Iterator<Item = (&Arc<Topic>, PartitionIndex, &Partition)> {
         let active = |broker: &&Arc<Broker>| broker.state == BrokerState::Active;
         let has_room = self.brokers().filter(active).count() >= REPLICATION_FACTOR;
-        let topic = self.coordinators().filter(|_| has_room);
-        let is_small = |(_, _, partition): &(_, _, &Partition)| {
+        let topics = [self.coordinators(), self.topic(SCHEMAS_TOPIC_ID)];
+        let topics = topics.into_iter().flatten().filter(move |_| has_room);
+        let is_small = |(topic, _, partition): &(&Arc<Topic>, _, &Partition)| {
+            let replicas = partition.replicas.len();
             !partition.is_changing()
                 && partition.lost.is_empty()
-                && partition.replicas.len() < REPLICATION_FACTOR
+                && (replicas == 1 || topic.is_internal() && replicas < REPLICATION_FACTOR)
         };
-        let numbered = topic.into_iter().flat_map(|topic| {
+        let numbered = topics.flat_map(|topic| {
             let numbered = topic.numbered();
             numbered.map(move |(index, partition)| (topic, index, partition))
         });

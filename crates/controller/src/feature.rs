@@ -11,10 +11,12 @@
 use std::fmt;
 
 pub use highwater_proto::FIRST_FEATURE_LEVEL;
-use highwater_topic::config_keys::{OWNER, Overrides, resolve, suits_first_feature_level};
+use highwater_topic::config_keys::{
+    OWNER, Overrides, VALIDATION, resolve, suits_first_feature_level,
+};
 
 /// The highest level that this program understands.
-pub const LATEST_FEATURE_LEVEL: u32 = 5;
+pub const LATEST_FEATURE_LEVEL: u32 = 6;
 
 /// Something that older brokers would misread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +44,8 @@ pub enum Feature {
     ClusterConfig,
     /// Brokers that are in maintenance.
     Maintenance,
+    /// The topic of the schema registry, and topics that validate records against schemas.
+    Schemas,
 }
 
 impl Feature {
@@ -49,6 +53,9 @@ impl Feature {
     /// take every topic that begins with `__` for the group coordinators.
     #[must_use]
     pub fn needed_by_topic(name: &str, configs: &Overrides) -> Option<Self> {
+        if VALIDATION.iter().any(|key| configs.contains_key(key.name)) {
+            return Some(Self::Schemas);
+        }
         if configs.contains_key(OWNER.name) {
             return Some(Self::Streams);
         }
@@ -71,6 +78,7 @@ impl Feature {
             Self::Transactions | Self::Compaction | Self::Streams | Self::Security => 3,
             Self::ExcessInSync | Self::MixedGroups | Self::OffsetGaps => 4,
             Self::ClusterConfig | Self::Maintenance => 5,
+            Self::Schemas => 6,
         }
     }
 }
@@ -89,6 +97,7 @@ impl fmt::Display for Feature {
             Self::OffsetGaps => "a copy that keeps its offsets",
             Self::ClusterConfig => "a setting for the whole cluster",
             Self::Maintenance => "maintenance",
+            Self::Schemas => "the schema registry",
         })
     }
 }

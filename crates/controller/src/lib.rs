@@ -55,7 +55,7 @@ pub use machine::{
     AWAY_AFTER, ControllerMachine, Limits, MOVES_UNDER_WAY, PRODUCER_ID_BLOCK,
     default_replication_factor,
 };
-pub use name::OFFSETS_TOPIC;
+pub use name::{OFFSETS_TOPIC, SCHEMAS_TOPIC, SCHEMAS_TOPIC_ID};
 pub use partition::{Partition, Reassignment, Recovery, RemovedReplica, ReplicaAssignment};
 pub use racks::Racks;
 pub use registrations::Registrations;

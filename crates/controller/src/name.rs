@@ -1,6 +1,7 @@
 //! Which names new topics may have.
 
-use highwater_proto::topic_name_problem;
+use highwater_proto::{TopicId, topic_name_problem};
+use uuid::Uuid;
 
 use super::error::Error;
 
@@ -8,6 +9,10 @@ use super::error::Error;
 pub(super) const COORDINATOR_TOPIC: &str = "__consumer_groups";
 /// The name under which Kafka's clients read the commits of all groups.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// The log of the schema registry, unless a user had taken the name before its first use.
+pub const SCHEMAS_TOPIC: &str = "__highwater_schemas";
+/// The id that tells the two apart. No other topic can get it: theirs are of version 4.
+pub const SCHEMAS_TOPIC_ID: TopicId = TopicId(Uuid::from_bytes(*b"hw.schema.topic1"));
 /// The broker's own topic, and Kafka's internal ones. Tools create others that begin with `__`.
 const RESERVED: [&str; 5] = [
     COORDINATOR_TOPIC,

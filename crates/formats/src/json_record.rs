@@ -20,8 +20,15 @@ use crate::json_text::{Field, JsonText};
 use crate::record::{InputRecord, Record};
 use crate::time_spec;
 
-/// The fields that say where a record stood, ours and those of `kcat -J`.
-const IGNORED: [&str; 4] = ["topic", "offset", "tstype", "broker"];
+/// The fields that say where a record stood and how it was decoded, ours and those of `kcat -J`.
+const IGNORED: [&str; 6] = [
+    "topic",
+    "offset",
+    "key_schema",
+    "value_schema",
+    "tstype",
+    "broker",
+];
 
 /// Appends the record as one line to `out`.
 pub fn write(record: &Record<'_>, out: &mut Vec<u8>) {

@@ -12,6 +12,7 @@ mod json_text;
 pub mod lines;
 pub mod printer;
 mod record;
+pub mod schemas;
 mod separator;
 pub mod time_spec;
 

@@ -21,6 +21,7 @@ mod produce;
 mod produce_stream;
 mod recovery;
 mod routes;
+mod schemas;
 mod scrub;
 mod server;
 mod slow_log;

@@ -18,6 +18,7 @@ use v1::offsets_service_server::OffsetsService;
 use v1::placement_service_server::PlacementService;
 use v1::produce_service_server::ProduceServiceServer;
 use v1::recovery_service_server::RecoveryService;
+use v1::schema_service_server::SchemaService;
 use v1::scrub_service_server::ScrubService;
 use v1::slow_log_service_server::SlowLogService;
 use v1::transactions_service_server::TransactionsService;
@@ -35,6 +36,7 @@ use crate::offsets::Offsets;
 use crate::placement::Placement;
 use crate::produce::Produce;
 use crate::recovery::Recovery;
+use crate::schemas::Schemas;
 use crate::scrub::Scrub;
 use crate::slow_log::SlowLog;
 use crate::transactions::Transactions;
@@ -128,6 +130,17 @@ pub fn routes(operations: &Operations, stop: &CancellationToken) -> Routes {
             DescribeBrokerConfig: describe_broker_config,
             AlterClusterConfig: alter_cluster_config,
             ReadRecentLog: read_recent_log,
+        }
+        SchemaService for Schemas(operations.schemas.clone()) => {
+            RegisterSchema: register_schema,
+            FindSchema: find_schema,
+            CheckSchema: check_schema,
+            GetSchema: get_schema,
+            GetSchemaVersion: get_schema_version,
+            ListSchemaVersions: list_schema_versions,
+            DeleteSchemaVersions: delete_schema_versions,
+            GetSchemaSettings: get_schema_settings,
+            AlterSchemaSettings: alter_schema_settings,
         }
         ScrubService for Scrub(operations.scrubbing.clone()) => { Scrub: scrub }
         SlowLogService for SlowLog(cluster()) => { ListSlowOperations: list_slow_operations }

@@ -9,34 +9,31 @@
 mod metrics;
 mod pages;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_net::http1::{self, HeaderLimits};
 use highwater_net::{Connection, Listener};
 use http::header::{HeaderValue, WWW_AUTHENTICATE};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 pub use metrics::Sources;
 pub use pages::Pages;
 use pages::{TEXT, page};
 use tokio_stream::StreamExt as _;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::{debug, warn};
+use tracing::warn;
 
 /// The available paths.
 const PATHS: &str =
     "/livez, /readyz, /may-stop, /metrics, /metrics/topics, /metrics/groups and /metrics/users";
-/// A client that has not sent its request line and headers by then is cut off.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Bytes of request line and headers.
-const MAX_HEADER_BYTES: usize = 16 << 10;
+const HEADER_LIMITS: HeaderLimits = HeaderLimits {
+    bytes: 16 << 10,
+    time: Duration::from_secs(10),
+};
 
 /// Serves until `stop`, then finishes the requests in flight.
 pub async fn serve(mut listener: Listener, pages: Arc<Pages>, stop: CancellationToken) {
@@ -49,7 +46,7 @@ pub async fn serve(mut listener: Listener, pages: Arc<Pages>, stop: Cancellation
         match accepted {
             Some(Ok(connection)) => {
                 let (pages, stop) = (Arc::clone(&pages), stop.clone());
-                connections.spawn(serve_connection(TokioIo::new(connection), pages, stop));
+                connections.spawn(serve_connection(connection, pages, stop));
             }
             // The listener backs off by itself if accepting fails.
             Some(Err(_)) => {}
@@ -60,31 +57,15 @@ pub async fn serve(mut listener: Listener, pages: Arc<Pages>, stop: Cancellation
     connections.wait().await;
 }
 
-async fn serve_connection(io: TokioIo<Connection>, pages: Arc<Pages>, stop: CancellationToken) {
-    let service = service_fn(move |request: Request<Incoming>| {
+async fn serve_connection(connection: Connection, pages: Arc<Pages>, stop: CancellationToken) {
+    let respond = |request: Request<Incoming>| {
         let pages = Arc::clone(&pages);
         async move {
             let is_trusted = pages.trusts(request.headers());
-            let response = answer(request.method(), request.uri().path(), is_trusted, &pages).await;
-            Ok::<_, Infallible>(response)
-        }
-    });
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEADER_TIMEOUT)
-        .max_buf_size(MAX_HEADER_BYTES)
-        .serve_connection(io, service);
-    let mut connection = std::pin::pin!(connection);
-    let result = tokio::select! {
-        result = &mut connection => result,
-        () = stop.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
+            Ok(answer(request.method(), request.uri().path(), is_trusted, &pages).await)
         }
     };
-    if let Err(error) = result {
-        debug!(%error, "an HTTP connection ended early");
-    }
+    http1::serve(connection, HEADER_LIMITS, &stop, respond).await;
 }
 
 async fn answer(

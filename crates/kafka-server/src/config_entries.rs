@@ -38,8 +38,9 @@ pub(super) fn of_topic(overrides: &Overrides) -> Vec<Entry> {
             ..entry(in_force, key.value_type())
         }
     };
-    let is_listed =
-        |key: &&Key| key.name != config_keys::OWNER.name || overrides.contains_key(key.name);
+    let is_listed = |key: &&Key| {
+        config_keys::own().all(|own| own.name != key.name) || overrides.contains_key(key.name)
+    };
     sorted(config_keys::all().filter(is_listed).map(of_key))
 }
 

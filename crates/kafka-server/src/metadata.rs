@@ -10,7 +10,7 @@ use highwater_kafka::messages::{
 };
 use highwater_net::access::{Permission, Resource};
 use highwater_operations::{
-    BrokerMetadata, Cluster, NewTopic, OFFSETS_TOPIC, PartitionMetadata, TopicMetadata, Topics,
+    BrokerMetadata, Cluster, NewTopic, PartitionMetadata, TopicMetadata, Topics,
 };
 use highwater_proto::{ApiError, BrokerId, Reason};
 use tokio::time::{Instant, timeout_at};
@@ -57,7 +57,7 @@ pub(super) async fn describe(
             request.include_topic_authorized_operations,
             Resource::Topic(&topic.name),
         ),
-        is_internal: topic.name == OFFSETS_TOPIC,
+        is_internal: topic.is_internal(),
         name: Some(topic.name),
         ..Default::default()
     };

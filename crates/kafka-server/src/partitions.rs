@@ -11,7 +11,7 @@ use highwater_kafka::messages::{
     MetadataResponsePartition, ProducerState,
 };
 use highwater_net::access::Resource;
-use highwater_operations::{Cluster, OFFSETS_TOPIC, Topics};
+use highwater_operations::{Cluster, Topics};
 use uuid::Uuid;
 
 use super::call::Call;
@@ -56,7 +56,7 @@ pub(super) async fn describe(
             }
         };
         described.topic_id = topic.id.0;
-        described.is_internal = name == OFFSETS_TOPIC;
+        described.is_internal = topic.is_internal();
         described.topic_authorized_operations =
             call.authorized_operations(true, Resource::Topic(&name));
         for (index, partition) in (0..).zip(&topic.partitions) {

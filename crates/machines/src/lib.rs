@@ -78,6 +78,13 @@ pub enum Error {
     Batch(batch::Error),
     /// The batch could not join its transaction and never reached its partition.
     Enlistment(Box<highwater_proto::ApiError>),
+    /// The batch did not pass the validation of schemas and never reached its partition.
+    Schema {
+        /// Why.
+        error: Box<highwater_proto::ApiError>,
+        /// The records at fault, counted from 0: all of them, or none.
+        records: Box<[u64]>,
+    },
     /// Of the Raft layer, or because the command was for another kind of group.
     Refused(Refusal),
 }

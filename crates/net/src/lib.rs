@@ -9,6 +9,7 @@ pub mod audit;
 pub mod budget;
 pub mod clients;
 pub mod health;
+pub mod http1;
 pub mod login;
 pub mod metrics;
 mod net;

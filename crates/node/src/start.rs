@@ -9,8 +9,8 @@ use highwater_cluster::api_error::REMOVED_BROKER;
 use highwater_cluster::peer::{self, LocalBroker, Peers, PeersSpec, RUNNING_AT, Throttle};
 use highwater_cluster::trusted_clock::TrustedClock;
 use highwater_cluster::{
-    ControllerClient, Coordination, DiskSurvey, MemberOwners, Partitions, Ranges, Relay,
-    TransactionSteps, Watermarks,
+    ControllerClient, Coordination, DiskSurvey, MAX_SCHEMA_LOG_MESSAGE_BYTES, MemberOwners,
+    Partitions, Ranges, Relay, SchemaLog, TransactionSteps, Watermarks,
 };
 use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
@@ -26,6 +26,7 @@ use highwater_proto::internal::v1::controller_service_server::ControllerServiceS
 use highwater_proto::internal::v1::disk_service_server::DiskServiceServer;
 use highwater_proto::internal::v1::range_service_server::RangeServiceServer;
 use highwater_proto::internal::v1::relay_service_server::RelayServiceServer;
+use highwater_proto::internal::v1::schema_log_service_server::SchemaLogServiceServer;
 use highwater_proto::internal::v1::transaction_service_server::TransactionServiceServer;
 use highwater_proto::internal::v1::watermark_service_server::WatermarkServiceServer;
 use highwater_storage::{Part, Store};
@@ -149,11 +150,19 @@ impl Running {
         };
         let transactions = TransactionServiceServer::new(self.transaction_steps())
             .max_decoding_message_size(MAX_STEP_BYTES);
+        let log = SchemaLog::new(
+            self.partitions(),
+            self.peers.clone(),
+            self.controller.clone(),
+        );
+        let schemas = SchemaLogServiceServer::new(log)
+            .max_decoding_message_size(MAX_SCHEMA_LOG_MESSAGE_BYTES);
         let services = self
             .peers
             .services(Arc::new(self.shards.clone()))
             .add_service(ControllerServiceServer::new(answering))
             .add_service(transactions)
+            .add_service(schemas)
             .add_service(DiskServiceServer::new(self.disk_survey()))
             .add_service(RelayServiceServer::new(self.relay.clone()))
             .add_service(RangeServiceServer::new(Ranges {
@@ -379,11 +388,15 @@ impl Running {
         }
     }
 
-    fn transaction_steps(&self) -> TransactionSteps {
+    fn partitions(&self) -> Partitions {
         let (cluster, hosted) = (Arc::clone(&self.cluster), Arc::clone(&self.hosted));
+        Partitions::new(self.peers.me().broker, cluster, hosted, &self.peers)
+    }
+
+    fn transaction_steps(&self) -> TransactionSteps {
         TransactionSteps {
             owners: Arc::clone(&self.member_owners),
-            partitions: Partitions::new(self.peers.me().broker, cluster, hosted, &self.peers),
+            partitions: self.partitions(),
             peers: self.peers.clone(),
             controller: self.controller.clone(),
         }

@@ -130,5 +130,6 @@ fn check_owner(to: &Writable, batch: &CheckedBatch, ownership: Ownership) -> Res
         Some(Owner::Member { group, .. }) => Some(&**group),
         _ => None,
     };
-    ownership.check(&to.partition.topic.name, &to.config, group)
+    let topic = &to.partition.topic;
+    ownership.check((&topic.name, topic.id), &to.config, group)
 }

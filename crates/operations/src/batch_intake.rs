@@ -7,6 +7,7 @@ use highwater_proto::batch::{self, BatchHeader, Compression, Compressor, Records
 use highwater_proto::{ApiError, Reason};
 use highwater_topic::{MAX_BATCH_BYTES, Recompression};
 
+use super::schemas::Validator;
 use super::transactions::Enlistment;
 
 /// The size limit for a compressed batch, and for its records, to be checked inline. That takes ten
@@ -48,17 +49,20 @@ impl CheckedBatch {
         }
     }
 
-    /// Reads all records as a consumer would.
+    /// Reads all records as a consumer would, and shows them to the validator in the same pass.
     pub(super) fn read(
         &mut self,
         limits: &batch::Limits,
-        max_decompressed_bytes: usize,
+        most: usize,
+        validator: Option<&mut Validator>,
     ) -> Result<(), batch::Error> {
-        if self.is_readable {
-            return Ok(());
-        }
-        let read = batch::check_readable(&self.batch, &self.header, limits, max_decompressed_bytes);
-        if let Some(records) = read? {
+        let (batch, header) = (&self.batch, &self.header);
+        let read = match validator.filter(|_| header.record_count > 0) {
+            Some(it) => batch::visit_records(batch, header, limits, most, |one| it.visit(one)),
+            None if self.is_readable => return Ok(()),
+            None => batch::check_readable(batch, header, limits, most),
+        };
+        if let Some(records) = read?.filter(|_| !self.is_readable) {
             self.compressed_headers = records.header_count;
             let (declared, greatest) = (self.header.max_timestamp_ms, records.max_timestamp_ms);
             if self.normalizes && declared != greatest {
@@ -105,19 +109,22 @@ impl CheckedBatch {
         }
     }
 
+    /// The bytes up to which its records may be decompressed inline; `None` if it is too large.
+    pub(super) fn inline_limit(&self, max_decompressed_bytes: usize) -> Option<usize> {
+        (self.header.compression == Compression::None || self.batch.len() <= AT_ONCE_BYTES)
+            .then_some(max_decompressed_bytes.min(AT_ONCE_DECOMPRESSED_BYTES))
+    }
+
     /// Reads the records unless that takes long.
     fn read_if_small(
         mut self,
         limits: &batch::Limits,
         max_decompressed_bytes: usize,
     ) -> Result<Self, ApiError> {
-        if self.header.compression != Compression::None && self.batch.len() > AT_ONCE_BYTES {
+        let Some(most) = self.inline_limit(max_decompressed_bytes) else {
             return Ok(self);
-        }
-        match self.read(
-            limits,
-            max_decompressed_bytes.min(AT_ONCE_DECOMPRESSED_BYTES),
-        ) {
+        };
+        match self.read(limits, most, None) {
             Ok(()) | Err(batch::Error::DecompressedTooLarge { .. }) => Ok(self),
             Err(error) => Err(ApiError::from(&error)),
         }

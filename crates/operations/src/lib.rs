@@ -33,6 +33,7 @@ mod read_pool;
 mod reader;
 mod records;
 mod recovery;
+mod schemas;
 mod screening;
 mod scrub;
 #[cfg(target_os = "linux")]
@@ -79,6 +80,7 @@ pub use produce::{
 pub use quorum::{Quorum, QuorumMember};
 pub use reader::{Form, Found, Marks, PartitionReader, ReadFrom, Reader, Room};
 pub use recovery::{Fate, InterruptedTransaction, LeaderlessPartition, Recovery, RemainingReplica};
+pub use schemas::{Registration, SchemaDetails, SchemaStore, Schemas, SettingsChange};
 pub use screening::{Lanes, Screening, Sending};
 pub use scrub::Scrubbing;
 pub use topics::{

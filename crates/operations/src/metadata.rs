@@ -3,7 +3,9 @@
 use highwater_cluster::{Leaders, Partitions};
 use highwater_config::default_listener;
 use highwater_consensus::machine::Role;
-use highwater_controller::{BrokerState, ClusterImage, Listener, Partition, Topic};
+use highwater_controller::{
+    BrokerState, ClusterImage, Listener, OFFSETS_TOPIC, Partition, SCHEMAS_TOPIC_ID, Topic,
+};
 use highwater_machines::HostedPartitions;
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_proto::{BrokerId, TopicId};
@@ -47,6 +49,13 @@ pub struct TopicMetadata {
     /// By number.
     pub partitions: Vec<PartitionMetadata>,
     pub max_message_bytes: u64,
+}
+
+impl TopicMetadata {
+    /// Whether the brokers write it themselves.
+    pub fn is_internal(&self) -> bool {
+        self.name == OFFSETS_TOPIC || self.id == SCHEMAS_TOPIC_ID
+    }
 }
 
 /// Where a partition is.

@@ -9,8 +9,8 @@ use highwater_net::login::Authenticator;
 use highwater_net::metrics::Metrics;
 
 use crate::{
-    AccessControl, Appender, Cluster, Groups, Placement, Reader, Recovery, Scrubbing, Topics,
-    Transactions,
+    AccessControl, Appender, Cluster, Groups, Placement, Reader, Recovery, Schemas, Scrubbing,
+    Topics, Transactions,
 };
 
 /// What the handlers of requests work with.
@@ -26,6 +26,7 @@ pub struct Operations {
     pub groups: Groups,
     pub transactions: Transactions,
     pub topics: Topics,
+    pub schemas: Schemas,
     pub cluster: Cluster,
     pub placement: Placement,
     pub recovery: Recovery,

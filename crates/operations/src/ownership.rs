@@ -1,7 +1,8 @@
 //! Topics with the config `owner`. This guards an app's state against mistakes; it is not access
-//! control, since any request may override it.
+//! control, since any request may override it. No request may change the schema registry's topic.
 
-use highwater_proto::{ApiError, Reason};
+use highwater_controller::SCHEMAS_TOPIC_ID;
+use highwater_proto::{ApiError, Reason, TopicId};
 use highwater_topic::TopicConfig;
 
 /// Whether a request respects the owners of topics.
@@ -24,11 +25,18 @@ impl Ownership {
     /// Refuses a change of a topic that belongs to another group than `group`.
     pub(super) fn check(
         self,
-        topic: &str,
+        (topic, id): (&str, TopicId),
         config: &TopicConfig,
         group: Option<&str>,
     ) -> Result<(), ApiError> {
         match config.owner.as_deref() {
+            _ if id == SCHEMAS_TOPIC_ID => {
+                let message = format!(
+                    "topic {topic} holds the schema registry, and only its replicas can be \
+                     changed: for its contents, see `highwater schema`"
+                );
+                Err(ApiError::new(Reason::PolicyViolation, message))
+            }
             Some(owner) if self == Self::Respect && group != Some(owner) => {
                 let message = format!(
                     "topic {topic} belongs to the app {owner}, and changing it can corrupt the \

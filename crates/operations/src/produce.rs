@@ -27,6 +27,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::admission::AdmittedBatch;
+use super::schemas::SchemaStore;
 use super::screening::{Lanes, Screening, Sending};
 use super::{batch_intake, named};
 
@@ -125,6 +126,7 @@ impl From<replica::Error> for AppendError {
     fn from(error: replica::Error) -> Self {
         let records = match &error {
             replica::Error::Partition(partition::Error::MissingKey { all, .. }) => all[..].into(),
+            replica::Error::Schema { records, .. } => records.clone(),
             _ => Box::default(),
         };
         let error = api_error::of_replica(error);
@@ -188,13 +190,14 @@ impl Appender {
         config: Arc<Config>,
         steps: TransactionSteps,
         producer_ids: ProducerIds,
+        schemas: Arc<SchemaStore>,
         metrics: Arc<Metrics>,
         clock: Clock,
         stop: CancellationToken,
     ) -> Self {
         Self {
             batch_limits: batch_intake::limits(&config.requests, &config.produce),
-            screening: Screening::new(&config, steps.clone(), Arc::clone(&metrics)),
+            screening: Screening::new(&config, steps.clone(), schemas, Arc::clone(&metrics)),
             config,
             partitions: steps.partitions,
             peers: steps.peers,

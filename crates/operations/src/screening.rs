@@ -10,11 +10,17 @@
 //! transaction in a partition wait in the same way, until the transaction's coordinator has
 //! enlisted the partition.
 //!
+//! A topic may have its records validated against schemas. Their ids are checked inline, if the
+//! batch is readable and this broker knows them. All else goes the same way as large batches. A
+//! check of the data that turns out long begins again on other threads, so that no short one waits
+//! for it.
+//!
 //! Screening 1 MB of JSON-like records takes about 0.5 to 1 ms of CPU with lz4, and 1.5 to 2 ms
 //! with zstd.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_cluster::TransactionSteps;
@@ -28,17 +34,25 @@ use highwater_partition as partition;
 use highwater_proto::batch::{self, Records};
 use highwater_proto::{ApiError, ProducerEpoch, ProducerId};
 use highwater_storage::mutex::lock;
-use highwater_topic::TopicConfig;
+use highwater_topic::{TopicConfig, Validation};
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
 use super::batch_intake::{self, CheckedBatch};
+use super::schemas::{Refusal, SchemaStore, Validator};
 use super::timestamps;
 
 /// Pairs of partition and producer whose enlistment one stream remembers.
 const MAX_ENLISTED: usize = 16_384;
 /// Maximum invalid records listed in the error for a batch.
-const MAX_LISTED_RECORDS: usize = 64;
+pub(crate) const MAX_LISTED_RECORDS: usize = 64;
+
+/// Decompressed bytes and time of a short validation, and the time of a long one.
+const SHORT_BYTES: usize = 256 << 10;
+const SHORT_TIME: Duration = Duration::from_millis(50);
+const LONG_TIME: Duration = Duration::from_secs(20);
+/// Long validations at once.
+const LONG_THREADS: usize = 2;
 
 /// A batch on its way to its partition.
 #[derive(Debug)]
@@ -57,6 +71,8 @@ pub struct Screening {
     pub(super) steps: TransactionSteps,
     /// Permits for the threads that decompress.
     pub threads: Arc<Semaphore>,
+    long_threads: Arc<Semaphore>,
+    schemas: Arc<SchemaStore>,
     limits: batch::Limits,
     max_decompressed_bytes: usize,
     metrics: Arc<Metrics>,
@@ -78,13 +94,20 @@ struct Held {
 }
 
 impl Screening {
-    pub fn new(config: &Config, steps: TransactionSteps, metrics: Arc<Metrics>) -> Arc<Self> {
+    pub fn new(
+        config: &Config,
+        steps: TransactionSteps,
+        schemas: Arc<SchemaStore>,
+        metrics: Arc<Metrics>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             threads: Arc::new(Semaphore::new(config.produce.check_threads)),
+            long_threads: Arc::new(Semaphore::new(LONG_THREADS)),
             limits: batch_intake::limits(&config.requests, &config.produce),
             max_decompressed_bytes: batch_intake::max_decompressed_bytes(config),
             metrics,
             steps,
+            schemas,
             lanes: TaskTracker::new(),
         })
     }
@@ -97,11 +120,12 @@ impl Screening {
         {
             return sending.reply.answer(Err(error));
         }
+        let is_ready = sending.is_ready() && self.passes_at_once(&mut sending);
         let group = sending.partition.group;
         let mut held = lanes.held();
         if let Some(waiting) = held.waiting.get_mut(&group) {
             waiting.push_back(sending);
-        } else if sending.is_ready() && !held.must_enlist(&sending) {
+        } else if is_ready && !held.must_enlist(&sending) {
             drop(held);
             self.deliver(lanes, sending);
         } else {
@@ -117,24 +141,12 @@ impl Screening {
     /// Checks a batch that may have gaps, with all its records.
     pub(super) async fn check_with_gaps(&self, batch: Bytes) -> Result<CheckedBatch, ApiError> {
         let (limits, most) = (self.limits.clone(), self.max_decompressed_bytes);
-        let checking = self.on_thread(move || batch_intake::check_with_gaps(batch, &limits, most));
+        let checking = on_thread(&self.threads, move || {
+            batch_intake::check_with_gaps(batch, &limits, most)
+        });
         checking
             .await
             .unwrap_or_else(|| Err(highwater_cluster::unexpected()))
-    }
-
-    /// Does work that decompresses, on one of the threads for it. `None` after a panic.
-    async fn on_thread<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Option<T> {
-        // The semaphore is never closed.
-        let permit = Arc::clone(&self.threads).acquire_owned().await;
-        let working = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            work()
-        });
-        working.await.ok()
     }
 
     /// The records whose timestamps the topic refuses; none if they are too many to list.
@@ -145,7 +157,7 @@ impl Screening {
         now_ms: i64,
     ) -> Box<[u64]> {
         let most = self.max_decompressed_bytes;
-        let listing = self.on_thread(move || {
+        let listing = on_thread(&self.threads, move || {
             let all = timestamps::out_of_bounds(&topic, batch, now_ms, most);
             all.take(MAX_LISTED_RECORDS + 1).collect::<Vec<_>>()
         });
@@ -164,25 +176,78 @@ impl Screening {
                     .answer(Err(replica::Error::Enlistment(Box::new(error))));
                 continue;
             }
-            if sending.is_ready() {
+            if sending.is_ready() && self.passes_at_once(&mut sending) {
                 self.deliver(lanes, sending);
                 continue;
             }
-            let (limits, most) = (self.limits.clone(), self.max_decompressed_bytes);
-            let checking = self.on_thread(move || {
-                let read = sending.checked.read(&limits, most);
-                let wanted = sending.topic.recompression;
-                let read = read.and_then(|()| sending.checked.recompress(wanted, most));
-                let read = read.map_err(replica::Error::Batch);
-                let checked = read.and_then(|()| sending.check_for_topic(most));
-                (sending, checked)
-            });
-            match checking.await {
+            match self.screen(sending).await {
                 Some((sending, Ok(()))) => self.deliver(lanes, sending),
                 Some((sending, Err(error))) => sending.reply.answer(Err(error)),
                 // Only a panic, which has been logged: the reply was dropped, and so answered.
                 None => {}
             }
+        }
+    }
+
+    /// Whether a readable batch needs no validation, or passes one that takes no time.
+    fn passes_at_once(&self, sending: &mut Sending) -> bool {
+        match sending.topic.validation() {
+            Validation::None => true,
+            Validation::Id if self.schemas.is_recent() => {
+                let most = sending.checked.inline_limit(self.max_decompressed_bytes);
+                let validator = sending.validator(&self.schemas, SHORT_TIME);
+                let read = most.map(|most| sending.read(validator, &self.limits, most));
+                matches!(read, Some(Ok(Ok(()))))
+            }
+            _ => false,
+        }
+    }
+
+    /// Checks a batch on a thread. If it names a schema that is not known here, asks for news of
+    /// the registry, and checks it again.
+    async fn screen(&self, mut sending: Sending) -> Option<(Sending, Result<(), replica::Error>)> {
+        let (validation, mut refreshed) = (sending.topic.validation(), None);
+        if validation != Validation::None && !self.schemas.is_recent() {
+            refreshed = Some(self.schemas.refresh().await);
+        }
+        let is_full = validation == Validation::Full;
+        let mut is_short = is_full && sending.checked.batch.len() <= SHORT_BYTES;
+        loop {
+            let (schemas, limits) = (Arc::clone(&self.schemas), self.limits.clone());
+            let most = self.max_decompressed_bytes;
+            let (threads, most, time) = match (is_short, is_full) {
+                (true, _) => (&self.threads, most.min(SHORT_BYTES), SHORT_TIME),
+                (_, true) => (&self.long_threads, most, LONG_TIME),
+                _ => (&self.threads, most, LONG_TIME),
+            };
+            let checking = on_thread(threads, move || {
+                let checked = sending.check(sending.validator(&schemas, time), &limits, most);
+                (sending, checked)
+            });
+            let checked;
+            (sending, checked) = checking.await?;
+            let (error, records) = match (checked, &refreshed) {
+                (Err(replica::Error::Batch(batch::Error::DecompressedTooLarge { .. })), _)
+                | (
+                    Ok(Err(Refusal {
+                        is_for_time: true, ..
+                    })),
+                    _,
+                ) if is_short => {
+                    is_short = false;
+                    continue;
+                }
+                (Ok(Err(refusal)), None) if refusal.is_for_unknown_schema => {
+                    refreshed = Some(self.schemas.refresh().await);
+                    continue;
+                }
+                (Ok(Err(refusal)), Some(Err(unavailable))) if refusal.is_for_unknown_schema => {
+                    (Box::new(unavailable.clone()), Box::default())
+                }
+                (Ok(Err(refusal)), _) => (refusal.error, refusal.records.into()),
+                (checked, _) => return Some((sending, checked.map(drop))),
+            };
+            return Some((sending, Err(replica::Error::Schema { error, records })));
         }
     }
 
@@ -249,6 +314,20 @@ impl Screening {
     }
 }
 
+/// Does work that decompresses, when one of `threads` is free. `None` after a panic.
+async fn on_thread<T: Send + 'static>(
+    threads: &Arc<Semaphore>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    // The semaphore is never closed.
+    let permit = Arc::clone(threads).acquire_owned().await;
+    let working = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        work()
+    });
+    working.await.ok()
+}
+
 impl Held {
     /// An open transaction alone proves nothing: it may be the orphan of a parallel commit.
     fn must_enlist(
@@ -275,6 +354,37 @@ impl Sending {
     /// Whether its records are known to be readable, and it has the codec of its topic.
     fn is_ready(&self) -> bool {
         self.checked.is_readable && self.checked.new_codec(self.topic.recompression).is_none()
+    }
+
+    fn validator(&self, schemas: &Arc<SchemaStore>, time: Duration) -> Option<Validator> {
+        schemas.validator(&self.partition.topic.name, &self.topic, time)
+    }
+
+    /// Reads the records, and validates them if there is a validator.
+    fn read(
+        &mut self,
+        mut validator: Option<Validator>,
+        limits: &batch::Limits,
+        max_decompressed_bytes: usize,
+    ) -> Result<Result<(), Refusal>, batch::Error> {
+        (self.checked).read(limits, max_decompressed_bytes, validator.as_mut())?;
+        Ok(validator.map_or(Ok(()), Validator::finish))
+    }
+
+    /// All checks, and the change of codec. Blocks.
+    fn check(
+        &mut self,
+        validator: Option<Validator>,
+        limits: &batch::Limits,
+        most: usize,
+    ) -> Result<Result<(), Refusal>, replica::Error> {
+        let validated = self.read(validator, limits, most);
+        if let Err(refusal) = validated.map_err(replica::Error::Batch)? {
+            return Ok(Err(refusal));
+        }
+        let recompressed = self.checked.recompress(self.topic.recompression, most);
+        recompressed.map_err(replica::Error::Batch)?;
+        self.check_for_topic(most).map(Ok)
     }
 
     /// Checks the records against the configs of their topic, and finds the timestamp that the

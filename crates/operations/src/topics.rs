@@ -391,9 +391,9 @@ impl Topics {
 
     fn check_owner(&self, name: &str, ownership: Ownership) -> Result<(), ApiError> {
         let image = self.partitions.cluster.image();
-        image
-            .topic_named(name)
-            .map_or(Ok(()), |topic| ownership.check(name, &topic.config, None))
+        image.topic_named(name).map_or(Ok(()), |it| {
+            ownership.check((name, it.id), &it.config, None)
+        })
     }
 
     fn check_configs(&self, count: usize) -> Result<(), ApiError> {

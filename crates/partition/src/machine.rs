@@ -122,6 +122,12 @@ impl PartitionMachine {
             } => self
                 .decide_produce(config, batch, &header, first_sequence, transaction, now)
                 .and_then(|decision| self.with_room(decision, header.producer.as_ref(), limits)),
+            Command::ProduceAt { offset, .. } if offset != self.log_end() => {
+                Ok(answer_now(Response::LogEndsElsewhere))
+            }
+            Command::ProduceAt { batch, header, .. } => {
+                self.decide_produce(config, batch, &header, FirstSequence::Zero, None, now)
+            }
             Command::EndTransaction(marker) => Ok(self.decide_end(marker)),
             Command::Probe {
                 abort,

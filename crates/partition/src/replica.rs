@@ -62,7 +62,7 @@ impl Machine for PartitionReplica {
 
     fn batch_bytes(command: &Command) -> Option<usize> {
         match command {
-            Command::Produce { batch, .. } => Some(batch.len()),
+            Command::Produce { batch, .. } | Command::ProduceAt { batch, .. } => Some(batch.len()),
             _ => None,
         }
     }

@@ -56,12 +56,33 @@ pub struct TopicConfig {
     pub flush_ms: u64,
     /// The consumer group that alone may write to the topic.
     pub owner: Option<String>,
+    /// What the keys of produced records are checked for.
+    pub key_validation: Validation,
+    /// The same for their values.
+    pub value_validation: Validation,
+}
+
+/// What the broker checks of a key or a value that is not null. Each includes those before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Validation {
+    /// Nothing.
+    #[default]
+    None,
+    /// It names a schema of the topic's subject.
+    Id,
+    /// It fits that schema.
+    Full,
 }
 
 impl TopicConfig {
     /// Whether batches are acknowledged from memory. Syncing them all keeps any bound on flushes.
     pub fn caches_writes(&self) -> bool {
         self.write_caching && self.flush_messages == NEVER && self.flush_ms == NEVER
+    }
+
+    /// The stricter of the validations of keys and values.
+    pub fn validation(&self) -> Validation {
+        self.key_validation.max(self.value_validation)
     }
 
     /// `retention_ms`, if the cleanup policy lets retention delete.
@@ -106,6 +127,8 @@ impl Default for TopicConfig {
             flush_messages: NEVER,
             flush_ms: NEVER,
             owner: None,
+            key_validation: Validation::None,
+            value_validation: Validation::None,
         }
     }
 }

@@ -6,7 +6,7 @@ mod value;
 use std::collections::BTreeMap;
 
 use self::table::{COMPACTION, FIRST_LEVEL_MESSAGE_BYTES, KAFKA_ONLY, UNSUPPORTED};
-pub use self::table::{KEYS, OWNER};
+pub use self::table::{KEYS, OWNER, VALIDATION};
 use self::value::{Kind, Value};
 pub use self::value::{ValueType, list_items};
 use crate::{CleanupPolicy, TopicConfig};
@@ -81,10 +81,12 @@ fn suggest(suggestion: Option<&'static str>) -> String {
 
 /// Every config that a topic may set.
 pub fn all() -> impl Iterator<Item = &'static Key> {
-    KEYS.iter()
-        .chain(COMPACTION)
-        .chain(KAFKA_ONLY)
-        .chain([&OWNER])
+    KEYS.iter().chain(COMPACTION).chain(KAFKA_ONLY).chain(own())
+}
+
+/// The configs that Kafka does not have, and that are listed only if they are set.
+pub fn own() -> impl Iterator<Item = &'static Key> {
+    [&OWNER].into_iter().chain(&VALIDATION)
 }
 
 /// The config of this name.
@@ -179,10 +181,8 @@ pub fn describe(overrides: &Overrides) -> Vec<Setting> {
     let compaction = COMPACTION
         .iter()
         .filter(|key| config.cleanup.compact || is_set(key));
-    let keys = KEYS
-        .iter()
-        .chain(compaction)
-        .chain(KAFKA_ONLY.iter().chain([&OWNER]).filter(is_set));
+    let others = KAFKA_ONLY.iter().chain(own());
+    let keys = KEYS.iter().chain(compaction).chain(others.filter(is_set));
     let mut settings: Vec<_> = keys.map(setting).collect();
     settings.sort_by_key(|setting| setting.name);
     settings
@@ -311,10 +311,14 @@ mod tests {
                 ("compression.zstd.level", "-5"),
                 ("flush.messages", "10"),
                 ("flush.ms", "11"),
+                ("schema.validation.key", "id"),
+                ("schema.validation.value", "full"),
             ]
             .map(|(name, value)| (name.to_owned(), value.to_owned())),
         );
         let expected = TopicConfig {
+            key_validation: crate::Validation::Id,
+            value_validation: crate::Validation::Full,
             cleanup: CleanupPolicy::default(),
             compaction: crate::Compaction {
                 min_dirty_ratio: 0.25,

@@ -7,4 +7,5 @@ pub mod config_keys;
 
 pub use config::{
     CleanupPolicy, Compaction, MAX_BATCH_BYTES, Recompression, TimestampType, TopicConfig,
+    Validation,
 };

@@ -40,6 +40,14 @@ impl Document {
         }
     }
 
+    /// A text as it is.
+    pub(crate) fn of_text(text: String) -> Self {
+        Self {
+            json: text.into_bytes(),
+            ..Self::default()
+        }
+    }
+
     /// `hold` makes the body of its bytes.
     pub(crate) fn into_answer(self, hold: impl FnOnce(Vec<u8>) -> Bytes) -> Answer {
         let mut answer = whole(JSON, hold(self.json));

@@ -10,7 +10,6 @@ use highwater_client::Reason;
 use highwater_commands::embedded::Parser;
 use highwater_config::WebListenerConfig;
 use highwater_net::ConnectionInfo;
-use highwater_net::login::session_expired;
 use http::StatusCode;
 use http::request::Parts;
 use hyper::body::Incoming;
@@ -22,9 +21,9 @@ use crate::clients::{Clients, User};
 use crate::error::Error;
 use crate::memory::{Memory, Paid};
 use crate::parameters::Parameters;
-use crate::routes::{Action, Route};
+use crate::routes::{Action, Route, Work};
 use crate::sessions::{Sessions, Visitor};
-use crate::{Sources, body, readers, records};
+use crate::{Sources, body, readers, records, registry};
 
 /// Bytes of a body that holds parameters.
 const MAX_PARAMETERS_BYTES: usize = 64 << 10;
@@ -94,46 +93,81 @@ impl Api {
         path: &str,
         body: Incoming,
     ) -> Result<Answer, Error> {
-        let route = Route::find(request.method.as_str(), path)?;
-        if matches!(route.action, Action::DescribeLogins) {
-            return Ok(Sessions::describe(&self.sources).into_answer(Bytes::from));
-        }
-        let sources = &self.sources;
-        let visitor = self.sessions.admit(sources, connection, request).await;
-        let visitor = visitor.map_err(Error::without_effect)?;
-        match route.action {
-            Action::OpenSession => {
-                let opened = self.sessions.open(sources, &visitor)?;
-                return Ok(opened.into_answer(Bytes::from));
-            }
+        let (route, sources) = (Route::find(request.method.as_str(), path)?, &self.sources);
+        let admit = || self.sessions.admit(sources, connection, request);
+        let document = match &route.action {
+            Action::DescribeLogins => Sessions::describe(sources),
+            Action::OpenSession => self.sessions.open(sources, &admit().await?)?,
             Action::CloseSession => {
-                self.sessions.close(&visitor);
+                self.sessions.close(&admit().await?);
                 return Ok(answer::empty(StatusCode::NO_CONTENT));
             }
-            _ if self.config().read_only && !route.is_query() => {
-                let message = "this port changes nothing (server.web.read_only): use highwater";
-                let refusal = Error::new(Reason::PolicyViolation, message);
-                return Err(refusal.with_status(StatusCode::FORBIDDEN));
+            Action::Work(work) => {
+                let visitor = admit().await?;
+                let serving = Box::pin(self.serve(&visitor, (route, work), request, path, body));
+                return self.during_login(&visitor, route.is_query(), serving).await;
             }
-            _ => {}
+        };
+        Ok(document.into_answer(Bytes::from))
+    }
+
+    /// The same for a path of the schema registry.
+    pub(crate) async fn answer_registry(
+        &self,
+        connection: &ConnectionInfo,
+        request: &Parts,
+        body: Incoming,
+    ) -> Result<Answer, Error> {
+        let visitor = self
+            .sessions
+            .admit(&self.sources, connection, request)
+            .await?;
+        let request = registry::Request::of(request)?;
+        let serving = Box::pin(async {
+            let mut paid = Paid::default();
+            let body = body::read(self, body, registry::MAX_BODY_BYTES, &mut paid).await?;
+            let acting = async {
+                let user = self.clients.of(&visitor.client).await?;
+                let acting = registry::act(self, user.client.schemas(), &request, &body);
+                self.paid_for(self.in_turn(acting).await?, request.is_query())
+            };
+            in_time(acting).await
+        });
+        self.during_login(&visitor, request.is_query(), serving)
+            .await
+    }
+
+    /// Serves a request, if the port takes its kind, until its login ends.
+    async fn during_login(
+        &self,
+        visitor: &Visitor,
+        is_query: bool,
+        serving: impl Future<Output = Result<Answer, Error>>,
+    ) -> Result<Answer, Error> {
+        if self.config().read_only && !is_query {
+            let message = "this port changes nothing (server.web.read_only): use highwater";
+            let refusal = Error::new(Reason::PolicyViolation, message);
+            return Err(refusal.with_status(StatusCode::FORBIDDEN));
         }
-        let serving = Box::pin(self.serve(&visitor, route, request, path, body));
-        let answer = visitor.ended().run_until_cancelled(serving).await;
-        match answer.unwrap_or_else(|| Err(Error::from(session_expired()).perhaps_done(true))) {
-            Err(error) if route.is_query() => Err(error.without_effect()),
-            answer => answer,
-        }
+        let answer = visitor.during_login(serving).await;
+        answer.map_err(|error| {
+            if is_query {
+                error.without_effect()
+            } else {
+                error
+            }
+        })
     }
 
     async fn serve(
         &self,
         visitor: &Visitor,
-        route: &'static Route,
+        (route, work): (&'static Route, &Work),
         request: &Parts,
         path: &str,
         body: Incoming,
     ) -> Result<Answer, Error> {
-        let (mut paid, has_records) = (Paid::default(), matches!(route.action, Action::Produce));
+        let (mut paid, has_records) = (Paid::default(), matches!(work, Work::Produce));
         let most = match has_records {
             true => self.config().max_body_bytes,
             false => MAX_PARAMETERS_BYTES,
@@ -154,36 +188,33 @@ impl Api {
                 visitor,
                 user: self.clients.of(&visitor.client).await?,
             };
-            self.act(call, body).await
+            self.act(call, work, body).await
         };
-        timeout(DEADLINE, acting).await.map_err(|_| {
-            let message = format!("no answer within {} s", DEADLINE.as_secs());
-            Error::new(Reason::RequestTimedOut, message)
-        })?
+        in_time(acting).await
     }
 
-    async fn act(&self, call: Call<'_>, body: Vec<u8>) -> Result<Answer, Error> {
-        let document: Document = match &call.route.action {
-            Action::Tail => return records::tail(&call).await,
-            Action::Produce => records::produce(&call, body).await?,
-            Action::Read => records::read(&call).await?,
-            Action::Keys => records::keys(&call).await?,
-            Action::Histogram => self.in_turn(records::histogram(&call)).await?,
-            Action::Readers => self.in_turn(readers::list(&call)).await?,
-            // These read topics, with a consumer's memory.
-            Action::Run(command) if command.line.starts_with("app ") => {
+    async fn act(&self, call: Call<'_>, work: &Work, body: Vec<u8>) -> Result<Answer, Error> {
+        let document = match work {
+            Work::Tail => return records::tail(&call).await,
+            Work::Produce => records::produce(&call, body).await?,
+            Work::Read => records::read(&call).await?,
+            Work::Keys => records::keys(&call).await?,
+            Work::Histogram => self.in_turn(records::histogram(&call)).await?,
+            Work::Readers => self.in_turn(readers::list(&call)).await?,
+            Work::Run(command) => self.in_turn(command.run(&call)).await?,
+            Work::Scan(command) => {
                 let _turn = self.scans.acquire().await;
                 command.run(&call).await?
             }
-            Action::Run(command) => self.in_turn(command.run(&call)).await?,
-            Action::DescribeLogins | Action::OpenSession | Action::CloseSession => {
-                return Err(Error::no_such_path());
-            }
         };
+        self.paid_for(document, call.route.is_query())
+    }
+
+    fn paid_for(&self, document: Document, is_query: bool) -> Result<Answer, Error> {
         let mut paid = Paid::default();
         match self.memory.pay(document.json.len(), &mut paid) {
             // A change that was made is told in any case.
-            Err(error) if call.route.is_query() => Err(error),
+            Err(error) if is_query => Err(error),
             _ => Ok(document.into_answer(|json| paid.holding(json))),
         }
     }
@@ -192,6 +223,13 @@ impl Api {
         let _turn = self.commands.acquire().await;
         work.await
     }
+}
+
+async fn in_time(acting: impl Future<Output = Result<Answer, Error>>) -> Result<Answer, Error> {
+    timeout(DEADLINE, acting).await.map_err(|_| {
+        let message = format!("no answer within {} s", DEADLINE.as_secs());
+        Error::new(Reason::RequestTimedOut, message)
+    })?
 }
 
 impl Call<'_> {

@@ -1,5 +1,7 @@
 //! The files that are built into the broker: the console, and the description of the API.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH, LOCATION};
 use http::request::Parts;
@@ -34,6 +36,7 @@ const CONSOLE: &[(&str, &[u8])] = files![
     "pages/reading.js",
     "pages/record.js",
     "pages/records.js",
+    "pages/schemas.js",
     "pages/slow-log.js",
     "pages/topic.js",
     "pages/topics.js",
@@ -45,6 +48,16 @@ const CONSOLE: &[(&str, &[u8])] = files![
     "vendor/preact.js",
 ];
 
+const OPENAPI: &[u8] = include_bytes!("../openapi.json");
+
+/// One entity tag for all of them, since they change together.
+static TAG: LazyLock<String> = LazyLock::new(|| {
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(OPENAPI);
+    CONSOLE.iter().for_each(|(_, bytes)| hasher.update(bytes));
+    format!("\"{:08x}\"", hasher.finalize())
+});
+
 /// The answer if the request is for one of them. They hold no secret, so they need no login.
 pub(crate) fn get(request: &Parts) -> Option<Answer> {
     if !matches!(request.method, Method::GET | Method::HEAD) {
@@ -52,14 +65,14 @@ pub(crate) fn get(request: &Parts) -> Option<Answer> {
     }
     let (name, bytes) = match request.uri.path() {
         "/" | "/ui" => return Some(redirect()),
-        "/api/v1/openapi.json" => ("openapi.json", &include_bytes!("../openapi.json")[..]),
+        "/api/v1/openapi.json" => ("openapi.json", OPENAPI),
         path => {
             let name = path.strip_prefix("/ui/")?;
             let name = if name.is_empty() { "index.html" } else { name };
             *CONSOLE.iter().find(|(known, _)| *known == name)?
         }
     };
-    let tag = HeaderValue::try_from(format!("\"{:08x}\"", crc32fast::hash(bytes))).ok()?;
+    let tag = HeaderValue::try_from(&*TAG).ok()?;
     let mut answer = match request.headers.get(IF_NONE_MATCH) == Some(&tag) {
         true => answer::empty(StatusCode::NOT_MODIFIED),
         false => answer::whole(content_type(name), Bytes::from_static(bytes)),

@@ -1,12 +1,13 @@
 //! A client of the cluster for each login. Its calls are those of that login, at every broker.
 
 use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_access::Login;
-use highwater_client::{Client, Producer, Reason};
+use highwater_client::{Client, Producer, Reason, TopicId};
 use highwater_cluster::Relay;
 use highwater_net::WebClient;
 use http::Uri;
@@ -33,6 +34,8 @@ pub(crate) struct User {
     /// Held by the request that hands records to the producer.
     pub(crate) sending: Mutex<()>,
     producer: RefCell<Option<Producer>>,
+    /// The id and the number of partitions of each topic that the producer has been given.
+    topics: RefCell<HashMap<String, (TopicId, usize)>>,
 }
 
 impl User {
@@ -51,6 +54,17 @@ impl User {
     /// Lets the next request begin with a new producer.
     pub(crate) fn forget_producer(&self) {
         self.producer.take();
+        self.topics.take();
+    }
+
+    /// Takes a new producer if the topic has changed, or a key would go to another partition than
+    /// it does through other brokers.
+    pub(crate) fn note_topic(&self, name: &str, id: TopicId, partitions: usize) {
+        let known = self.topics.borrow().get(name).copied();
+        if known.is_some_and(|known| known != (id, partitions)) {
+            self.forget_producer();
+        }
+        (self.topics.borrow_mut()).insert(name.to_owned(), (id, partitions));
     }
 }
 
@@ -126,6 +140,7 @@ impl Clients {
             address,
             sending: Mutex::default(),
             producer: RefCell::default(),
+            topics: RefCell::default(),
         }))
     }
 }

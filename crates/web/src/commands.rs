@@ -115,7 +115,7 @@ fn select(all: &mut Vec<Value>, field: &str, parameters: &Parameters) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::routes::Action;
+    use crate::routes::{Action, Work};
 
     fn words(method: &str, path: &str, body: &str) -> Vec<String> {
         let route = Route::find(method, path).unwrap();
@@ -123,7 +123,7 @@ mod tests {
         for (name, segment) in route.segments(path) {
             parameters.add_segment(name, segment).unwrap();
         }
-        let Action::Run(command) = &route.action else {
+        let Action::Work(Work::Run(command)) = &route.action else {
             panic!("{route:?} runs no command");
         };
         command.words(route, &parameters).unwrap()

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use tonic::Code;
 
 use crate::answer::{Answer, Document};
+use crate::registry;
 
 /// Why a request has failed.
 #[derive(Debug)]
@@ -21,6 +22,8 @@ pub(crate) struct Error {
     done: Option<Box<Value>>,
     /// The methods that the path has, if the request's is none of them.
     allowed: Option<Box<HeaderValue>>,
+    /// Its `error_code`, if it is the schema registry's.
+    code: Option<u32>,
 }
 
 impl Error {
@@ -35,6 +38,7 @@ impl Error {
             advice: Vec::new(),
             done: None,
             allowed: None,
+            code: None,
         }
     }
 
@@ -65,6 +69,23 @@ impl Error {
 
     pub(crate) fn with_status(self, status: StatusCode) -> Self {
         Self { status, ..self }
+    }
+
+    pub(crate) fn with_code(self, code: u32) -> Self {
+        let code = Some(code);
+        Self { code, ..self }
+    }
+
+    pub(crate) fn status(&self) -> StatusCode {
+        self.status
+    }
+
+    pub(crate) fn code(&self) -> Option<u32> {
+        self.code
+    }
+
+    pub(crate) fn message(&self) -> &str {
+        &self.message
     }
 
     /// The same for a request that may have been carried out in part.
@@ -103,7 +124,12 @@ impl Error {
     }
 
     pub(crate) fn into_answer(self) -> Answer {
-        let mut answer = Document::new(&self.to_json(), Vec::new()).into_answer(Bytes::from);
+        let answer = Document::new(&self.to_json(), Vec::new()).into_answer(Bytes::from);
+        self.answer_with(answer)
+    }
+
+    /// Gives an answer its status and headers.
+    pub(crate) fn answer_with(self, mut answer: Answer) -> Answer {
         *answer.status_mut() = self.status;
         if matches!(self.status.as_u16(), 429 | 503) {
             answer.headers_mut().insert(RETRY_AFTER, 1.into());
@@ -123,7 +149,10 @@ impl From<ApiError> for Error {
 
 impl From<highwater_client::Error> for Error {
     fn from(error: highwater_client::Error) -> Self {
-        Self::new(&error, error.to_string())
+        Self {
+            code: registry::code_of(&error),
+            ..Self::new(&error, error.to_string())
+        }
     }
 }
 

@@ -27,7 +27,10 @@ const PROTECTIONS: [(&str, &str); 5] = [
 
 /// What a page of `server.web.origins` is allowed.
 const PERMISSIONS: [(&str, &str); 4] = [
-    ("access-control-allow-methods", "GET, POST, PATCH, DELETE"),
+    (
+        "access-control-allow-methods",
+        "GET, POST, PUT, PATCH, DELETE",
+    ),
     (
         "access-control-allow-headers",
         "authorization, content-type, last-event-id",

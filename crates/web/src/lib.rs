@@ -1,9 +1,9 @@
-//! The HTTP API and the console.
+//! The HTTP API, the schema registry's REST API, and the console.
 //!
 //! A request passes `guard`, which keeps foreign pages out, and `sessions`, which finds its login.
 //! `clients` gives it a client of the cluster with that login, and `routes` says what to do with
-//! it: run a command of `highwater`, or work on `records`. The console is in `ui/`, and uses only
-//! the API.
+//! it: run a command of `highwater`, or work on `records`. The paths of `registry` go the same way.
+//! The console is in `ui/`, and uses only these two APIs.
 //!
 //! All of it runs on one thread of its own, so that no search takes more than a core from the
 //! broker's other clients.
@@ -20,6 +20,7 @@ mod memory;
 mod parameters;
 mod readers;
 mod records;
+mod registry;
 mod routes;
 mod server;
 mod sessions;

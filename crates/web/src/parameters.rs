@@ -14,12 +14,7 @@ pub(crate) struct Parameters(Map<String, Value>);
 impl Parameters {
     /// Those of a query and a body, which must be among the `known` ones.
     pub(crate) fn read(query: &str, body: &[u8], known: &[&str]) -> Result<Self, Error> {
-        let mut given = Vec::new();
-        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-            let pair = pair.replace('+', " ");
-            let (name, value) = pair.split_once('=').unwrap_or((&pair, "true"));
-            given.push((decode(name)?, Value::from(decode(value)?)));
-        }
+        let mut given = Vec::from_iter(pairs(query)?.into_iter().map(|(a, b)| (a, b.into())));
         let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
         if !body.trim_ascii().is_empty() {
             let wrong = |why| Error::invalid(format!("the body must be a JSON object: {why}"));
@@ -100,7 +95,21 @@ fn scalar(name: &str, value: &Value) -> Result<String, Error> {
     }
 }
 
-fn decode(text: &str) -> Result<String, Error> {
+/// The names and values of a query.
+pub(crate) fn pairs(query: &str) -> Result<Vec<(String, String)>, Error> {
+    let pair = |pair: &str| {
+        let pair = pair.replace('+', " ");
+        let (name, value) = pair.split_once('=').unwrap_or((&pair, "true"));
+        Ok((decode(name)?, decode(value)?))
+    };
+    query
+        .split('&')
+        .filter(|it| !it.is_empty())
+        .map(pair)
+        .collect()
+}
+
+pub(crate) fn decode(text: &str) -> Result<String, Error> {
     let decoded = percent_decode_str(text).decode_utf8();
     let wrong = |_| Error::invalid(format!("`{text:.40}` is not percent-encoded UTF-8"));
     Ok(decoded.map_err(wrong)?.into_owned())

@@ -1,6 +1,7 @@
 //! Producing, reading, searching and following the records of a topic.
 
 mod cursor;
+mod decoding;
 mod filter;
 mod produce;
 mod read;
@@ -8,9 +9,13 @@ mod scan;
 mod statistics;
 mod tail;
 
+use std::io::Write as _;
+
+use highwater_client::schemas::Part;
 use highwater_client::{ConsumedRecord, ConsumerBuilder, Header, TopicId};
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_commands::positions;
+use highwater_formats::schemas::Decoded;
 use highwater_formats::{Record, json_record};
 use jiff::Timestamp;
 pub(crate) use produce::produce;
@@ -78,8 +83,8 @@ fn consumer(client: &highwater_client::Client, bytes: u32) -> ConsumerBuilder {
         .max_decompressed_bytes(MAX_BATCH_BYTES)
 }
 
-/// Appends a record as `consume --format json` prints it, with its line end.
-fn write(record: &ConsumedRecord, out: &mut Vec<u8>) {
+/// Appends a record as `consume --format json` prints it, with its schemas and its line end.
+fn write(record: &ConsumedRecord, decoded: Decoded, out: &mut Vec<u8>) {
     let headers = record.headers.try_to_vec().unwrap_or_else(|why| {
         let (key, value) = ("highwater.unreadable".to_owned(), why.to_string());
         let value = Some(value.into());
@@ -95,4 +100,10 @@ fn write(record: &ConsumedRecord, out: &mut Vec<u8>) {
         timestamp_ms: record.timestamp_ms,
     };
     json_record::write(&record, out);
+    for (part, schema) in Part::ALL.into_iter().zip(decoded) {
+        if let Some(schema) = schema {
+            out.truncate(out.len() - "}\n".len());
+            drop(writeln!(out, r#","{part}_schema":"{schema}"}}"#));
+        }
+    }
 }

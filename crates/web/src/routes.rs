@@ -19,6 +19,12 @@ pub(crate) enum Action {
     DescribeLogins,
     OpenSession,
     CloseSession,
+    Work(Work),
+}
+
+/// What a request does with the cluster.
+#[derive(Debug)]
+pub(crate) enum Work {
     Produce,
     Read,
     Tail,
@@ -26,6 +32,8 @@ pub(crate) enum Action {
     Histogram,
     Readers,
     Run(Command),
+    /// A command that reads topics, with a consumer's memory.
+    Scan(Command),
 }
 
 const PAGES: &[&str] = &["search", "offset", "limit"];
@@ -42,19 +50,24 @@ const fn route(request: &'static str, parameters: &'static [&str], action: Actio
 /// The array that a command prints, searched by `field`.
 const fn list(line: &'static str, field: &'static str) -> Action {
     let shape = Shape::List(field);
-    Action::Run(Command { line, shape })
+    Action::Work(Work::Run(Command { line, shape }))
 }
 
 /// The only element of the array that a command prints.
 const fn one(line: &'static str) -> Action {
     let shape = Shape::One;
-    Action::Run(Command { line, shape })
+    Action::Work(Work::Run(Command { line, shape }))
 }
 
 /// What a command prints.
 const fn run(line: &'static str) -> Action {
     let shape = Shape::Whole;
-    Action::Run(Command { line, shape })
+    Action::Work(Work::Run(Command { line, shape }))
+}
+
+/// What a command prints that reads topics.
+const fn scan(line: &'static str, shape: Shape) -> Action {
+    Action::Work(Work::Scan(Command { line, shape }))
 }
 
 #[rustfmt::skip]
@@ -65,15 +78,18 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET whoami", NONE, run("whoami")),
 
     route("POST topics/{topic}/records",
-        &["format", "key", "key_field", "keep_partitions"], Action::Produce),
+        &["format", "key", "key_field", "keep_partitions", "schema", "key_schema", "message"],
+        Action::Work(Work::Produce)),
     route("GET topics/{topic}/records",
         &["from", "cursor", "partitions", "limit", "backward", "key", "header", "contains",
-            "field"], Action::Read),
+            "field", "decode"], Action::Work(Work::Read)),
     route("GET topics/{topic}/tail",
-        &["from", "cursor", "partitions", "key", "header", "contains", "field"], Action::Tail),
-    route("GET topics/{topic}/keys", &["partitions"], Action::Keys),
-    route("GET topics/{topic}/histogram", &["from", "to", "partitions"], Action::Histogram),
-    route("GET topics/{topic}/readers", NONE, Action::Readers),
+        &["from", "cursor", "partitions", "key", "header", "contains", "field", "decode"],
+        Action::Work(Work::Tail)),
+    route("GET topics/{topic}/keys", &["partitions", "decode"], Action::Work(Work::Keys)),
+    route("GET topics/{topic}/histogram",
+        &["from", "to", "partitions"], Action::Work(Work::Histogram)),
+    route("GET topics/{topic}/readers", NONE, Action::Work(Work::Readers)),
 
     route("GET topics", PAGES, list("topic list", "topic")),
     route("POST topics",
@@ -108,10 +124,14 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET transactions/{owner}", NONE, run("transaction describe {owner}")),
     route("POST transactions/{owner}/abort", NONE, run("transaction abort {owner}")),
 
-    route("GET apps", PAGES, list("app list", "app")),
-    route("GET apps/{app}", NONE, run("app describe {app}")),
-    route("GET apps/{app}/late", NONE, run("app late {app}")),
-    route("GET apps/{app}/dead", NONE, run("app dead {app}")),
+    route("GET apps", PAGES, scan("app list", Shape::List("app"))),
+    route("GET apps/{app}", NONE, scan("app describe {app}", Shape::Whole)),
+    route("GET apps/{app}/late", NONE, scan("app late {app}", Shape::Whole)),
+    route("GET apps/{app}/dead", NONE, scan("app dead {app}", Shape::Whole)),
+
+    route("GET schemas", &["all", "search", "offset", "limit"], list("schema list", "subject")),
+    route("GET schemas/{subject}", NONE, run("schema show {subject}")),
+    route("GET schemas/{subject}/diff", &["from", "to"], run("schema diff {subject}")),
 
     route("GET users", PAGES, list("user list", "name")),
     route("GET rules", PAGES, list("rules list", "principal")),

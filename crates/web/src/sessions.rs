@@ -7,12 +7,11 @@ use std::time::{Duration, Instant};
 
 use highwater_access::Login;
 use highwater_auth::Secret;
-use highwater_net::login::{Session, SessionToken};
+use highwater_net::login::{Session, SessionToken, session_expired};
 use highwater_net::{ConnectionInfo, WebClient};
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use serde_json::json;
-use tokio_util::sync::CancellationToken;
 
 use crate::Sources;
 use crate::answer::Document;
@@ -28,14 +27,19 @@ pub(crate) struct Visitor {
     pub(crate) client: WebClient,
     /// Held, because a session that nothing holds is not watched for its end.
     session: Option<Arc<Session>>,
-    ended: CancellationToken,
 }
 
 impl Visitor {
-    /// Cancelled when its login ends. The brokers that serve its calls do not look at that, so its
-    /// requests must end then.
-    pub(crate) fn ended(&self) -> &CancellationToken {
-        &self.ended
+    /// Does `work` until the login ends, which the brokers that serve its calls do not look at.
+    pub(crate) async fn during_login<T>(
+        &self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let Some(session) = &self.session else {
+            return work.await;
+        };
+        let outcome = session.ended().run_until_cancelled(work).await;
+        outcome.unwrap_or_else(|| Err(Error::from(session_expired()).perhaps_done(true)))
     }
 }
 
@@ -53,10 +57,9 @@ impl Sessions {
     /// What a client needs to know before it logs in.
     pub(crate) fn describe(sources: &Sources) -> Document {
         let config = &sources.config;
-        let methods = config.auth.methods.split(',').map(str::trim);
         let described = json!({
             "requires_login": config.auth.requires_login(),
-            "methods": Vec::from_iter(methods.filter(|it| !it.is_empty())),
+            "methods": Vec::from_iter(config.auth.methods().iter().map(|it| it.name())),
             "read_only": config.server.web.read_only,
         });
         Document::new(&described, Vec::new())
@@ -64,6 +67,16 @@ impl Sessions {
 
     /// Checks the credential of a request.
     pub(crate) async fn admit(
+        &self,
+        sources: &Sources,
+        connection: &ConnectionInfo,
+        request: &Parts,
+    ) -> Result<Visitor, Error> {
+        let admitted = self.identify(sources, connection, request).await;
+        admitted.map_err(Error::without_effect)
+    }
+
+    async fn identify(
         &self,
         sources: &Sources,
         connection: &ConnectionInfo,
@@ -100,7 +113,6 @@ impl Sessions {
         let address = SocketAddr::new(login.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), 0);
         Ok(Visitor {
             client: WebClient { address, login },
-            ended: (session.as_ref().map(|it| it.ended().clone())).unwrap_or_default(),
             session,
         })
     }
@@ -137,7 +149,9 @@ impl Sessions {
 
     /// Ends the visitor's login, with its tokens and its tails.
     pub(crate) fn close(&self, visitor: &Visitor) {
-        visitor.ended.cancel();
+        if let Some(session) = &visitor.session {
+            session.ended().cancel();
+        }
         self.sweep(Duration::MAX);
     }
 

@@ -51,6 +51,12 @@ export async function change(method, path, values, body) {
   return read(await send(method.toUpperCase(), url(path, values), options));
 }
 
+/** Posts to the schema registry's REST API. @param {string} path @param {Values} body */
+export async function post(path, body) {
+  const options = { body: JSON.stringify(body), headers: { "content-type": "application/json" } };
+  return (await read(await send("POST", new URL(`../${path}`, location.href).href, options))).data;
+}
+
 /**
  * The events of a tail, as many at a time as have arrived.
  * @param {Values} values @param {AbortSignal} signal

@@ -10,6 +10,7 @@ import { Cluster } from "./pages/cluster.js";
 import { Group, Groups } from "./pages/groups.js";
 import { Login } from "./pages/login.js";
 import { Overview } from "./pages/overview.js";
+import { Subject, Subjects } from "./pages/schemas.js";
 import { Topic } from "./pages/topic.js";
 import { Topics } from "./pages/topics.js";
 import { button, empty, link, Page, problem } from "./parts.js";
@@ -23,6 +24,7 @@ const SECTIONS = {
   Overview: "M2 10h3l2-6 4 12 2-6h5",
   Topics: "M3 5h14M3 10h14M3 15h9",
   Groups: "M2 10h5m0 0 5-6h6M7 10h11M7 10l5 6h6",
+  Schemas: "M7 3C3 3 7 10 3 10c4 0 0 7 4 7M13 3c4 0 0 7 4 7-4 0 0 7-4 7",
   Apps: "M2 3h6v5H2zM12 12h6v5h-6zM5 8v6.5h7",
   Cluster: "M3 3h14v6H3zM3 11h14v6H3zM6 6h1M6 14h1",
   Access: "M4 9h12v8H4zM7 9V6a3 3 0 0 1 6 0v3",
@@ -43,6 +45,8 @@ function page({ parts: [section = "overview", name, tab], query }) {
       return name ? h(Topic, { key, name, tab, query }) : h(Topics, { query });
     case "groups":
       return name ? h(Group, { key, name }) : h(Groups, { query });
+    case "schemas":
+      return name ? h(Subject, { key, name, tab, query }) : h(Subjects, { query });
     case "apps":
       return name ? h(App, { key, name, tab }) : h(Apps, null);
     case "cluster":

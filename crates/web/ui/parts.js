@@ -2,7 +2,7 @@
 
 import { Failure, isRefusal } from "./api.js";
 import { href, setQuery } from "./location.js";
-import { count, sentence } from "./text.js";
+import { count, counted, sentence } from "./text.js";
 import { useEffect, useRef, useState } from "./vendor/hooks.js";
 import { Fragment, h } from "./vendor/preact.js";
 
@@ -214,4 +214,32 @@ export function Command({ line }) {
     h("code", null, line),
     "clipboard" in navigator && button(copied === line ? "Copied" : "Copy", copy, "slight"),
   );
+}
+
+/**
+ * A list in a card, with its command line.
+ * @template T
+ * @param {Loaded<T[]>} query
+ * @param {{title: string, line: string, none: Children, aside?: Children}} words
+ * @param {(rows: T[]) => Children} show
+ */
+export function listing(query, { title, line, none, aside }, show) {
+  const nothing = typeof none === "string" ? empty(none) : none;
+  const list = loaded(query, (rows) => (rows.length > 0 ? show(rows) : nothing));
+  return h(Fragment, null, card(title, aside, list), h(Command, { line }));
+}
+
+/**
+ * The same for things with names, which are counted and can be searched.
+ * @template T
+ * @param {Loaded<T[]>} query
+ * @param {{noun: string, search: string, line: string, none: Children}} words
+ * @param {(row: T) => string} name @param {(rows: T[]) => Children} show
+ */
+export function directory(query, { noun, search: text, line, none }, name, show) {
+  const title = query.data ? counted(query.data.length, noun) : `All ${noun}s`;
+  return listing(query, { title, line, none, aside: search(`Find a ${noun}`, text) }, (all) => {
+    const found = matching(all, text, name);
+    return found.length > 0 ? show(found) : empty(`No ${noun} has that in its name`);
+  });
 }

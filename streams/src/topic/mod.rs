@@ -2,6 +2,8 @@
 
 mod codec;
 mod key;
+#[cfg(feature = "schemas")]
+mod schema;
 
 use std::marker::PhantomData;
 use std::sync::Arc;

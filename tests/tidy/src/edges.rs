@@ -22,6 +22,11 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     ),
     ("highwater-access", &["highwater-auth", "highwater-proto"]),
     ("highwater-topic", &["highwater-proto"]),
+    ("highwater-schema", &["highwater-proto"]),
+    (
+        "highwater-registry",
+        &["highwater-proto", "highwater-schema"],
+    ),
     (
         "highwater-partition",
         &[
@@ -59,6 +64,8 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-access",
             "highwater-auth",
             "highwater-kafka",
+            "highwater-registry",
+            "highwater-schema",
             "highwater-topic",
             "highwater-partition",
             "highwater-controller",
@@ -71,7 +78,12 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     ),
     (
         "highwater-client",
-        &["highwater-access", "highwater-auth", "highwater-proto"],
+        &[
+            "highwater-access",
+            "highwater-auth",
+            "highwater-proto",
+            "highwater-schema",
+        ],
     ),
     ("highwater-sqlite-example", &["highwater-client"]),
     ("highwater-kit", &["highwater-broker"]),
@@ -115,6 +127,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-diagnosis",
             "highwater-formats",
             "highwater-mirror",
+            "highwater-schema",
             "highwater-streams-plan",
             "highwater-terminal",
             "highwater-topic",

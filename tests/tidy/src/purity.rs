@@ -77,6 +77,8 @@ const PURE: &[&str] = &[
     "crates/cluster/src/peer/liveness.rs",
     "crates/cluster/src/peer/wire.rs",
     "crates/topic/src/",
+    "crates/schema/src/",
+    "crates/registry/src/",
     "crates/access/src/",
     "streams/src/state/",
     "streams/src/steps/",

@@ -169,6 +169,9 @@ impl Refusal {
 fn explain_record(what: String, topic: &str, error: &Error) -> Failure {
     let (failure, most) = (explain(what, error), BATCH_BYTES_MAX >> 20);
     match error {
+        _ if error.reason() == Reason::InvalidRecord && has_validation(error) => failure.remedy(
+            format!("to encode JSON with a schema: --schema {topic}-value"),
+        ),
         _ if error.reason() != Reason::MessageTooLarge => failure,
         Error::Record(_) => failure.remedy(format!(
             "no topic takes more than {most} MiB: split the record, or send a reference to it"
@@ -179,4 +182,10 @@ fn explain_record(what: String, topic: &str, error: &Error) -> Failure {
         )),
         _ => failure,
     }
+}
+
+/// Whether the topic's validation of schemas has refused the record.
+fn has_validation(error: &Error) -> bool {
+    matches!(error, Error::Api(api) | Error::Delivery { source: api, .. }
+        if api.metadata.contains_key("subject"))
 }

@@ -3,11 +3,10 @@
 //! They end at the gRPC services for clients, in memory or through the peer port, and carry the
 //! client's login. So rules, quotas and the audit log apply where they do for every other client.
 
-use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
 use std::str::FromStr as _;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
@@ -19,7 +18,6 @@ use highwater_controller::wire::encode_cluster_id;
 use highwater_net::{ConnectionInfo, Relayed, WebClient};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, BrokerId, Reason};
-use highwater_storage::mutex::lock;
 use tokio::io::{AsyncWriteExt as _, DuplexStream, WriteHalf};
 use tokio::sync::mpsc;
 use tokio_util::io::ReaderStream;
@@ -28,7 +26,7 @@ use wire::relay_service_client::RelayServiceClient;
 use wire::relay_service_server::RelayService;
 
 use super::watermarks::check_sender;
-use crate::peer::{Address, CountedChannel, Peers};
+use crate::peer::{Channels, Peers};
 
 /// Bytes in flight in one direction of a connection, at each of its ends.
 const BUFFER_BYTES: usize = 128 << 10;
@@ -42,7 +40,7 @@ pub struct Relay {
     peers: Peers,
     door: Arc<OnceLock<mpsc::Sender<Relayed>>>,
     /// Apart from the brokers' own, whose calls must not wait for those of users.
-    channels: Arc<Mutex<HashMap<BrokerId, (Address, CountedChannel)>>>,
+    channels: Arc<Channels>,
 }
 
 impl Relay {
@@ -127,7 +125,8 @@ impl Relay {
         let (outgoing, sink) = split(there);
         let outgoing = outgoing.map(|data| wire::RelayRequest { client: None, data });
         let requests = stream::once(future::ready(first)).chain(outgoing).boxed();
-        let mut service = RelayServiceClient::new(self.channel(broker)?);
+        let mut service =
+            RelayServiceClient::new(self.peers.channel_among(&self.channels, broker)?);
         let calling: future::BoxFuture<'_, _> = Box::pin(service.relay(requests));
         let responses = calling.await.map_err(|status| {
             unavailable(match status.code() {
@@ -139,18 +138,6 @@ impl Relay {
         })?;
         tokio::spawn(deliver(responses.into_inner().map_ok(|it| it.data), sink));
         Ok(here)
-    }
-
-    fn channel(&self, broker: BrokerId) -> Result<CountedChannel, ApiError> {
-        let unknown = || unavailable(format!("the peer address of broker {broker} is unknown"));
-        let address = self.peers.routes().address(broker).ok_or_else(unknown)?;
-        let mut channels = lock(&self.channels);
-        if let Some((_, channel)) = channels.get(&broker).filter(|(at, _)| *at == address) {
-            return Ok(channel.clone());
-        }
-        let channel = self.peers.channel_at(broker, &address)?;
-        channels.insert(broker, (address, channel.clone()));
-        Ok(channel)
     }
 }
 

@@ -115,7 +115,7 @@ pub struct Peers {
 
 /// Connections for calls, made when they are first used, by broker and with the address that each
 /// leads to.
-type Channels = Mutex<HashMap<BrokerId, (Address, CountedChannel)>>;
+pub(crate) type Channels = Mutex<HashMap<BrokerId, (Address, CountedChannel)>>;
 
 /// A broker that is down.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -364,6 +364,15 @@ impl Peers {
     /// # Errors
     /// [`Reason::BrokerNotAvailable`] when it is not known where the broker is.
     pub fn channel(&self, broker: BrokerId) -> Result<CountedChannel, ApiError> {
+        self.channel_among(&self.channels, broker)
+    }
+
+    /// The same from another set of connections.
+    pub(crate) fn channel_among(
+        &self,
+        channels: &Channels,
+        broker: BrokerId,
+    ) -> Result<CountedChannel, ApiError> {
         let unknown = || {
             ApiError::new(
                 Reason::BrokerNotAvailable,
@@ -372,7 +381,7 @@ impl Peers {
             .with("broker_id", broker)
         };
         let address = self.routes().address(broker).ok_or_else(unknown)?;
-        let mut channels = lock(&self.channels);
+        let mut channels = lock(channels);
         match channels.get(&broker) {
             Some((known, channel)) if *known == address => Ok(channel.clone()),
             _ => {

@@ -7,6 +7,7 @@ mod declared;
 mod group;
 mod mirror;
 pub(crate) mod profile;
+mod schema;
 mod tls;
 mod top;
 mod topic;
@@ -42,6 +43,9 @@ pub enum Command {
     /// List, describe and abort transactions
     #[command(subcommand)]
     Transaction(transaction::Command),
+    /// Add, show, compare, delete and copy schemas
+    #[command(subcommand)]
+    Schema(schema::Command),
     /// List, describe, reset and delete stream processing apps
     #[command(subcommand)]
     App(app::Command),
@@ -78,6 +82,7 @@ impl Command {
             Self::Export(options) => Box::pin(mirror::export(options, context)),
             Self::Group(command) => Box::pin(group::run(command, context)),
             Self::Transaction(command) => Box::pin(transaction::run(command, context)),
+            Self::Schema(command) => Box::pin(schema::run(command, context)),
             Self::App(command) => Box::pin(app::run(command, context)),
             Self::Cluster(command) => Box::pin(cluster::run(command, context)),
             Self::Access(command) => Box::pin(access::run(command, context)),
@@ -91,7 +96,12 @@ impl Command {
     /// Whether the command is a short query, whose user expects an immediate answer.
     #[must_use]
     pub fn is_brief(&self) -> bool {
-        self.needs_brokers() && !matches!(self, Self::Import(_) | Self::Export(_) | Self::Top(_))
+        use schema::Command::{Export, Import};
+        let is_long = matches!(
+            self,
+            Self::Import(_) | Self::Export(_) | Self::Top(_) | Self::Schema(Import(_) | Export(_))
+        );
+        self.needs_brokers() && !is_long
     }
 
     /// Whether the command connects to running brokers.

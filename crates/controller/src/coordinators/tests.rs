@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use super::*;
 use crate::{
-    Command, DeleteTopic, Limits, MembersReport, RecoverPartition, RecoveryReport, Registration,
-    Trace,
+    Command, CreateTopic, DeleteTopic, Feature, Limits, MembersReport, RecoverPartition,
+    RecoveryReport, Registration, SCHEMAS_TOPIC, Trace,
 };
 
 fn registration(id: u32) -> Registration {
@@ -18,7 +18,10 @@ fn registration(id: u32) -> Registration {
         incarnation_id: Uuid::from_u128(u128::from(id)),
         listeners: Vec::new(),
         rack: None,
-        start: crate::Start::default(),
+        start: crate::Start {
+            feature_level: Feature::Schemas.level(),
+            ..crate::Start::default()
+        },
         lost_controller_replica: None,
         is_set_back: false,
     }
@@ -31,11 +34,15 @@ struct Cluster {
 
 impl Cluster {
     fn new(brokers: u32) -> Self {
+        Self::at_level(1, brokers)
+    }
+
+    fn at_level(feature_level: u32, brokers: u32) -> Self {
         let machine = ControllerMachine::new(&[], Limits::default()).unwrap();
         let mut cluster = Self { machine, index: 0 };
         let found = Command::Found {
             cluster_id: Uuid::from_u128(1),
-            feature_level: 1,
+            feature_level,
             founder: registration(1),
         };
         cluster.ask(found).unwrap();
@@ -98,6 +105,31 @@ fn coordinators_are_made_once_and_replicated_as_far_as_there_are_brokers() {
                 .all(|partition| partition.replicas.len() == replicas)
         );
         assert_eq!(topic.config.segment_bytes, SEGMENT_BYTES);
+    }
+}
+
+#[test]
+fn a_schema_registry_with_one_replica_gets_three_when_there_are_enough_brokers() {
+    for (replicas, coming) in [(1, 3), (2, 2)] {
+        let mut cluster = Cluster::at_level(Feature::Schemas.level(), 2);
+        let create = CreateTopic {
+            topic_id: SCHEMAS_TOPIC_ID,
+            name: SCHEMAS_TOPIC.to_owned(),
+            partitions: Some(1),
+            replication_factor: Some(replicas),
+            assignments: Vec::new(),
+            configs: BTreeMap::new(),
+            avoid: BTreeSet::new(),
+            validate_only: false,
+        };
+        cluster.ask(Command::CreateTopic(create)).unwrap();
+        assert!(!cluster.machine.image().wants_moves());
+        cluster.register(3);
+        assert_eq!(cluster.machine.image().wants_moves(), replicas == 1);
+        let (avoid, dead) = Default::default();
+        cluster.ask(Command::ContinueMoves { avoid, dead }).unwrap();
+        let topic = cluster.machine.image().topic(SCHEMAS_TOPIC_ID).unwrap();
+        assert_eq!(topic.partitions[0].coming().len(), coming);
     }
 }
 

@@ -57,7 +57,7 @@ impl ClusterImage {
             .collect()
     }
 
-    /// Whether draining brokers, lost replicas or under-replicated coordinators require a
+    /// Whether draining brokers, lost replicas or partitions that are due to grow require a
     /// reassignment to start or to be cancelled.
     pub fn wants_moves(&self) -> bool {
         let draining = self.draining();
@@ -67,7 +67,7 @@ impl ClusterImage {
         self.tally.awaiting_rebuild > 0
             || draining.iter().any(|id| self.tally.of(*id).at_rest > 0)
             || self.reassigned().any(is_astray)
-            || self.small_coordinators().next().is_some()
+            || self.due_to_grow().next().is_some()
     }
 
     /// Brokers that are being decommissioned and hold no replica of a topic any more.

@@ -210,12 +210,12 @@ impl ControllerMachine {
                 planned.push(due.planned);
             }
         }
-        self.grow_coordinators(avoid, &mut ids, &mut events, &mut planned);
+        self.grow_own_topics(avoid, &mut ids, &mut events, &mut planned);
         self.begin(&events, planned, false)
     }
 
-    /// Adds replicas to coordinators that were created when there were too few brokers.
-    fn grow_coordinators(
+    /// Adds replicas to what the cluster created for itself when it had too few brokers.
+    fn grow_own_topics(
         &self,
         avoid: &BTreeSet<BrokerId>,
         ids: &mut NewIds,
@@ -225,7 +225,7 @@ impl ControllerMachine {
         let view = self.view();
         let mut placement = Placement::new(view, avoid);
         let wanted = coordinators::REPLICATION_FACTOR;
-        for (topic, index, partition) in view.small_coordinators() {
+        for (topic, index, partition) in view.due_to_grow() {
             let is_planned =
                 |other: &PlannedMove| other.topic == topic.name && other.partition == index;
             let brokers = resize(&mut placement, brokers_of(&partition.replicas), wanted);

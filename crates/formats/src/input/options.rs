@@ -48,6 +48,10 @@ pub struct InputOptions {
     /// Leave out the first records, to continue after a failure
     #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = parse_count)]
     pub skip_records: u64,
+
+    /// Whether each line of text is JSON, so that its encoding and blank lines mean nothing.
+    #[arg(skip)]
+    pub(super) is_json: bool,
 }
 
 /// Options that do not go with the format.
@@ -67,6 +71,16 @@ impl InputOptions {
             key_column: key_field,
             keep_partitions,
             ..Self::default()
+        }
+    }
+
+    /// The same for values that are JSON, if they are.
+    #[must_use]
+    pub fn for_json(self, is_json: bool) -> Self {
+        Self {
+            normalize: self.normalize || is_json,
+            is_json,
+            ..self
         }
     }
 

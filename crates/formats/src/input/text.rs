@@ -17,6 +17,7 @@ const TABLE: &str = "looks like CSV or TSV, whose quotes -K keeps; --format csv 
 pub(super) struct TextDecoder<'a> {
     separator: Option<&'a Separator>,
     key: Option<Bytes>,
+    skips_blank_lines: bool,
     /// Each doubt is noted once.
     noted: Vec<&'static str>,
 }
@@ -26,6 +27,7 @@ impl<'a> TextDecoder<'a> {
         Self {
             separator: options.key_separator.as_ref(),
             key: options.key.clone().map(Bytes::from),
+            skips_blank_lines: options.is_json && !options.empty_as_null,
             noted: Vec::new(),
         }
     }
@@ -49,6 +51,10 @@ impl Decoder for TextDecoder<'_> {
         // If `\r` alone ends the lines, the whole input is line 1.
         if bytes.ends_with(b"\r") || (number == 1 && bytes.contains(&b'\r')) {
             self.note(CARRIAGE_RETURN, number, chunk);
+        }
+        if self.skips_blank_lines && bytes.trim_ascii().is_empty() {
+            chunk.blank_lines += 1;
+            return Ok(());
         }
         let (key, value) = match self
             .separator

@@ -19,7 +19,7 @@ pub enum Access {
     Filtered,
     /// A permission on the cluster.
     Cluster(Permission),
-    /// A permission on each topic that the request names.
+    /// A permission on each topic that the request names, also by a subject or a schema.
     Topic(Permission),
     /// A permission on each group that the request names, and for [`Read`] and [`Delete`] also
     /// [`Read`] on the topics.
@@ -140,6 +140,30 @@ pub const METHODS: &[(&str, Access)] = &[
         "/highwater.v1.RecoveryService/RecoverPartition",
         Cluster(Alter),
     ),
+    (
+        "/highwater.v1.SchemaService/AlterSchemaSettings",
+        Topic(Alter),
+    ),
+    ("/highwater.v1.SchemaService/CheckSchema", Topic(Describe)),
+    (
+        "/highwater.v1.SchemaService/DeleteSchemaVersions",
+        Topic(Alter),
+    ),
+    ("/highwater.v1.SchemaService/FindSchema", Topic(Describe)),
+    ("/highwater.v1.SchemaService/GetSchema", Topic(Describe)),
+    (
+        "/highwater.v1.SchemaService/GetSchemaSettings",
+        Topic(Describe),
+    ),
+    (
+        "/highwater.v1.SchemaService/GetSchemaVersion",
+        Topic(Describe),
+    ),
+    (
+        "/highwater.v1.SchemaService/ListSchemaVersions",
+        Topic(Describe),
+    ),
+    ("/highwater.v1.SchemaService/RegisterSchema", Topic(Write)),
     ("/highwater.v1.ScrubService/Scrub", Cluster(Alter)),
     (
         "/highwater.v1.SlowLogService/ListSlowOperations",

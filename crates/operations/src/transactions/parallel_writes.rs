@@ -13,6 +13,7 @@ use highwater_machines::HostedCoordinator;
 use highwater_net::budget::Charge;
 use highwater_proto::batch::Compression;
 use highwater_storage::mutex::lock;
+use highwater_topic::Validation;
 
 use super::memory_of;
 use crate::produce::Appender;
@@ -89,7 +90,8 @@ impl Unsent {
     /// Whether sending takes microseconds and starts no task, which a shard cannot do.
     fn is_small(&self) -> bool {
         let batches = || self.batches.iter().map(|batch| &batch.checked);
-        batches().all(|one| one.is_readable && one.header.compression == Compression::None)
+        (self.batches.iter()).all(|batch| batch.to.config.validation() == Validation::None)
+            && batches().all(|one| one.is_readable && one.header.compression == Compression::None)
             && batches().map(|one| one.batch.len()).sum::<usize>() <= MAX_SHARD_BYTES
     }
 

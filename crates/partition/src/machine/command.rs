@@ -25,6 +25,15 @@ pub enum Command {
         /// transactional batch can only continue a transaction that is open here.
         transaction: Option<u64>,
     },
+    /// Append a batch without a producer, if nothing was appended since its sender read the log.
+    ProduceAt {
+        /// The batch, checked.
+        batch: Bytes,
+        /// Its header.
+        header: BatchHeader,
+        /// The offset that its first record must get.
+        offset: Offset,
+    },
     /// End a transaction, unless it has ended.
     EndTransaction(Marker),
     /// Find out whether the last batch of a parallel commit is stored. If it is not, abort the
@@ -95,6 +104,8 @@ pub enum Response {
         /// First offset held when it was decided.
         log_start: Offset,
     },
+    /// The batch would not get the offset that it asks for, and is not stored.
+    LogEndsElsewhere,
     /// The transaction has ended, now or earlier.
     TransactionEnded,
     /// The batch that a probe asks about is stored.

@@ -8,7 +8,7 @@ use highwater_proto::batch::Compression;
 use super::value::{Kind, Value};
 use super::{Effect, Key};
 use crate::config::PAGE_BYTES;
-use crate::{CleanupPolicy, MAX_BATCH_BYTES, TimestampType};
+use crate::{CleanupPolicy, MAX_BATCH_BYTES, TimestampType, Validation};
 
 /// The values of `max.message.bytes` that brokers of feature level 1 know.
 pub(super) const FIRST_LEVEL_MESSAGE_BYTES: RangeInclusive<i64> = 128..=16 << 20;
@@ -32,6 +32,41 @@ pub static OWNER: Key = Key {
         set: |config, value| config.owner = Some(value.to_string()).filter(|id| !id.is_empty()),
     },
 };
+
+/// The configs of schema validation, which Kafka does not have either.
+pub static VALIDATION: [Key; 2] = [
+    Key {
+        name: "schema.validation.key",
+        broker_name: None,
+        documentation: "With `id`, a key must name a schema of the subject `TOPIC-key`. With \
+                        `full`, it must also fit that schema. Null passes.",
+        kind: Kind::OneOf(&VALIDATIONS),
+        effect: Effect::Honoured {
+            get: |config| Value::text(VALIDATIONS[config.key_validation as usize]),
+            set: |config, value| config.key_validation = validation(value),
+        },
+    },
+    Key {
+        name: "schema.validation.value",
+        broker_name: None,
+        documentation: "With `id`, a value must name a schema of the subject `TOPIC-value`. With \
+                        `full`, it must also fit that schema. Null passes.",
+        kind: Kind::OneOf(&VALIDATIONS),
+        effect: Effect::Honoured {
+            get: |config| Value::text(VALIDATIONS[config.value_validation as usize]),
+            set: |config, value| config.value_validation = validation(value),
+        },
+    },
+];
+
+/// The names of [`Validation`], in its order.
+const VALIDATIONS: [&str; 3] = ["none", "id", "full"];
+
+fn validation(value: &Value) -> Validation {
+    let mut all = [Validation::Id, Validation::Full].into_iter();
+    let named = all.find(|it| value.has(VALIDATIONS[*it as usize]));
+    named.unwrap_or_default()
+}
 
 /// The configs that every description of a topic lists, by name.
 pub static KEYS: &[Key] = &[

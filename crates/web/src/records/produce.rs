@@ -6,9 +6,10 @@ use futures::FutureExt as _;
 use highwater_client::{Reason, RecordMetadata};
 use highwater_commands::positions;
 use highwater_formats::input::{self, InputOptions, Reader};
+use highwater_formats::schemas::{Encoding, SchemaOptions};
 use highwater_formats::{Format, InputRecord};
 use http::StatusCode;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::answer::Document;
 use crate::api::Call;
@@ -33,33 +34,25 @@ type Outcome = Result<RecordMetadata, Box<highwater_client::Error>>;
 pub(crate) async fn produce(call: &Call<'_>, body: Vec<u8>) -> Result<Document, Error> {
     let (topic, admin) = (call.topic()?, call.user.client.admin());
     let (what, mut paid) = (format!("cannot produce to \"{topic}\""), Paid::default());
-    let (records, notes) = decode(call, body, &mut paid)?;
+    let encoding = Encoding::new(&call.user.client.schemas(), &schema_options(call)?).await?;
+    let (records, notes) = decode(call, body, &encoding, &mut paid)?;
     let (id, all) = positions::locate(&admin, &what, &topic, &[], "write").await?;
     let highest = records.iter().filter_map(|record| record.partition).max();
     if let Some(missing) = highest.filter(|it| !all.contains(it)) {
         positions::locate(&admin, &what, &topic, &[missing], "write").await?;
     }
-    // Or a key would go to another partition than it does through other brokers.
-    if (call.user.client.correct_topic(&topic, id, all.len())).await? {
-        call.user.forget_producer();
-    }
+    call.user.note_topic(&topic, id, all.len());
     let outcomes = send(&call.user, &topic, records).await?;
-    if let Some(first) = outcomes.iter().find_map(|outcome| outcome.as_ref().err()) {
-        call.user.forget_producer();
-        return Err(partial(first, &what, &outcomes));
-    }
     let mut json = b"{\"records\":[".to_vec();
-    for (number, stored) in outcomes.iter().flatten().enumerate() {
-        let (comma, partition) = (if number == 0 { "" } else { "," }, stored.partition);
-        drop(match stored.known_offset() {
-            Some(offset) => write!(
-                json,
-                r#"{comma}{{"partition":{partition},"offset":{offset}}}"#
-            ),
-            None => write!(json, r#"{comma}{{"partition":{partition},"offset":null}}"#),
-        });
+    for (number, outcome) in outcomes.iter().enumerate() {
+        json.extend_from_slice(if number == 0 { b"" } else { b"," });
+        drop(write_outcome(outcome, &mut json));
     }
     json.extend_from_slice(b"]}\n");
+    if let Some(first) = outcomes.iter().find_map(|outcome| outcome.as_ref().err()) {
+        call.user.forget_producer();
+        return Err(partial(first, &what, &outcomes, &json));
+    }
     Ok(Document {
         json,
         notes,
@@ -67,13 +60,41 @@ pub(crate) async fn produce(call: &Call<'_>, body: Vec<u8>) -> Result<Document, 
     })
 }
 
+/// Without a tree of values, because there may be 100,000.
+fn write_outcome(outcome: &Outcome, out: &mut Vec<u8>) -> std::io::Result<()> {
+    match outcome {
+        Ok(stored) => {
+            let (partition, offset) = (stored.partition, json!(stored.known_offset()));
+            write!(out, r#"{{"partition":{partition},"offset":{offset}}}"#)
+        }
+        Err(error) => {
+            let (reason, no_effect) = (error.reason(), error.is_definite());
+            write!(out, r#"{{"reason":"{reason}","no_effect":{no_effect}}}"#)
+        }
+    }
+}
+
+fn schema_options(call: &Call<'_>) -> Result<SchemaOptions, Error> {
+    let options = SchemaOptions {
+        schema: call.parameters.text("schema")?,
+        key_schema: call.parameters.text("key_schema")?,
+        message: call.parameters.text("message")?,
+    };
+    match options.message.is_some() && options.schema.is_none() {
+        true => Err(Error::invalid("`message` needs `schema`")),
+        false => Ok(options),
+    }
+}
+
 /// Reads all records before one is sent, so that a malformed body stores nothing.
 fn decode(
     call: &Call<'_>,
     body: Vec<u8>,
+    encoding: &Encoding,
     paid: &mut Paid,
 ) -> Result<(Vec<InputRecord>, Vec<String>), Error> {
     let (format, options) = options(call)?;
+    let options = options.for_json(call.parameters.text("schema")?.is_some());
     let memory = &call.api.memory;
     let cost = cost(&body, format);
     if cost + body.len() > memory.most_bytes() {
@@ -83,18 +104,23 @@ fn decode(
     }
     memory.pay(cost, paid)?;
     let (mut records, mut notes) = (Vec::new(), Vec::new());
+    let refused = |why| Error::new(Reason::InvalidRecord, format!("{why}; nothing was stored"));
     for chunk in Reader::new(&body[..], &options, format) {
         if let Some(error) = chunk.error {
-            let why = match error {
+            return Err(refused(match error {
                 input::Error::Input(why) => why.to_string(),
                 input::Error::Line(line, why) => format!("line {line}: {}", in_own_words(why)),
-            };
-            return Err(Error::new(
-                Reason::InvalidRecord,
-                format!("{why}; nothing was stored"),
-            ));
+            }));
         }
-        records.extend(chunk.records.into_iter().map(|(_, record)| record));
+        for (line, mut record) in chunk.records {
+            let (bytes, encoded) = (record.bytes(), encoding.apply(&mut record));
+            encoded.map_err(|why| refused(format!("line {line}: {why}")))?;
+            // Defaults can make a record larger than its JSON.
+            if record.bytes() > bytes {
+                memory.pay(2 * (record.bytes() - bytes), paid)?;
+            }
+            records.push(record);
+        }
         notes.extend(chunk.notes.into_iter().map(in_own_words));
         if records.len() > MAX_RECORDS {
             return Err(too_many(&format!(
@@ -170,11 +196,12 @@ async fn send(user: &User, topic: &str, records: Vec<InputRecord>) -> Result<Vec
 }
 
 /// The error of the first record that failed, with the outcome of each.
-fn partial(first: &highwater_client::Error, what: &str, outcomes: &[Outcome]) -> Error {
-    let shown = |outcome: &Outcome| match outcome {
-        Ok(stored) => json!({"partition": stored.partition, "offset": stored.known_offset()}),
-        Err(error) => json!({"reason": error.reason().name(), "no_effect": error.is_definite()}),
-    };
+fn partial(
+    first: &highwater_client::Error,
+    what: &str,
+    outcomes: &[Outcome],
+    json: &[u8],
+) -> Error {
     let (failed, all) = (
         outcomes.iter().filter(|it| it.is_err()).count(),
         outcomes.len(),
@@ -187,6 +214,6 @@ fn partial(first: &highwater_client::Error, what: &str, outcomes: &[Outcome]) ->
     if !outcomes.iter().any(may_be_stored) {
         return error;
     }
-    let done = json!({"records": Value::from_iter(outcomes.iter().map(shown))});
+    let done = serde_json::from_slice(json).unwrap_or_default();
     error.perhaps_done(true).after(done)
 }

@@ -12,9 +12,11 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use highwater_client::{Client, ConsumedRecord, StartOffset};
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_commands::positions;
+use highwater_formats::schemas::Decoded;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::cursor::Cursor;
+use super::decoding::Decoder;
 use super::{LOOKUPS_AT_ONCE, Selection};
 use crate::api::Call;
 use crate::error::Error;
@@ -44,7 +46,7 @@ pub(super) struct Scan<'a> {
     pub(super) is_backward: bool,
     pub(super) limit: usize,
     /// What to keep of a record; `None` if it is not wanted.
-    pub(super) keep: &'a dyn Fn(&ConsumedRecord) -> Option<Vec<u8>>,
+    pub(super) keep: &'a dyn Fn(&ConsumedRecord, Decoded) -> Option<Vec<u8>>,
 }
 
 /// What a scan has found.
@@ -93,6 +95,7 @@ struct Found {
 struct Run<'a> {
     scan: &'a Scan<'a>,
     client: &'a Client,
+    decoder: Decoder,
     deadline: Instant,
     kept_bytes: Cell<usize>,
     page: RefCell<Page>,
@@ -106,6 +109,7 @@ impl Scan<'_> {
         let run = Run {
             scan: self,
             client: &call.user.client,
+            decoder: Decoder::of(call)?,
             deadline: Instant::now() + TIME,
             kept_bytes: Cell::new(0),
             page: RefCell::default(),
@@ -116,6 +120,7 @@ impl Scan<'_> {
         let mut lanes = Vec::from_iter(lanes.into_iter().flatten());
         run.merge(&mut lanes).await?;
         let mut page = run.page.take();
+        page.notes.extend(run.decoder.into_notes());
         for lane in lanes {
             let next = |found: &Found| found.offset + u64::from(self.is_backward);
             let position = lane.found.front().map_or(lane.edge, next);
@@ -247,7 +252,7 @@ impl Run<'_> {
         let builder = builder.assign(topic, lane.partition, StartOffset::at(start));
         let (mut consumer, mut window) = (builder.build().await?, Window::new(scan, start, end));
         loop {
-            let record = match consumer.next_until_end().await {
+            let mut record = match consumer.next_until_end().await {
                 Ok(Some(record)) if record.offset < end => record,
                 Ok(_) => break,
                 Err(error) => {
@@ -260,7 +265,8 @@ impl Run<'_> {
                     continue;
                 }
             };
-            if !window.add(&record) || record.offset + 1 == end {
+            let decoded = self.decoder.apply(&mut record).await;
+            if !window.add(&record, decoded) || record.offset + 1 == end {
                 break;
             }
             // A batch can hold a million records, and other requests share the thread.
@@ -301,7 +307,7 @@ impl<'a> Window<'a> {
     }
 
     /// Returns whether it wants more.
-    fn add(&mut self, record: &ConsumedRecord) -> bool {
+    fn add(&mut self, record: &ConsumedRecord, decoded: Decoded) -> bool {
         let (scan, offset, rank) = (self.scan, record.offset, self.scan.rank(record));
         let parts = [&record.key, &record.value].into_iter().flatten();
         self.bytes += RECORD_BYTES + parts.map(|bytes| bytes.len() as u64).sum::<u64>();
@@ -309,7 +315,7 @@ impl<'a> Window<'a> {
         if !scan.is_backward || self.edge_rank.is_none() {
             self.edge_rank = Some(rank);
         }
-        if let Some(kept) = (scan.keep)(record) {
+        if let Some(kept) = (scan.keep)(record, decoded) {
             self.kept_bytes += kept.len();
             self.found.push_back(Found { offset, rank, kept });
         }

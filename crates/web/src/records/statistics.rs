@@ -30,7 +30,7 @@ pub(crate) async fn keys(call: &Call<'_>) -> Result<Document, Error> {
         from: OffsetSpec::End,
         is_backward: true,
         limit: SAMPLE_RECORDS,
-        keep: &|record: &ConsumedRecord| {
+        keep: &|record: &ConsumedRecord, _| {
             let mut key = Vec::new();
             json_record::write_bytes(record.key.as_deref(), &mut key);
             Some(key)

@@ -10,12 +10,12 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use highwater_client::{ConsumedRecord, Consumer, OffsetReset, Reason, StartOffset};
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_commands::positions;
-use highwater_net::login::session_expired;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 
 use super::cursor::Cursor;
+use super::decoding::Decoder;
 use super::filter::Filter;
 use super::{LOOKUPS_AT_ONCE, Selection, place};
 use crate::answer::{self, Answer};
@@ -35,6 +35,7 @@ const PIECE_BYTES: usize = 64 << 10;
 struct Tail {
     topic: String,
     consumer: Consumer,
+    decoder: Decoder,
     filter: Filter,
     cursor: Cursor,
     /// What is to be sent next.
@@ -47,8 +48,8 @@ pub(crate) async fn tail(call: &Call<'_>) -> Result<Answer, Error> {
     let begun = Some((Tail::begin(call).await?, call.visitor.clone()));
     let pieces = stream::unfold(begun, async |state: Option<(Tail, Visitor)>| {
         let (mut tail, visitor) = state?;
-        let gathered = visitor.ended().run_until_cancelled(tail.gather()).await;
-        let failure = gathered.unwrap_or_else(|| Err(session_expired().into()));
+        let failure = visitor.during_login(tail.gather()).await;
+        let failure = failure.map_err(Error::without_effect);
         if let Err(error) = &failure {
             tail.tell("failure", &error.to_json());
         }
@@ -103,6 +104,7 @@ impl Tail {
         let mut tail = Self {
             consumer: builder.build().await?,
             topic,
+            decoder: Decoder::of(call)?,
             filter,
             cursor,
             events: Vec::new(),
@@ -125,7 +127,7 @@ impl Tail {
                 false => self.consumer.recv().now_or_never(),
             };
             match received {
-                Some(Ok(record)) => self.add(&record),
+                Some(Ok(record)) => self.add(record).await,
                 Some(Err(error)) => self.go_on_after(error).await?,
                 None => break,
             }
@@ -136,11 +138,12 @@ impl Tail {
         Ok(())
     }
 
-    fn add(&mut self, record: &ConsumedRecord) {
+    async fn add(&mut self, mut record: ConsumedRecord) {
+        let decoded = self.decoder.apply(&mut record).await;
         (self.cursor.offsets).insert(record.partition, record.offset + 1);
-        if self.filter.passes(record) {
+        if self.filter.passes(&record) {
             drop(write!(self.events, "id: {}\ndata: ", self.cursor));
-            super::write(record, &mut self.events);
+            super::write(&record, decoded, &mut self.events);
             self.events.push(b'\n');
         }
     }

@@ -7,6 +7,7 @@ import {
   badge,
   Command,
   card,
+  listing,
   loaded,
   matching,
   notice,
@@ -17,7 +18,6 @@ import {
 } from "../parts.js";
 import { bytes, commandLine } from "../text.js";
 import { Fragment, h } from "../vendor/preact.js";
-import { listing } from "./cluster.js";
 
 const OPERATIONS = [
   "read",

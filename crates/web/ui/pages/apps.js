@@ -7,6 +7,7 @@ import {
   card,
   empty,
   link,
+  listing,
   loaded,
   notice,
   Page,
@@ -46,15 +47,11 @@ export function Apps() {
     h("p", null, "Programs built on highwater-streams appear here. To try one, in the checkout:"),
     h(Command, { line: "cargo run --example iot -- --feed && cargo run --example iot" }),
   );
+  const words = { title: "Stream processing apps", none, line: "highwater app list" };
   return h(
     Page,
     { title: "Apps" },
-    card(
-      "Stream processing apps",
-      null,
-      loaded(apps, (all) => (all.length > 0 ? table("Apps", columns, all) : none)),
-    ),
-    h(Command, { line: "highwater app list" }),
+    listing(apps, words, (all) => table("Apps", columns, all)),
   );
 }
 

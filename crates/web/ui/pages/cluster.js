@@ -6,10 +6,8 @@ import { Action } from "../forms.js";
 import { useGet } from "../load.js";
 import {
   badge,
-  Command,
-  card,
-  empty,
   link,
+  listing,
   loaded,
   matching,
   notice,
@@ -20,7 +18,7 @@ import {
   tabs,
 } from "../parts.js";
 import { bytes, count, span } from "../text.js";
-import { Fragment, h } from "../vendor/preact.js";
+import { h } from "../vendor/preact.js";
 import { SlowLog } from "./slow-log.js";
 
 /** @param {Schemas["Broker"][]} brokers */
@@ -72,24 +70,6 @@ export function moveTable(moves) {
     moves,
   );
 }
-
-/**
- * A list in a card, with its command line.
- * @template T
- * @param {Loaded<T[]>} query @param {{title: string, line: string, none: string, aside?: Children}} words
- * @param {(rows: T[]) => Children} show
- */
-export const listing = (query, { title, line, none, aside }, show) =>
-  h(
-    Fragment,
-    null,
-    card(
-      title,
-      aside,
-      loaded(query, (rows) => (rows.length > 0 ? show(rows) : empty(none))),
-    ),
-    h(Command, { line }),
-  );
 
 function Brokers() {
   const words = { title: "Brokers", line: "highwater cluster brokers", none: "No broker answers" };

@@ -10,13 +10,12 @@ import {
   Command,
   card,
   cells,
+  directory,
   empty,
   link,
   loaded,
-  matching,
   notice,
   Page,
-  search,
   stats,
   table,
 } from "../parts.js";
@@ -73,28 +72,19 @@ export const offsetChanges = (changes) =>
   );
 
 /** @param {{query: Record<string, string>}} props */
-export function Groups({ query: { search: text = "" } }) {
+export function Groups({ query: { search = "" } }) {
   const groups = useGet("/groups", {}, 15_000);
   adaptTo(groups.data?.length);
-  const list = loaded(groups, (all) => {
-    const found = matching(all, text, (it) => it.group);
-    if (found.length > 0) return groupTable(found);
-    if (all.length > 0) return empty("No group has that in its name");
-    return empty(
-      "No groups yet",
-      h("p", null, "A group shares a topic among its members, and remembers how far they are."),
-      h(Command, { line: "highwater consume TOPIC -g readers" }),
-    );
-  });
+  const none = empty(
+    "No groups yet",
+    h("p", null, "A group shares a topic among its members, and remembers how far they are."),
+    h(Command, { line: "highwater consume TOPIC -g readers" }),
+  );
+  const words = { noun: "group", search, none, line: "highwater group list" };
   return h(
     Page,
     { title: "Groups" },
-    card(
-      groups.data ? counted(groups.data.length, "group") : "Groups",
-      search("Find a group", text),
-      list,
-    ),
-    h(Command, { line: "highwater group list" }),
+    directory(groups, words, (it) => it.group, groupTable),
   );
 }
 

@@ -1,6 +1,6 @@
 // One record: in full, and the dialog that produces one.
 
-import { change } from "../api.js";
+import { change, get } from "../api.js";
 import { Action, check, field, labelled } from "../forms.js";
 import { button } from "../parts.js";
 import { indented, plain, time } from "../text.js";
@@ -21,10 +21,13 @@ export function content(value, most = ROW_CHARS) {
   return [typeof value !== "string" && remark("base64 "), text.slice(0, most), rest];
 }
 
+/** JSON indented and in colours; nothing if it is not JSON. @param {string} json */
+export const highlighted = (json) =>
+  indented(json)?.map(([text, kind]) => (kind ? h("span", { class: kind }, text) : text));
+
 /** @param {Schemas["Record"]} record */
 export function details(record) {
-  const pieces = typeof record.value === "string" ? indented(record.value) : undefined;
-  const value = pieces?.map(([text, kind]) => (kind ? h("span", { class: kind }, text) : text));
+  const value = typeof record.value === "string" ? highlighted(record.value) : undefined;
   /** @param {Children} name @param {Children} shown */
   const fact = (name, shown) => [h("dt", null, name), h("dd", null, shown)];
   return h(
@@ -38,6 +41,8 @@ export function details(record) {
         "dl",
         null,
         fact("Key", content(record.key, FULL_CHARS)),
+        record.key_schema && fact("Key decoded by the schema", record.key_schema),
+        record.value_schema && fact("Value decoded by the schema", record.value_schema),
         fact("Timestamp", `${time(record.timestamp)} (${record.timestamp})`),
         record.headers
           .slice(0, 200)
@@ -52,6 +57,16 @@ export function details(record) {
       ),
     ),
   );
+}
+
+/** A decoded record as it is stored. @param {Schemas["Record"]} record */
+async function stored(record) {
+  const { topic, partition, offset } = record;
+  if (!record.key_schema && !record.value_schema) return record;
+  const place = { topic, partitions: partition, from: offset, limit: 1 };
+  const [found] = (await get("/topics/{topic}/records", place)).data.records;
+  if (found?.offset !== offset) throw new Error("the record is gone");
+  return found;
 }
 
 /**
@@ -74,6 +89,13 @@ export function Produce({ topic, label, kind, like, onDone }) {
   /** @param {string} name @param {string} defaultValue @param {number} rows */
   const area = (name, defaultValue, rows) =>
     h("textarea", { name, defaultValue, rows, spellcheck: false });
+  /** @param {"key" | "value"} part */
+  const schema = (part) =>
+    field(`Schema of the ${part}`, `${part}_schema`, {
+      defaultValue: like?.[`${part}_schema`] && `${topic}-${part}`,
+      placeholder: "none: it is sent as it is",
+      hint: "A subject, or SUBJECT:VERSION, that encodes what you type as JSON.",
+    });
   return h(Action, {
     title: "Produce a record",
     verb: "Produce",
@@ -83,6 +105,8 @@ export function Produce({ topic, label, kind, like, onDone }) {
       like && field("Topic", "to", { defaultValue: topic, required: true }),
       labelled("Key", area("key", key, 1), "Records with one key share a partition. Empty: none."),
       labelled("Value", area("value", value, 6)),
+      like?.key_schema && schema("key"),
+      schema("value"),
       labelled("Headers", area("headers", headers, 2), "One on each line, as name: value"),
       field("Partition", "partition", { type: "number", min: 0, placeholder: "by the key" }),
       check("Send null as the value, which deletes the key in a compacted topic", "tombstone"),
@@ -93,21 +117,29 @@ export function Produce({ topic, label, kind, like, onDone }) {
         entered.value,
         entered.headers,
       ];
+      const old = like && (await stored(like));
+      const [keepsKey, keepsValue] = [isSame(newKey, key), isSame(newValue, value)];
+      const schemas = {
+        key_schema: keepsKey && like?.key_schema ? "" : entered.key_schema,
+        schema: keepsValue && like?.value_schema ? "" : entered.value_schema,
+      };
+      // A header that names a schema would contradict the id in front of a new encoding.
+      const outdated = [
+        schemas.key_schema && "__key_schema_id",
+        schemas.schema && "__value_schema_id",
+      ];
+      const lines = newHeaders.split("\n").filter((line) => line.trim());
+      const all = isSame(newHeaders, headers) ? (old?.headers ?? []) : lines.map(header);
       const record = {
         partition: partition ? Number(partition) : undefined,
-        key: isSame(newKey, key) ? like?.key : edited(newKey, like?.key) || null,
-        value: isSame(newValue, value) ? like?.value : edited(newValue, like?.value),
-        headers: isSame(newHeaders, headers)
-          ? like?.headers
-          : newHeaders
-              .split("\n")
-              .filter((line) => line.trim())
-              .map(header),
+        key: keepsKey ? old?.key : edited(newKey, like?.key) || null,
+        value: keepsValue ? old?.value : edited(newValue, like?.value),
+        headers: all.filter((it) => !it.key || !outdated.includes(it.key)),
       };
       await change(
         "post",
         "/topics/{topic}/records",
-        { topic: to, keep_partitions: true },
+        { topic: to, keep_partitions: true, ...schemas },
         tombstone ? { ...record, value: null } : record,
       );
       onDone?.();

@@ -37,7 +37,7 @@ export function Records({ topic: { topic, partitions: all }, asked }) {
   const { text: contains, key, header, field: path, from, order } = asked;
   const isCut = !asked.partitions && all.length > MAX_PARTITIONS;
   const partitions = isCut ? [...Array(MAX_PARTITIONS).keys()].join() : asked.partitions;
-  const filter = { topic, contains, key, header, field: path, partitions };
+  const filter = { topic, contains, key, header, field: path, partitions, decode: true };
   const values = { ...filter, from, backward: order !== "oldest" };
   const isFiltered = Boolean(contains || key || header || path || asked.partitions || from);
   /** @param {Record<string, string>} entered */

@@ -2,10 +2,9 @@
 
 import { Columns, meter } from "../charts.js";
 import { useGet } from "../load.js";
-import { table } from "../parts.js";
+import { listing, table } from "../parts.js";
 import { count, time } from "../text.js";
 import { h } from "../vendor/preact.js";
-import { listing } from "./cluster.js";
 
 const BUCKETS = 60;
 /** Times are rounded to milliseconds. */

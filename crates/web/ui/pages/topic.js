@@ -206,7 +206,7 @@ function Partitions({ topic, query }) {
 
 /** @param {{name: string}} props */
 function Keys({ name }) {
-  const sample = useGet("/topics/{topic}/keys", { topic: name }, 0);
+  const sample = useGet("/topics/{topic}/keys", { topic: name, decode: true }, 0);
   return loaded(sample, ({ keys, partitions, sampled_records: all, ...rest }) => {
     if (all === 0) return card("Keys", null, empty("No records to sample"));
     const percent = (/** @type {number} */ records) => `${((100 * records) / all).toFixed(1)} %`;
@@ -284,8 +284,9 @@ function Alter({ topic, config: { name, value, documentation }, onDone }) {
     confirm: isLossy ? topic : undefined,
     fields: field("Value", "to", { defaultValue: value, hint }),
     preview: async ({ to }) => {
-      const { data, notes } = await alter(to, true);
-      const losses = notes.flatMap((note) => note.match(/deletes up to .*/) ?? []);
+      const { data } = await alter(to, true);
+      const lost = data[0]?.records_lost ?? 0;
+      const losses = lost > 0 ? [`deletes up to ${counted(lost, "record")}`] : [];
       if (name === "cleanup.policy" && to?.includes("compact") && !value.includes("compact")) {
         losses.push("deletes all but the last record of each key");
       }

@@ -4,20 +4,8 @@ import { change } from "../api.js";
 import { Action, check, field } from "../forms.js";
 import { adaptTo, rates, remember, SOON_MS, useGet } from "../load.js";
 import { href } from "../location.js";
-import {
-  badge,
-  Command,
-  card,
-  cells,
-  empty,
-  link,
-  loaded,
-  matching,
-  Page,
-  search,
-  table,
-} from "../parts.js";
-import { bytes, count, counted, estimate, rate, sum } from "../text.js";
+import { badge, cells, directory, empty, link, Page, table } from "../parts.js";
+import { bytes, count, estimate, rate, sum } from "../text.js";
 import { h } from "../vendor/preact.js";
 
 /** @param {Schemas["Topic"]} topic */
@@ -103,24 +91,17 @@ export function CreateTopic() {
 }
 
 /** @param {{query: Record<string, string>}} props */
-export function Topics({ query: { search: text = "" } }) {
+export function Topics({ query: { search = "" } }) {
   const topics = useGet("/topics", {}, 15_000);
   adaptTo(topics.data?.length);
-  const list = loaded(topics, (all) => {
-    if (all.length === 0)
-      return empty("No topics yet", h("p", null, "Create one to produce records to."));
-    const found = matching(all, text, (it) => it.topic);
-    if (found.length === 0) return empty("No topic has that in its name");
-    return table("Topics", COLUMNS, found, (listed) => h(Row, { key: listed.topic, listed }));
-  });
+  const none = empty("No topics yet", h("p", null, "Create one to produce records to."));
+  const words = { noun: "topic", search, none, line: "highwater topic list" };
+  /** @param {Schemas["ListedTopic"][]} found */
+  const show = (found) =>
+    table("Topics", COLUMNS, found, (listed) => h(Row, { key: listed.topic, listed }));
   return h(
     Page,
     { title: "Topics", actions: h(CreateTopic, null) },
-    card(
-      topics.data ? counted(topics.data.length, "topic") : "Topics",
-      search("Find a topic", text),
-      list,
-    ),
-    h(Command, { line: "highwater topic list" }),
+    directory(topics, words, (it) => it.topic, show),
   );
 }

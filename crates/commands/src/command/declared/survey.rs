@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use highwater_client::{Admin, Error, TopicDescription};
+use highwater_controller::SCHEMAS_TOPIC_ID;
 
 use super::file::Declared;
 use super::plan::{Existing, Plan, Setting, plan};
@@ -52,7 +53,8 @@ pub(super) async fn find_plan(
 async fn look(admin: &Admin, declared: &[Declared], all: bool) -> Result<Vec<Existing>, Error> {
     let declared: BTreeSet<&str> = declared.iter().map(|topic| topic.name.as_str()).collect();
     let topics = admin.topics().await?;
-    let names = topics.into_iter().map(|topic| topic.name);
+    let topics = topics.into_iter().filter(|it| it.id != SCHEMAS_TOPIC_ID);
+    let names = topics.map(|topic| topic.name);
     let names = names.filter(|name| all || declared.contains(name.as_str()));
     let asked = names.map(|name| async move {
         let described = admin.topic_with_configs(&name).await?;

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use highwater_controller::SCHEMAS_TOPIC;
 use highwater_mirror::{
     AccessCopy, Cluster, Error, ErrorKind, Event, Finish, Groups, HighwaterCluster, Mirror,
     Options, is_internal_topic,
@@ -320,6 +321,13 @@ impl CopyOptions {
             });
         }
         let selected = selection.select(known)?;
+        if selected.contains(&SCHEMAS_TOPIC) {
+            let why = "a copy of it would keep the schema registry off";
+            return Err(
+                Failure::new(format!("cannot copy topic \"{SCHEMAS_TOPIC}\""), why)
+                    .remedy("to copy the schemas: highwater schema import --from URL"),
+            );
+        }
         if self.regex && selected.is_empty() {
             let what = format!("cannot select topics by {}", self.topics.join(" "));
             return Err(Failure::new(what, why));

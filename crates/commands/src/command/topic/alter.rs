@@ -75,6 +75,8 @@ struct Changed {
     from: Option<String>,
     /// None: the default.
     to: Option<String>,
+    /// The most records that all changes of its topic let retention delete.
+    records_lost: u64,
 }
 
 /// How the number of replicas is called beside the configs.
@@ -100,10 +102,11 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         dry_run,
     };
     let names = Selection::from(selection).names(&admin).await?;
-    let topics = names
-        .iter()
-        .map(|name| (name.as_str(), options.to_configs()));
-    let lost = records_lost(&admin, topics).await;
+    let mut losses = Vec::new();
+    for name in &names {
+        losses.push(records_lost(&admin, [(name.as_str(), options.to_configs())]).await);
+    }
+    let lost = losses.iter().sum();
     if lost > 0 {
         let lost = counted(lost, "record");
         let deed = format!("alter {}, which deletes up to {lost}", names.join(", "));
@@ -113,8 +116,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         }
     }
     let mut changed = Vec::new();
-    for name in names {
-        match alter(&admin, &name, &options).await {
+    for (name, lost) in names.iter().zip(losses) {
+        match alter(&admin, name, &options, lost).await {
             Ok(changes) => changed.extend(changes),
             Err(failure) => context.report(&failure),
         }
@@ -141,7 +144,12 @@ struct Changes {
     dry_run: bool,
 }
 
-async fn alter(admin: &Admin, name: &str, options: &Changes) -> Result<Vec<Changed>, Failure> {
+async fn alter(
+    admin: &Admin,
+    name: &str,
+    options: &Changes,
+    lost: u64,
+) -> Result<Vec<Changed>, Failure> {
     let what = format!("cannot alter topic \"{name}\"");
     let before = match admin.topic(name).await {
         Ok(topic) => topic,
@@ -159,7 +167,7 @@ async fn alter(admin: &Admin, name: &str, options: &Changes) -> Result<Vec<Chang
         let set = admin.reassign(change).await;
         set.map_err(|error| explain(&what, &error))?;
     }
-    Ok(options.compared_with(&before))
+    Ok(options.compared_with(&before, lost))
 }
 
 impl Changes {
@@ -185,7 +193,7 @@ impl Changes {
         changes
     }
 
-    fn compared_with(&self, before: &TopicDescription) -> Vec<Changed> {
+    fn compared_with(&self, before: &TopicDescription, records_lost: u64) -> Vec<Changed> {
         let set = self.configs.iter().map(|(name, value)| (name, Some(value)));
         let unset = self.unset.iter().map(|name| (name, None));
         let replicas = self.replicas.map(|to| Changed {
@@ -193,6 +201,7 @@ impl Changes {
             config: REPLICAS.to_owned(),
             from: Some(before.replication_factor.to_string()),
             to: Some(to.to_string()),
+            records_lost,
         });
         set.chain(unset)
             .map(|(config, to)| Changed {
@@ -200,6 +209,7 @@ impl Changes {
                 config: config.clone(),
                 from: before.configs.get(config).cloned(),
                 to: to.cloned(),
+                records_lost,
             })
             .chain(replicas)
             .collect()

@@ -4,6 +4,7 @@ use std::future::Future;
 
 use clap::Args;
 use highwater_client::{Admin, Error, Topology};
+use highwater_controller::SCHEMAS_TOPIC_ID;
 
 use crate::context::CommandContext;
 use crate::failure::Failure;
@@ -65,7 +66,13 @@ impl Selection {
     /// The selected names, each once. Plain names are taken as they are, whether there are such
     /// topics or not; expressions that match no topic are a failure.
     pub(crate) async fn names(&self, admin: &Admin) -> Result<Vec<String>, Failure> {
-        self.resolve(admin.linearizable_topology(&[])).await
+        let topology = async {
+            let mut topology = admin.linearizable_topology(&[]).await?;
+            // It is changed only by its name.
+            topology.topics.retain(|it| it.id != SCHEMAS_TOPIC_ID);
+            Ok(topology)
+        };
+        self.resolve(topology).await
     }
 
     /// The same for a read-only command: it uses the brokers' local metadata if the controller has

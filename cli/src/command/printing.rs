@@ -1,0 +1,108 @@
+//! What `consume` does with one record or one failed read, with and without a group.
+
+use std::io;
+
+use highwater_client::{ConsumedRecord, Header};
+use highwater_commands::context::tell;
+use highwater_commands::explain::explain;
+use highwater_commands::failure::Failure;
+use highwater_formats::Record;
+use highwater_formats::printer::{Printer, Reader};
+use highwater_formats::schemas::Decoding;
+
+/// The most headers of one record that are printed. Each takes up to 200 bytes of memory for that.
+const MAX_PRINTED_HEADERS: usize = 1 << 20;
+
+/// Explains a read failure, and how to continue if only a bad batch caused it.
+pub(super) fn explain_reading(what: String, error: &highwater_client::Error) -> Failure {
+    let failure = explain(what, error);
+    match error.unreadable() {
+        Some(_) => failure
+            .remedy("if a disk has damaged it, this repairs it: highwater cluster scrub TOPIC")
+            .remedy("later records can be read: add --skip-unreadable to skip such batches"),
+        None => failure,
+    }
+}
+
+/// Reports a skipped batch to the user.
+pub(super) fn tell_of_skipped(error: &highwater_client::Error) {
+    tell(&format!("skipped: {error}\n"));
+}
+
+/// Replaces what names a schema by JSON, and tells the user of what cannot be decoded.
+pub(super) async fn decode(
+    decoding: &Decoding,
+    record: &mut ConsumedRecord,
+) -> Result<(), highwater_client::Error> {
+    decoding.apply(record).await?;
+    for note in decoding.take_notes() {
+        tell(&format!("{note}\n"));
+    }
+    Ok(())
+}
+
+/// Refuses a record whose headers would take too much memory to print.
+pub(super) fn check_printable(
+    record: &ConsumedRecord,
+    printer: &Printer<impl io::Write>,
+) -> Result<(), Failure> {
+    let count = record.headers.len();
+    if count <= MAX_PRINTED_HEADERS || !printer.shows_headers() {
+        return Ok(());
+    }
+    let (topic, partition, offset) = (&record.topic, record.partition, record.offset);
+    let what = format!("cannot print the record at offset {offset} of {topic}/{partition}");
+    let why = format!("it has {count} headers, and at most {MAX_PRINTED_HEADERS} can be printed");
+    Err(Failure::new(what, why).remedy(r"print records without their headers: -f '%k\t%v\n'"))
+}
+
+/// Prints one record that has passed [`check_printable`]. `headers` is a reusable buffer.
+pub(super) fn print_record(
+    received: &ConsumedRecord,
+    headers: &mut Vec<Header>,
+    printer: &mut Printer<impl io::Write>,
+) -> io::Result<Reader> {
+    headers.clear();
+    if printer.shows_headers() {
+        headers.extend(received.headers.iter());
+    }
+    printer.print(&Record {
+        topic: &received.topic,
+        partition: received.partition,
+        offset: received.offset,
+        key: received.key.as_deref(),
+        value: received.value.as_deref(),
+        headers,
+        timestamp_ms: received.timestamp_ms,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use highwater_client::Offset;
+    use highwater_proto::batch;
+
+    use super::*;
+
+    #[test]
+    fn a_batch_that_cannot_be_read_is_told_with_the_way_on() {
+        let problem = batch::Error::Empty { found: 0 };
+        let error = highwater_client::Error::BadBatch {
+            topic: "t".into(),
+            partition: 3,
+            offset: Offset(7),
+            problem: Arc::new(batch::Error::unreadable(Offset(7), Offset(9), problem)),
+        };
+        let told = explain_reading("cannot consume topic \"t\"".into(), &error).to_string();
+        for part in [
+            "partition 3 of topic t cannot be read at offset 7",
+            "begins at offset 7, what follows it at offset 9",
+            "highwater cluster scrub",
+            "--skip-unreadable",
+        ] {
+            assert!(told.contains(part), "{told}");
+        }
+    }
+}

@@ -1,0 +1,258 @@
+//! `highwater schema import` and `export`: copies that keep ids, so that records stay readable.
+//!
+//! Both registries are read whole and compared, so a copy can be repeated, and nothing is written
+//! if anything clashes. Meanwhile the target is in the mode `IMPORT`, in which it gives out no id.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use highwater_client::schemas::{
+    Mode, Registered, Registration, SchemaId, Schemas, Settings, Version,
+};
+use highwater_terminal::{Summary, counted};
+use serde::Serialize;
+
+use super::plan::{Contents, Plan, Registry, WHAT};
+use super::remote::{RemoteOptions, parse_url};
+use crate::context::CommandContext;
+use crate::explain::explain;
+use crate::failure::Failure;
+use crate::interrupts::Interrupts;
+
+const STILL_IMPORTING: &str = "the target is in the mode IMPORT, and takes no new schema: copy \
+    again, or set READWRITE (here: highwater schema config --mode readwrite)";
+/// The least time between two rounds of `--follow`.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// Options of `highwater schema import`.
+#[derive(Debug, Args)]
+pub(crate) struct ImportOptions {
+    /// The other registry, such as http://localhost:8081
+    #[arg(long, value_name = "URL", value_parser = parse_url)]
+    from: String,
+
+    #[command(flatten)]
+    options: Options,
+}
+
+/// Options of `highwater schema export`.
+#[derive(Debug, Args)]
+pub(crate) struct ExportOptions {
+    /// The other registry, such as http://localhost:8081
+    #[arg(long, value_name = "URL", value_parser = parse_url)]
+    to: String,
+
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Debug, Args)]
+struct Options {
+    /// Go on copying what is new, until Ctrl-C; meanwhile the target takes no other schema
+    #[arg(long, conflicts_with = "dry_run")]
+    follow: bool,
+
+    /// Only count what would be copied, and report clashes
+    #[arg(long)]
+    dry_run: bool,
+
+    #[command(flatten)]
+    remote: RemoteOptions,
+}
+
+/// What was copied, as JSON.
+#[derive(Debug, Default, Serialize)]
+struct Copied {
+    versions: usize,
+    deletions: usize,
+    settings: usize,
+}
+
+pub(super) async fn import(asked: ImportOptions, context: &CommandContext) -> Result<(), Failure> {
+    let remote = asked.options.remote.reach(asked.from, context)?;
+    let own = context.connect(WHAT).await?.schemas().include_deleted(true);
+    copy(&remote, &own, &asked.options, context).await
+}
+
+pub(super) async fn export(asked: ExportOptions, context: &CommandContext) -> Result<(), Failure> {
+    let remote = asked.options.remote.reach(asked.to, context)?;
+    let own = context.connect(WHAT).await?.schemas().include_deleted(true);
+    copy(&own, &remote, &asked.options, context).await
+}
+
+async fn copy(
+    source: &impl Registry,
+    target: &impl Registry,
+    options: &Options,
+    context: &CommandContext,
+) -> Result<(), Failure> {
+    let mut interrupts = options.follow.then(Interrupts::listen).transpose()?;
+    let mut copy = Copying {
+        options,
+        context,
+        seen: None,
+        is_importing: false,
+        copied: Copied::default(),
+    };
+    loop {
+        let began = Instant::now();
+        match copy.round(source, target).await {
+            Ok(()) => {}
+            Err(failure) if interrupts.is_some() && copy.seen.is_some() => {
+                context.note(&format!("trying again: {}", failure.message()));
+            }
+            Err(failure) if copy.is_importing => return Err(failure.remedy(STILL_IMPORTING)),
+            Err(failure) => return Err(failure),
+        }
+        let Some(listening) = &mut interrupts else {
+            break;
+        };
+        let pause = PAUSE.max(began.elapsed());
+        if tokio::time::timeout(pause, listening.next()).await.is_ok() {
+            interrupts = None;
+        }
+    }
+    if copy.is_importing {
+        let ended = target.set_mode(Mode::ReadWrite).await;
+        ended.map_err(|failure| failure.remedy(STILL_IMPORTING))?;
+    }
+    let (mut summary, copied) = (Summary::default(), copy.copied);
+    (summary.line("VERSIONS", copied.versions))
+        .line("DELETIONS", copied.deletions)
+        .line("SETTINGS", copied.settings);
+    context.answer(|| summary.to_string(), || &copied)
+}
+
+/// A copy that is under way.
+struct Copying<'a> {
+    options: &'a Options,
+    context: &'a CommandContext,
+    /// The source as the last round has copied it.
+    seen: Option<Contents>,
+    /// Whether the target is in the mode `IMPORT`.
+    is_importing: bool,
+    copied: Copied,
+}
+
+impl Copying<'_> {
+    async fn round(
+        &mut self,
+        source: &impl Registry,
+        target: &impl Registry,
+    ) -> Result<(), Failure> {
+        let (from, to) = (source.read().await?, target.read().await?);
+        self.is_importing = to.mode() == Mode::Import && !self.options.dry_run;
+        let plan = Plan::of(&from, &to, self.seen.as_ref())?;
+        self.note_what_is_odd(&from, &plan);
+        if self.options.dry_run {
+            self.copied.add(&plan);
+            self.context.note("dry run: nothing was changed");
+            return Ok(());
+        }
+        if !self.is_importing && (self.options.follow || !plan.is_empty()) {
+            if to.mode() != Mode::ReadWrite {
+                return Err(Failure::new(
+                    WHAT,
+                    format!("the target's mode is {}", to.mode()),
+                ));
+            }
+            target.set_mode(Mode::Import).await?;
+            self.is_importing = true;
+        }
+        plan.carry_out(&from, target).await?;
+        self.copied.add(&plan);
+        if self.options.follow && (self.seen.is_none() || !plan.is_empty()) {
+            let versions = counted(self.copied.versions as u64, "version");
+            (self.context).note(&format!(
+                "{versions} copied; Ctrl-C copies what is left, and ends"
+            ));
+        }
+        self.seen = Some(from);
+        Ok(())
+    }
+
+    fn note_what_is_odd(&self, from: &Contents, plan: &Plan<'_>) {
+        if self.seen.is_none() && from.in_contexts > 0 {
+            let subjects = counted(from.in_contexts, "subject");
+            (self.context).note(&format!("left out, for their contexts: {subjects}"));
+        }
+        for it in &plan.added {
+            if let Err(why) = from.normalized(&from.schemas[&it.id].definition) {
+                self.context.note(&format!(
+                    "{}:{} is only served, not compared or validated with: {why}",
+                    it.subject, it.version
+                ));
+            }
+        }
+    }
+}
+
+impl Copied {
+    fn add(&mut self, plan: &Plan<'_>) {
+        self.versions += plan.added.len();
+        self.deletions += plan.deleted.len();
+        self.settings += plan.settings.len();
+    }
+}
+
+impl Registry for Schemas {
+    async fn read(&self) -> Result<Contents, Failure> {
+        let (failed, mut contents) = (|error| explain(WHAT, &error), Contents::default());
+        let (_, of_all) = self.settings(None).await.map_err(failed)?;
+        let normalize = of_all.normalize.filter(|it| *it);
+        (contents.settings).insert(
+            String::new(),
+            Settings {
+                normalize,
+                ..of_all
+            },
+        );
+        for version in self.versions(None).await.map_err(failed)? {
+            if !contents.settings.contains_key(&version.subject) {
+                let (own, _) = self
+                    .settings(Some(&version.subject))
+                    .await
+                    .map_err(failed)?;
+                contents.settings.insert(version.subject.clone(), own);
+            }
+            let schema = self.schema(SchemaId::Number(version.id)).await;
+            contents.add(version, schema.map_err(failed)?);
+        }
+        Ok(contents)
+    }
+
+    async fn register(&self, version: &Version, schema: &Registered) -> Result<(), Failure> {
+        let options = Registration {
+            version: Some(version.version),
+            id: Some(schema.id),
+            guid: Some(schema.guid).filter(|guid| !guid.is_nil()),
+            normalize: false,
+        };
+        let registering = self.register_with(&version.subject, &schema.definition, options);
+        let what = format!("cannot copy {}:{}", version.subject, version.version);
+        (registering.await.map(drop)).map_err(|error| explain(what, &error))
+    }
+
+    async fn delete(&self, version: &Version) -> Result<(), Failure> {
+        let deleted = Self::delete(self, &version.subject, Some(version.version)).await;
+        deleted.map(drop).map_err(|error| explain(WHAT, &error))
+    }
+
+    async fn configure(&self, subject: &str, settings: Settings) -> Result<(), Failure> {
+        let subject = Some(subject).filter(|it| !it.is_empty());
+        let altered = self.alter_settings(subject, settings, &[], true).await;
+        altered.map_err(|error| explain(WHAT, &error))
+    }
+
+    async fn set_mode(&self, mode: Mode) -> Result<(), Failure> {
+        let mode = Some(mode);
+        self.configure(
+            "",
+            Settings {
+                mode,
+                ..Settings::default()
+            },
+        )
+        .await
+    }
+}

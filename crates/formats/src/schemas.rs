@@ -1,0 +1,176 @@
+//! Records that name a schema in the registry, to and from JSON.
+
+use std::cell::RefCell;
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use clap::Args;
+use highwater_client::schemas::{Decoder, Encoder, LATEST, Part, SchemaId, Schemas};
+use highwater_client::{ConsumedRecord, Error};
+
+use crate::InputRecord;
+
+/// Different problems of which a reader is told.
+const MAX_NOTES: usize = 10;
+
+/// The options that make `produce` encode JSON.
+#[derive(Clone, Debug, Default, Args)]
+pub struct SchemaOptions {
+    /// Encode each value, which is JSON, with this schema of the registry [default version: latest]
+    #[arg(long, value_name = "SUBJECT[:VERSION]")]
+    pub schema: Option<String>,
+
+    /// The same for each key
+    #[arg(long, value_name = "SUBJECT[:VERSION]")]
+    pub key_schema: Option<String>,
+
+    /// The message of a Protobuf --schema [default: its first]
+    #[arg(long, value_name = "NAME", requires = "schema")]
+    pub message: Option<String>,
+}
+
+/// Splits `SUBJECT[:VERSION]`.
+pub fn subject_and_version(text: &str) -> (&str, Option<u32>) {
+    let number = |version: &str| match version {
+        "latest" => Some(LATEST),
+        _ => version.parse().ok().filter(|number| *number != LATEST),
+    };
+    match text.rsplit_once(':') {
+        Some((subject, version)) if number(version).is_some() => (subject, number(version)),
+        _ => (text, None),
+    }
+}
+
+/// Replaces keys and values that are JSON by their encodings.
+#[derive(Debug, Default)]
+pub struct Encoding {
+    key: Option<Encoder>,
+    value: Option<Encoder>,
+}
+
+impl Encoding {
+    /// Fetches the schemas, if any is named.
+    ///
+    /// # Errors
+    /// One does not exist, or lacks the message.
+    pub async fn new(schemas: &Schemas, options: &SchemaOptions) -> Result<Self, Error> {
+        let encoder = async |named: &Option<String>| {
+            let Some((subject, version)) = named.as_deref().map(subject_and_version) else {
+                return Ok(None);
+            };
+            let id = schemas
+                .version(subject, version.unwrap_or(LATEST))
+                .await?
+                .schema
+                .id;
+            schemas.encoder(id).await.map(Some)
+        };
+        let value = match (encoder(&options.schema).await?, &options.message) {
+            (Some(encoder), Some(name)) => Some(encoder.message(name)?),
+            (encoder, _) => encoder,
+        };
+        let key = encoder(&options.key_schema).await?;
+        Ok(Self { key, value })
+    }
+
+    /// Null stays null. A key that is not JSON, or does not fit as that, is taken as a string.
+    ///
+    /// # Errors
+    /// What does not fit, with its field.
+    pub fn apply(&self, record: &mut InputRecord) -> Result<(), String> {
+        if let (Some(encoder), Some(key)) = (&self.key, &mut record.key) {
+            let as_string = || encoder.encode(str::from_utf8(key).ok()?).ok();
+            let encoded = encoder.encode_json(key);
+            let encoded = encoded.or_else(|why| as_string().ok_or(why));
+            *key = Bytes::from(encoded.map_err(|why| unfit(Part::Key, why))?);
+        }
+        if let (Some(encoder), Some(value)) = (&self.value, &mut record.value) {
+            let encoded = encoder.encode_json(value);
+            *value = Bytes::from(encoded.map_err(|why| unfit(Part::Value, why))?);
+        }
+        Ok(())
+    }
+}
+
+fn unfit(part: Part, why: impl std::fmt::Display) -> String {
+    format!("the {part} does not fit its schema: {why}")
+}
+
+/// Replaces keys and values that name a schema by JSON. What cannot be decoded stays as it is.
+#[derive(Debug)]
+pub struct Decoding {
+    decoder: Decoder,
+    told: RefCell<HashSet<String>>,
+    notes: RefCell<Vec<String>>,
+}
+
+/// The schemas by which the key and the value of a record were decoded.
+pub type Decoded = [Option<SchemaId>; 2];
+
+impl Decoding {
+    /// One that has told nothing yet.
+    pub fn new(decoder: Decoder) -> Self {
+        Self {
+            decoder,
+            told: RefCell::default(),
+            notes: RefCell::default(),
+        }
+    }
+
+    /// Decodes key and value.
+    ///
+    /// # Errors
+    /// The registry does not answer. The record is then unchanged.
+    pub async fn apply(&self, record: &mut ConsumedRecord) -> Result<Decoded, Error> {
+        let key = self.json(record, Part::Key).await?;
+        let value = self.json(record, Part::Value).await?;
+        let replace = |bytes: &mut Option<Bytes>, found: Option<(SchemaId, String)>| {
+            let (schema, json) = found?;
+            *bytes = Some(json.into());
+            Some(schema)
+        };
+        Ok([
+            replace(&mut record.key, key),
+            replace(&mut record.value, value),
+        ])
+    }
+
+    /// What the reader has not been told yet.
+    pub fn take_notes(&self) -> Vec<String> {
+        self.notes.take()
+    }
+
+    async fn json(
+        &self,
+        record: &ConsumedRecord,
+        part: Part,
+    ) -> Result<Option<(SchemaId, String)>, Error> {
+        let why = match self.decoder.json(record, part).await {
+            Err(Error::Decode { source, .. }) => source.to_string(),
+            found => return found,
+        };
+        let mut told = self.told.borrow_mut();
+        if told.len() < MAX_NOTES && told.insert(why.clone()) {
+            let (topic, partition, offset) = (&record.topic, record.partition, record.offset);
+            self.notes.borrow_mut().push(format!(
+                "{topic}/{partition}: the {part} at offset {offset} and others like it are not \
+                 decoded: {why}"
+            ));
+        }
+        Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_number_or_latest_behind_the_last_colon_is_a_version() {
+        assert_eq!(subject_and_version("a-value:12"), ("a-value", Some(12)));
+        assert_eq!(subject_and_version("a:b:latest"), ("a:b", Some(LATEST)));
+        for whole in ["a-value", "urn:a", "a:0", "a:-1"] {
+            assert_eq!(subject_and_version(whole), (whole, None));
+        }
+    }
+}

@@ -1,0 +1,344 @@
+//! The schema registry's operations.
+//!
+//! A subject has the rules of its [topic](Part::topic_of). A schema or a version is readable also
+//! through any readable subject that has it or needs it, as a deserializer does.
+
+mod store;
+mod validation;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_net::access::{Caller, Permission, Resource};
+use highwater_net::audit::{Change, Event};
+use highwater_proto::{ApiError, Reason};
+use highwater_registry::{Decider, Decision, Error, Missing, Registry};
+pub use highwater_registry::{Registration, SettingsChange};
+use highwater_schema::{Definition, Mode, Part, Registered, SchemaId, Settings, Version};
+pub use store::SchemaStore;
+use tokio::time::Instant;
+pub(crate) use validation::{Refusal, Validator};
+
+/// The longest that a request waits for a leader: longer than an election.
+const PATIENCE: Duration = Duration::from_secs(8);
+
+/// Registers, finds and deletes schemas.
+#[derive(Clone)]
+pub struct Schemas(pub Arc<SchemaStore>);
+
+/// What is wanted of a schema beside itself.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SchemaDetails {
+    /// A Protobuf schema's text is its descriptor in base64.
+    pub serialized: bool,
+    pub imports: bool,
+    pub versions: bool,
+}
+
+/// A schema with what was wanted of it.
+#[derive(Debug)]
+pub struct DescribedSchema {
+    pub schema: Registered,
+    /// Names and texts.
+    pub imports: Vec<(String, String)>,
+    pub versions: Vec<Version>,
+}
+
+impl Schemas {
+    /// Adds a schema to a subject, unless it is there.
+    pub async fn register(
+        &self,
+        caller: &Caller,
+        asked: Registration,
+    ) -> Result<(Version, Registered), ApiError> {
+        may(caller, Permission::Write, &asked.subject)?;
+        // Ids belong to all subjects.
+        if asked.id.is_some() {
+            caller.may(Permission::Alter, Resource::Cluster)?;
+        }
+        let asked = Arc::new(asked);
+        let allow = |registry: &Registry| may_refer(caller, registry, &asked.definition);
+        let audit = |(it, _): &(Version, Registered)| {
+            caller.change("schema_registered", |event| {
+                let event = event.with("subject", &it.subject);
+                event.with("version", it.version).with("id", it.id)
+            })
+        };
+        let held = Arc::clone(&asked);
+        let decide = move |decider: &Decider<'_>| decider.register(&held);
+        self.change(caller, allow, decide, audit).await
+    }
+
+    /// The version of a subject that has a schema.
+    pub async fn find(
+        &self,
+        caller: &Caller,
+        subject: String,
+        definition: Definition,
+        deleted: bool,
+    ) -> Result<(Version, Registered), ApiError> {
+        may(caller, Permission::Describe, &subject)?;
+        let (registry, by) = (self.newest(caller).await?, deadline(caller));
+        may_refer(caller, &registry, &definition)?;
+        let find = move |decider: &Decider<'_>| decider.find(&subject, &definition, deleted);
+        self.0.work(registry, by, find).await
+    }
+
+    /// What keeps a schema from following a version of a subject, or from being registered.
+    pub async fn check(
+        &self,
+        caller: &Caller,
+        subject: String,
+        definition: Definition,
+        version: Option<u32>,
+    ) -> Result<Vec<String>, ApiError> {
+        may(caller, Permission::Describe, &subject)?;
+        let (registry, by) = (self.newest(caller).await?, deadline(caller));
+        may_refer(caller, &registry, &definition)?;
+        let check = move |decider: &Decider<'_>| decider.check(&subject, &definition, version);
+        self.0.work(registry, by, check).await
+    }
+
+    /// A schema by its id. One that is known here needs no leader.
+    pub async fn schema(
+        &self,
+        caller: &Caller,
+        id: SchemaId,
+        wanted: SchemaDetails,
+    ) -> Result<DescribedSchema, ApiError> {
+        let readable = |registry: &Registry| {
+            let schema = registry.schema(id).map_err(Error::from)?;
+            let is_used = registry.is_used_in(vec![schema.id], |it| can_read(caller, it));
+            is_used
+                .then(|| Arc::clone(schema))
+                .ok_or_else(|| unreadable(caller, id))
+        };
+        check_rule_age(caller)?;
+        // So that a deletion holds soon, also on a broker that is asked for nothing else.
+        if !self.0.is_recent() {
+            drop(self.0.refresh().await);
+        }
+        let mut registry = self.0.known().registry;
+        if wanted.versions || readable(&registry).is_err() {
+            registry = self.newest(caller).await?;
+        }
+        let schema = readable(&registry)?;
+        let imports = match wanted.imports {
+            true => registry.imports(&schema.definition)?,
+            false => Vec::new(),
+        };
+        let versions = registry.holders(schema.id).filter(|_| wanted.versions);
+        Ok(DescribedSchema {
+            imports: Vec::from_iter(imports.iter().map(|it| (it.name.into(), it.text.into()))),
+            versions: Vec::from_iter(versions.filter(|it| can_read(caller, &it.subject))),
+            schema: self
+                .shown(caller, &registry, schema, wanted.serialized)
+                .await?,
+        })
+    }
+
+    /// A version with its schema, and the ids of the schemas in use that refer to it.
+    pub async fn version(
+        &self,
+        caller: &Caller,
+        (subject, number): (&str, u32),
+        deleted: bool,
+        serialized: bool,
+    ) -> Result<(Version, Registered, Vec<u32>), ApiError> {
+        let registry = self.newest(caller).await?;
+        may_read(caller, &registry, subject, number)?;
+        let version = registry.version(subject, number, deleted);
+        let version = version.map_err(Error::from)?;
+        let schema = registry.schema(SchemaId::Number(version.id));
+        let schema = Arc::clone(schema.map_err(Error::from)?);
+        let referrers = registry.referrers(subject, version.version);
+        let referrers = referrers.filter(|id| registry.holders(*id).any(|it| !it.is_deleted));
+        let referrers = Vec::from_iter(referrers);
+        let schema = self.shown(caller, &registry, schema, serialized).await?;
+        Ok((version, schema, referrers))
+    }
+
+    /// The versions of a subject; without a name, of all that the caller may describe.
+    pub async fn versions(
+        &self,
+        caller: &Caller,
+        subject: &str,
+        deleted: bool,
+    ) -> Result<Vec<Version>, ApiError> {
+        if subject.is_empty() {
+            check_rule_age(caller)?;
+            let registry = self.newest(caller).await?;
+            let subjects = registry.subjects().filter(|it| can_read(caller, it));
+            return Ok(Vec::from_iter(
+                subjects.flat_map(|it| registry.versions(it, deleted)),
+            ));
+        }
+        may(caller, Permission::Describe, subject)?;
+        match self.newest(caller).await?.versions(subject, deleted) {
+            none if none.is_empty() => Err(Error::from(Missing::Subject(subject.into())).into()),
+            versions => Ok(versions),
+        }
+    }
+
+    /// Deletes one version of a subject or all, and returns their numbers.
+    pub async fn delete(
+        &self,
+        caller: &Caller,
+        subject: String,
+        version: Option<u32>,
+        is_permanent: bool,
+    ) -> Result<Vec<u32>, ApiError> {
+        may(caller, Permission::Alter, &subject)?;
+        let audit = |numbers: &Vec<u32>| {
+            caller.change("schemas_deleted", |event| {
+                (event.with("subject", &subject))
+                    .with_some("version", version.and(numbers.first()))
+                    .with("permanent", is_permanent)
+            })
+        };
+        let name = subject.clone();
+        let decide = move |decider: &Decider<'_>| decider.delete(&name, version, is_permanent);
+        self.change(caller, |_| Ok(()), decide, audit).await
+    }
+
+    /// What a subject sets itself, and what holds for it. Anybody may know those of the registry.
+    pub async fn settings(
+        &self,
+        caller: &Caller,
+        subject: &str,
+    ) -> Result<(Settings, Settings), ApiError> {
+        if !subject.is_empty() {
+            may(caller, Permission::Describe, subject)?;
+        }
+        let registry = self.newest(caller).await?;
+        Ok((
+            registry.settings(subject),
+            registry.effective_settings(subject),
+        ))
+    }
+
+    /// Changes the settings of a subject or of the registry.
+    pub async fn alter(&self, caller: &Caller, change: SettingsChange) -> Result<(), ApiError> {
+        match change.subject.is_empty() || change.set.mode == Some(Mode::Import) {
+            true => caller.may(Permission::Alter, Resource::Cluster)?,
+            false => may(caller, Permission::Alter, &change.subject)?,
+        }
+        let audit =
+            |(): &()| caller.change("schema_settings_altered", |it| with_settings(it, &change));
+        let held = change.clone();
+        let decide = move |decider: &Decider<'_>| decider.alter(&held);
+        self.change(caller, |_| Ok(()), decide, audit).await
+    }
+
+    async fn newest(&self, caller: &Caller) -> Result<Arc<Registry>, ApiError> {
+        Ok(self.0.newest(deadline(caller)).await?.registry)
+    }
+
+    /// Only a request that changes something is audited.
+    async fn change<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        allow: impl Fn(&Registry) -> Result<(), ApiError>,
+        decide: impl Fn(&Decider<'_>) -> Result<Decision<T>, Error> + Clone + Send + 'static,
+        audit: impl Fn(&T) -> Change,
+    ) -> Result<T, ApiError> {
+        let mut begun = None;
+        let begin = |answer: Option<&T>| {
+            if let Some(overtaken) = std::mem::replace(&mut begun, answer.map(&audit)) {
+                overtaken.cancel();
+            }
+        };
+        let outcome = self.0.change(deadline(caller), allow, decide, begin).await;
+        if let Some(change) = begun {
+            change.end(outcome.as_ref().err());
+        }
+        outcome
+    }
+
+    async fn shown(
+        &self,
+        caller: &Caller,
+        registry: &Arc<Registry>,
+        schema: Arc<Registered>,
+        serialized: bool,
+    ) -> Result<Registered, ApiError> {
+        if !serialized {
+            return Ok(Registered::clone(&schema));
+        }
+        let serialize = move |decider: &Decider<'_>| {
+            let mut shown = Registered::clone(&schema);
+            let model = decider.models.of(decider.registry, &schema);
+            if let Some(text) = model.ok().and_then(|model| model.serialized()) {
+                shown.definition.text = text;
+            }
+            Ok(shown)
+        };
+        self.0
+            .work(Arc::clone(registry), deadline(caller), serialize)
+            .await
+    }
+}
+
+/// Early enough for the caller to hear why.
+fn deadline(caller: &Caller) -> Instant {
+    let now = Instant::now();
+    let left = (caller.deadline()).map(|end| end.saturating_duration_since(now) / 4 * 3);
+    now + left.map_or(PATIENCE, |left| left.min(PATIENCE))
+}
+
+fn may(caller: &Caller, permission: Permission, subject: &str) -> Result<(), ApiError> {
+    caller.may(permission, Resource::Topic(Part::topic_of(subject)))
+}
+
+fn can_read(caller: &Caller, subject: &str) -> bool {
+    let topic = Resource::Topic(Part::topic_of(subject));
+    caller.can(Permission::Describe, topic)
+}
+
+fn check_rule_age(caller: &Caller) -> Result<(), ApiError> {
+    let authorizer = caller.authorizer();
+    match authorizer.is_admin(caller.login()) {
+        true => Ok(()),
+        false => authorizer.check_rule_age(),
+    }
+}
+
+/// Checks that the caller may read a version of a subject.
+fn may_read(
+    caller: &Caller,
+    registry: &Registry,
+    subject: &str,
+    version: u32,
+) -> Result<(), ApiError> {
+    let referrers = || Vec::from_iter(registry.referrers(subject, version));
+    let can_read = |subject: &str| can_read(caller, subject);
+    match !can_read(subject) && registry.is_used_in(referrers(), can_read) {
+        true => check_rule_age(caller),
+        false => may(caller, Permission::Describe, subject),
+    }
+}
+
+/// Otherwise a reference would make any version readable.
+fn may_refer(caller: &Caller, registry: &Registry, schema: &Definition) -> Result<(), ApiError> {
+    let mut references = schema.references.iter();
+    references.try_for_each(|it| may_read(caller, registry, &it.subject, it.version))
+}
+
+fn unreadable(caller: &Caller, id: SchemaId) -> ApiError {
+    let who = &caller.login().principal;
+    let message = format!(
+        "{who} has no describe permission on the topic of any subject with the schema {id}: an \
+         administrator can grant it"
+    );
+    ApiError::new(Reason::TopicAuthorizationFailed, message)
+}
+
+fn with_settings(event: Event, change: &SettingsChange) -> Event {
+    let subject = Some(&change.subject).filter(|it| !it.is_empty());
+    let unset = Vec::from_iter(change.unset.iter().map(|it| it.name())).join(",");
+    (event.with_some("subject", subject))
+        .with_some("compatibility", change.set.compatibility)
+        .with_some("normalize", change.set.normalize)
+        .with_some("mode", change.set.mode)
+        .with_some("unset", Some(unset).filter(|it| !it.is_empty()))
+}

@@ -1,0 +1,53 @@
+//! Records by their schemas, for the parameter `decode`.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use highwater_client::ConsumedRecord;
+use highwater_formats::schemas::{Decoded, Decoding};
+use tokio::time::{Instant, timeout};
+
+use crate::api::Call;
+use crate::error::Error;
+
+/// How long a record waits for its schema, and how long no other does after that has failed.
+const PATIENCE: Duration = Duration::from_millis(1500);
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// Decodes what it can: records are worth showing also while the registry does not answer.
+#[derive(Default)]
+pub(super) struct Decoder {
+    decoding: Option<Decoding>,
+    failure: RefCell<Option<(Instant, String)>>,
+}
+
+impl Decoder {
+    pub(super) fn of(call: &Call<'_>) -> Result<Self, Error> {
+        let decoding = || Decoding::new(call.user.client.schemas().decoder());
+        Ok(Self {
+            decoding: call.parameters.flag("decode")?.then(decoding),
+            failure: RefCell::default(),
+        })
+    }
+
+    pub(super) async fn apply(&self, record: &mut ConsumedRecord) -> Decoded {
+        let pauses = (self.failure.borrow().as_ref()).is_some_and(|(at, _)| at.elapsed() < PAUSE);
+        let Some(decoding) = self.decoding.as_ref().filter(|_| !pauses) else {
+            return Decoded::default();
+        };
+        let why = match timeout(PATIENCE, decoding.apply(record)).await {
+            Ok(Ok(decoded)) => return decoded,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "the schema registry does not answer".to_owned(),
+        };
+        self.failure.replace(Some((Instant::now(), why)));
+        Decoded::default()
+    }
+
+    /// Why records were left as they are.
+    pub(super) fn into_notes(self) -> impl Iterator<Item = String> {
+        let failure = self.failure.into_inner();
+        let failure = failure.map(|(_, why)| format!("some records are not decoded: {why}"));
+        (self.decoding.into_iter().flat_map(|it| it.take_notes())).chain(failure)
+    }
+}

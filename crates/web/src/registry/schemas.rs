@@ -1,0 +1,87 @@
+//! The paths below `/schemas`.
+
+use highwater_client::schemas::{Format, SchemaId, Schemas};
+use highwater_commands::schema_json::with_definition;
+use serde_json::{Value, json};
+
+use super::{Request, coded, no_such_request};
+use crate::answer::Document;
+use crate::api::Api;
+use crate::error::Error;
+use crate::memory::Paid;
+
+/// Schemas in one answer.
+const MAX_LISTED: usize = 1000;
+
+pub(super) async fn get(
+    api: &Api,
+    schemas: &Schemas,
+    request: &Request,
+    path: &[&str],
+) -> Result<Document, Error> {
+    let answer = match path {
+        [] => list(api, schemas, request).await?,
+        ["types"] => json!(Format::ALL),
+        [kind @ ("ids" | "guids"), name, rest @ ..] => {
+            let id = match *kind {
+                "ids" => name.parse().ok().map(SchemaId::Number),
+                _ => name.parse().ok().map(SchemaId::Guid),
+            };
+            let unknown = || coded(40403, format!("there is no schema with the id {name:.40}"));
+            return by_id(schemas, request, id.ok_or_else(unknown)?, rest).await;
+        }
+        _ => return Err(no_such_request()),
+    };
+    Ok(Document::new(&answer, Vec::new()))
+}
+
+async fn by_id(
+    schemas: &Schemas,
+    request: &Request,
+    id: SchemaId,
+    path: &[&str],
+) -> Result<Document, Error> {
+    let answer = match path {
+        [] => {
+            let schema = schemas.schema(id).await?;
+            with_definition(
+                json!({"id": schema.id, "guid": schema.guid}),
+                &schema.definition,
+            )
+        }
+        ["schema"] => return Ok(Document::of_text(schemas.schema(id).await?.definition.text)),
+        ["subjects"] => {
+            let versions = schemas.versions_with(id).await?.into_iter();
+            let mut subjects = Vec::from_iter(versions.map(|it| it.subject));
+            subjects.dedup();
+            request.page(subjects)
+        }
+        ["versions"] => {
+            let versions = schemas.versions_with(id).await?.into_iter();
+            let shown = versions.map(|it| json!({"subject": it.subject, "version": it.version}));
+            request.page(Vec::from_iter(shown))
+        }
+        _ => return Err(no_such_request()),
+    };
+    Ok(Document::new(&answer, Vec::new()))
+}
+
+async fn list(api: &Api, schemas: &Schemas, request: &Request) -> Result<Value, Error> {
+    let mut versions = schemas.versions(None).await?;
+    versions.retain(|it| request.selects(&it.subject));
+    if request.flag("latestOnly") {
+        versions.reverse();
+        versions.dedup_by(|a, b| a.subject == b.subject);
+        versions.reverse();
+    }
+    let (mut listed, mut paid) = (Vec::new(), Paid::default());
+    for it in request.window(versions, MAX_LISTED) {
+        let schema = schemas.schema(SchemaId::Number(it.id)).await?;
+        api.memory
+            .pay(2 * schema.definition.text.len(), &mut paid)?;
+        let head =
+            json!({"subject": it.subject, "version": it.version, "id": it.id, "guid": schema.guid});
+        listed.push(with_definition(head, &schema.definition));
+    }
+    Ok(listed.into())
+}
