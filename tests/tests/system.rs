@@ -7,4 +7,5 @@ mod embedded;
 mod examples;
 mod faults;
 mod groups;
+mod schemas;
 mod security;

@@ -53,6 +53,9 @@ const MATRIX = {
   "GET /apps/{app}": [NOT_FOUND, NOT_FOUND, NOT_FOUND],
   "GET /apps/{app}/late": [NOT_FOUND, NOT_FOUND, NOT_FOUND],
   "GET /apps/{app}/dead": [NOT_FOUND, NOT_FOUND, NOT_FOUND],
+  "GET /schemas": [EMPTY, OK, OK],
+  "GET /schemas/{subject}": [REFUSED, OK, OK],
+  "GET /schemas/{subject}/diff?from=1": [REFUSED, OK, OK],
   "GET /users": [REFUSED, REFUSED, OK],
   "GET /rules": [REFUSED, REFUSED, OK],
   "GET /rules/explain?principal=admin&operation=read&resource=topic&name=t": [REFUSED, REFUSED, OK],
@@ -71,6 +74,7 @@ before(async () => {
   for (const at of [0, 1, 2]) await cluster.cli(`produce secret -p ${at}`, "classified\n");
   await cluster.cli("group seek secret --to start --topics secret");
   for (const type of ["topic", "group"]) await cluster.cli(`grant reader read ${type} secret`);
+  await cluster.cli("schema add secret - --type avro", '{"type":"string","doc":"classified"}');
   await cluster.cli("quota set nobody --produce 1MiB/s");
 });
 after(() => cluster.stop());
@@ -106,6 +110,84 @@ test("each user gets what the matrix says", async () => {
     }
   }
   assert.deepEqual(found, expected);
+});
+
+const SCHEMA = { schema: '{"type":"string","doc":"classified"}' };
+/** The same for the registry. The administrator's changes leave it as it is. */
+const REGISTRY = [
+  ["GET /subjects", EMPTY, OK, OK],
+  ["GET /schemas", EMPTY, OK, OK],
+  ["GET /schemas/types", OK, OK, OK],
+  ["GET /contexts", OK, OK, OK],
+  ["GET /associations/resources/-/secret", EMPTY, EMPTY, EMPTY],
+  ["GET /subjects/secret/versions", REFUSED, OK, OK],
+  ["GET /subjects/secret/versions/1", REFUSED, OK, OK],
+  ["GET /subjects/secret/versions/latest/schema", REFUSED, OK, OK],
+  ["GET /subjects/secret/versions/1/referencedby", REFUSED, EMPTY, EMPTY],
+  ["GET /subjects/secret-key/versions", REFUSED, NOT_FOUND, NOT_FOUND],
+  ["GET /schemas/ids/1", REFUSED, OK, OK],
+  ["GET /schemas/ids/1/schema", REFUSED, OK, OK],
+  ["GET /schemas/ids/1/subjects", REFUSED, OK, OK],
+  ["GET /schemas/ids/1/versions", REFUSED, OK, OK],
+  ["POST /subjects/secret", REFUSED, OK, OK, SCHEMA],
+  ["POST /compatibility/subjects/secret/versions/1", REFUSED, OK, OK, SCHEMA],
+  ["POST /subjects/secret/versions", REFUSED, REFUSED, OK, SCHEMA],
+  ["DELETE /subjects/secret-key", REFUSED, REFUSED, NOT_FOUND],
+  ["DELETE /subjects/secret/versions/2", REFUSED, REFUSED, NOT_FOUND],
+  ...["config", "mode"].flatMap((kind) => {
+    const body = { compatibility: "BACKWARD", mode: "READWRITE" };
+    return [
+      [`GET /${kind}`, OK, OK, OK],
+      [`PUT /${kind}`, REFUSED, REFUSED, OK, body],
+      [`DELETE /${kind}`, REFUSED, REFUSED, OK],
+      [`PUT /${kind}/secret`, REFUSED, REFUSED, OK, body],
+      [`GET /${kind}/secret`, REFUSED, OK, OK],
+      [`DELETE /${kind}/secret`, REFUSED, REFUSED, OK],
+    ];
+  }),
+];
+
+test("each user gets what the registry's matrix says, and a read-only port no change", async () => {
+  for (const [request, stranger, reader, admin, body] of REGISTRY) {
+    const [expected, found] = [[401, stranger, reader, admin], []];
+    for (const [column, user] of [false, "nobody", "reader", "admin"].entries()) {
+      const { status, text } = await cluster.registry(request, { user, body });
+      found.push(expected[column] === EMPTY && text.trim() === "[]" ? EMPTY : status);
+      if (column < 2) assert.doesNotMatch(text, /classified/, request);
+    }
+    assert.deepEqual(found, expected, request);
+    if (!/^(PUT|DELETE|POST \/subjects\/secret\/)/.test(request)) continue;
+    assert.equal((await cluster.registry(request, { body, at: 3 })).status, REFUSED, request);
+  }
+});
+
+test("a reference is readable through what uses it, and opens nothing else", async () => {
+  await createUser("author");
+  await cluster.cli("grant author all topic own");
+  const record = (name, type) =>
+    JSON.stringify({ type: "record", name, fields: [{ name: "a", type }] });
+  const shared = { schema: record("Shared", "int") };
+  const { id } = (await cluster.registry("POST /subjects/shared/versions", { body: shared })).json;
+  const references = [{ name: "Shared", subject: "shared", version: 1 }];
+  const body = { schema: record("Own", "Shared"), references };
+  const statuses = async (...requests) => {
+    const ask = (it) =>
+      cluster.registry(it, { user: "author", body: it.startsWith("P") ? body : undefined });
+    return (await Promise.all(requests.map(ask))).map((it) => it.status);
+  };
+  const reads = ["GET /subjects/shared/versions/1", `GET /schemas/ids/${id}`];
+  const posts = [
+    "POST /subjects/own-value/versions",
+    "POST /compatibility/subjects/own-value/versions",
+  ];
+  assert.deepEqual(await statuses(...reads, ...posts), Array(4).fill(REFUSED));
+  await cluster.registry(posts[0], { body });
+  assert.deepEqual(await statuses(...reads, ...posts), Array(4).fill(OK));
+  assert.deepEqual(await statuses("GET /subjects/shared/versions/latest"), [REFUSED]);
+  const mode = { user: "author", body: { mode: "IMPORT" } };
+  assert.equal((await cluster.registry("PUT /mode/own-key", mode)).status, REFUSED);
+  const audit = readFileSync(join(cluster.folder, "audit-1"), "utf8");
+  assert.equal(audit.match(/"schema_registered".*"own-value"/g).length, 1);
 });
 
 test("a reader deletes nothing, and one who may only describe reads nothing", async () => {

@@ -213,7 +213,7 @@ test("topics and groups are what the commands print", async () => {
   await cluster.api("POST /topics/orders/partitions", { body: { partitions: "+1" } });
   const changes = await cluster.api("PATCH /topics/orders", { body: { unset: ["retention.ms"] } });
   assert.deepEqual(changes, [
-    { topic: "orders", config: "retention.ms", from: "3600000", to: null },
+    { topic: "orders", config: "retention.ms", from: "3600000", to: null, records_lost: 0 },
   ]);
   const group = "--help/a b?ü";
   const path = `/groups/${encodeURIComponent(group)}`;

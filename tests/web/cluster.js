@@ -173,11 +173,32 @@ export class Cluster {
     });
   }
 
+  /** Sends a request to the schema registry, such as `GET /subjects`. */
+  async registry(request, options) {
+    const answer = await this.fetch(request, { ...options, root: "" });
+    const text = await answer.text();
+    const isJson = !/\/schema$/.test(request) || !answer.ok;
+    return {
+      status: answer.status,
+      headers: answer.headers,
+      text,
+      json: isJson && JSON.parse(text),
+    };
+  }
+
   /** Sends `request`, such as `GET /topics`. */
-  fetch(request, { body, at = 1, user = this.logins && "admin", headers, signal } = {}) {
+  fetch(request, options = {}) {
+    const {
+      body,
+      at = 1,
+      user = this.logins && "admin",
+      headers,
+      signal,
+      root = "/api/v1",
+    } = options;
     const [method, path] = request.split(" ");
     const isRaw = typeof body === "string" || body instanceof Uint8Array;
-    return fetch(this.url(`/api/v1${path}`, at), {
+    return fetch(this.url(root + path, at), {
       method,
       signal,
       body: isRaw ? body : JSON.stringify(body),

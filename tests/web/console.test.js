@@ -48,6 +48,9 @@ test("a newcomer creates a topic and sees a record come, by keyboard alone", asy
     });
     await page.keyboard.press("Enter");
   };
+  await visit("schemas");
+  await shows(page, "No schemas yet");
+  await inspect(page, "no-schemas");
   await page.goto(cluster.url("/"));
   await shows(page, "Begin with a topic");
   await inspect(page, "empty");
@@ -100,6 +103,11 @@ test("each page shows real data, accessibly, on a phone and on a desk", async (t
     ["groups", "groups", /^\d+ min$/],
     ["group", "groups/shipping", "orders/0 and 5 more"],
     ["members", "groups/billing", "127.0.0.1"],
+    ["subjects", "schemas", "JSON Schema"],
+    ["schema", "schemas/payments-value", "upgrade consumers first"],
+    ["changes", "schemas/payments-value/changes", "From version 1 to 2"],
+    ["protobuf", "schemas/shipments-value", "message Shipment"],
+    ["decoded", "topics/payments", '"currency":"EUR"'],
     ["apps", "apps", "running"],
     ["app", `apps/${name}`, /≥ \d{4}-/],
     ["late", `apps/${name}/late`, "Events that came too late"],
@@ -175,6 +183,58 @@ test("markup stays text, numbers stay exact, and an export holds no formula", as
     await isInert();
   }
   assert.deepEqual(page.faults, []);
+});
+
+test("a schema is added, tried and compared, and its markup stays text", async () => {
+  const schema = (...fields) => JSON.stringify({ type: "record", name: "R", doc: MARKUP, fields });
+  const subject = `a/b?${MARKUP}`;
+  await visit("schemas");
+  await press("Add a schema");
+  await dialog().getByLabel("Subject").fill(subject);
+  await dialog().locator("textarea").fill(schema());
+  await press("Preview");
+  await press("Add", dialog());
+  await page.getByRole("heading", { name: subject }).waitFor();
+  await page.getByRole("link", { name: "Try a change" }).click();
+  await page.getByLabel("A new version").fill(schema({ name: "needed", type: "int" }));
+  await press("Check");
+  await shows(page, "It is not compatible.");
+  await inspect(page, "trial");
+  await press("Add a version");
+  await dialog()
+    .locator("textarea")
+    .fill(schema({ name: "a", type: "string", default: MARKUP }));
+  await press("Preview");
+  await press("Add", dialog());
+  await shows(page, "of 2 versions");
+  await page.getByRole("link", { name: "Changes" }).click();
+  await page.locator(".added", { hasText: "<img src=x" }).waitFor();
+  assert.equal(await page.locator('main img, a:not([href^="#/"])').count(), 0);
+  assert.deepEqual(page.faults, []);
+});
+
+test("a decoded record is sent again byte for byte, or encoded anew if it is edited", async () => {
+  await cluster.create("notes", 1);
+  const field = { name: "text", type: "string" };
+  const note = (...fields) => JSON.stringify({ type: "record", name: "Note", fields });
+  await cluster.cli("schema add notes-value -", note(field));
+  await cluster.cli("produce notes --schema notes-value", '{"text":"first"}\n');
+  await cluster.cli(
+    "schema add notes-value -",
+    note(field, { name: "n", type: "int", default: 7 }),
+  );
+  await visit("topics/notes");
+  await press("0");
+  for (const edit of [undefined, '{"text":"edited"}']) {
+    await press("Send again");
+    if (edit) await dialog().locator("[name=value]").fill(edit);
+    await press("Produce", dialog());
+    await dialog().waitFor({ state: "detached" });
+  }
+  assert.equal(
+    await cluster.cli("consume notes -e --decode"),
+    '{"text":"first"}\n{"text":"first"}\n{"text":"edited","n":7}\n',
+  );
 });
 
 test("a change is previewed, and a loss must be confirmed by name", async () => {

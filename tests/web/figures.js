@@ -1,7 +1,8 @@
 // Measures the console and the HTTP API at one broker. It is no test: run it on an idle machine.
 //
-//   BINARIES=target/release node tests/web/figures.js
+//   BINARIES=target/release node tests/web/figures.js [validation]
 
+import { randomBytes } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
 import { Agent, request } from "node:http";
 import { setTimeout as delay } from "node:timers/promises";
@@ -26,6 +27,12 @@ async function each(count, width, work) {
       for (const number of numbers) await work(number);
     }),
   );
+}
+
+/** The processor time that the broker has used. */
+function brokerSeconds(cluster) {
+  const stat = readFileSync(`/proc/${cluster.brokers.get(1).process.pid}/stat`, "utf8").split(" ");
+  return (+stat[13] + +stat[14]) / 100;
 }
 
 function size() {
@@ -61,24 +68,19 @@ async function opening(cluster, browser, place, text) {
 }
 
 /** What an open view costs the browser and the broker, beside what the broker uses without it. */
-async function watching(cluster, browser, places) {
+async function watching(cluster, browser, places, seconds = WATCH_SECONDS) {
   const session = await browser.newBrowserCDPSession();
   const used = async () => {
     const { processInfo } = await session.send("SystemInfo.getProcessInfo");
-    const stat = readFileSync(`/proc/${cluster.brokers.get(1).process.pid}/stat`, "utf8").split(
-      " ",
-    );
-    return [processInfo.reduce((sum, it) => sum + it.cpuTime, 0), (+stat[13] + +stat[14]) / 100];
+    return [processInfo.reduce((sum, it) => sum + it.cpuTime, 0), brokerSeconds(cluster)];
   };
   for (const place of [null, ...places]) {
     const tab = await openTab(browser);
     if (place) await tab.goto(cluster.url(`/ui/#/${place}`)).then(() => shows(tab, "Light / dark"));
     await delay(4000);
     const before = await used();
-    await delay(1000 * WATCH_SECONDS);
-    const shares = (await used()).map((it, at) =>
-      ((100 * (it - before[at])) / WATCH_SECONDS).toFixed(2),
-    );
+    await delay(1000 * seconds);
+    const shares = (await used()).map((it, at) => ((100 * (it - before[at])) / seconds).toFixed(2));
     console.log(`${place ?? "no page"}: browser ${shares[0]} %, broker ${shares[1]} % of a core`);
     await tab.context().close();
   }
@@ -124,16 +126,59 @@ async function producing(cluster) {
   );
 }
 
-size();
+/** The broker's processor time for the same file, with validation by id and without. */
+async function validating(cluster) {
+  await cluster.cli("schema add id-value -", '"bytes"');
+  for (const [bytes, codec] of [
+    [1024, "none"],
+    [1024, "lz4"],
+    [100, "none"],
+    [100, "lz4"],
+  ]) {
+    const line = () =>
+      `\0\0\0\0\x01${randomBytes(bytes / 4)
+        .toString("hex")
+        .padEnd(bytes - 5, "x")}\n`;
+    const piece = range((4e6 / bytes) >> 0)
+      .map(line)
+      .join("");
+    const file = cluster.write("records", piece.repeat(80));
+    const cost = async (topic) => {
+      const config = { "schema.validation.value": topic };
+      await cluster.create(topic, 1, { config });
+      const before = brokerSeconds(cluster);
+      await cluster.cli(`produce ${topic} ${file} -z ${codec}`);
+      const used = brokerSeconds(cluster) - before;
+      await cluster.api(`DELETE /topics/${topic}`);
+      return used;
+    };
+    const ratios = [];
+    await cost("none");
+    for (const round of range(3 * ROUNDS)) {
+      const order = round % 2 ? ["id", "none"] : ["none", "id"];
+      const used = { [order[0]]: await cost(order[0]), [order[1]]: await cost(order[1]) };
+      ratios.push(used.id / used.none);
+    }
+    console.log(`validation by id, ${bytes} bytes, ${codec}: ${spread(ratios)}`);
+  }
+}
+
 const cluster = await Cluster.start({ count: 1 });
+if (process.argv[2] === "validation") {
+  await validating(cluster).finally(() => cluster.stop());
+  process.exit();
+}
+size();
 await producing(cluster);
 await openShop(cluster);
 const browser = await launch();
 await opening(cluster, browser, "overview", "Brokers up");
 await watching(cluster, browser, ["overview", "topics/orders", "groups/billing"]);
-await cluster.cli(["topic", "create", ...range(4997).map((n) => `topic-${n}`)]);
+const missing = 5000 - (await cluster.api("GET /topics")).length;
+await cluster.cli(["topic", "create", ...range(missing).map((n) => `topic-${n}`)]);
 const body = { to: "start", topics: ["topic-0"] };
 await each(9998, 32, (n) => cluster.api(`POST /groups/group-${n}/seek`, { body }));
 await opening(cluster, browser, "topics", "5,000 topics");
 await opening(cluster, browser, "groups", "10,000 groups");
+await watching(cluster, browser, ["overview"], 6 * WATCH_SECONDS);
 await Promise.all([browser.close(), cluster.stop()]);

@@ -1,7 +1,7 @@
 // Requests past a limit, and requests that make no sense.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { connect } from "node:net";
@@ -16,8 +16,17 @@ before(async () => {
   const settings = () => ({ "server.web.max_tails": 2, "server.web.stall_timeout_ms": 5000 });
   cluster = await Cluster.start({ count: 1, settings });
   await cluster.create("t", 1);
+  // An allocation beyond this ends the broker.
+  const cap = memory("VmData") + 768 * MIB;
+  execFileSync("prlimit", [`--pid=${cluster.brokers.get(1).process.pid}`, `--data=${cap}`]);
 });
 after(() => cluster.stop());
+
+/** A figure of the broker's memory, in bytes. */
+function memory(name) {
+  const status = readFileSync(`/proc/${cluster.brokers.get(1).process.pid}/status`, "utf8");
+  return Number(status.match(new RegExp(`${name}:\\s*(\\d+) kB`))[1]) * 1024;
+}
 
 /** Sends these bytes, and keeps the connection open. */
 function open(text) {
@@ -64,7 +73,7 @@ test("what is too large or stalls is refused", async () => {
   assert.equal(deep.status, 400);
 });
 
-test("a flood of bodies that grow when they are read stays within the memory for requests", async () => {
+test("a flood of bodies that grow when they are read takes bounded memory", async () => {
   const bodies = [
     `[${"{},".repeat(5 * MIB)}{}]`,
     `{"value":"","headers":{${'"":"",'.repeat(2 * MIB)}"":""}}`,
@@ -74,15 +83,37 @@ test("a flood of bodies that grow when they are read stays within the memory for
       (it) => it.status,
       () => 429,
     );
+  const idle = memory("VmRSS");
   const statuses = await Promise.all([...Array(40).keys()].map((n) => send(bodies[n % 2])));
+  // 408: on a busy machine this process itself stalls while it sends.
   assert.deepEqual(
-    statuses.filter((it) => it !== 413 && it !== 429),
+    statuses.filter((it) => ![408, 413, 429].includes(it)),
     [],
   );
-  const status = readFileSync(`/proc/${cluster.brokers.get(1).process.pid}/status`, "utf8");
-  const peak = Number(status.match(/VmHWM:\s*(\d+) kB/)[1]) * 1024;
-  assert.ok(peak < 400 * MIB, `${peak} bytes`);
+  // Twice `requests.memory_bytes`: the peak also has memory that is freed and not yet returned.
+  const growth = memory("VmHWM") - idle;
+  assert.ok(growth < 512 * MIB, `${growth} bytes`);
   await until("free memory", async () => (await send('{"value":"still there"}')) === 200);
+});
+
+test("a flood of schemas that grow when they are parsed is answered, and stores nothing", async () => {
+  const bodies = [
+    { schemaType: "JSON", schema: `{"enum":[${"0,".repeat(500_000)}` },
+    { schema: `{"type":"?","a":[${"0,".repeat(500_000)}0]}` },
+    { schemaType: "PROTOBUF", schema: "message A {".repeat(90_000) },
+    { schema: "x".repeat(4 * MIB) },
+  ];
+  const send = (n) =>
+    cluster.registry("POST /subjects/flood/versions", { body: bodies[n % 4] }).then(
+      (it) => it.status,
+      () => 413,
+    );
+  const statuses = await Promise.all([...Array(40).keys()].map(send));
+  assert.deepEqual(
+    statuses.filter((it) => ![408, 413, 422, 429, 503].includes(it)),
+    [],
+  );
+  assert.deepEqual((await cluster.registry("GET /subjects")).json, []);
 });
 
 test("tails are limited, and one that is not read gives its place back", async () => {
@@ -127,9 +158,11 @@ test("schemathesis finds no server error, and no answer that the OpenAPI file do
   );
   cluster.write(
     "schemathesis.toml",
-    '[[operations]]\ninclude-path-regex = "/topics/.*/(records|keys|histogram)"\nparameters = { "path.topic" = "fuzzed" }\n',
+    '[[operations]]\ninclude-path-regex = "/topics/.*/(records|keys|histogram)"\nparameters = { "path.topic" = "fuzzed" }\n' +
+      '[[operations]]\ninclude-path-regex = "/schemas/.*/diff"\nparameters = { "path.subject" = "fuzzed" }\n',
   );
   await cluster.create("fuzzed", 2);
+  for (const text of ['"int"', '"long"']) await cluster.cli("schema add fuzzed -", text);
   await cluster.cli("produce fuzzed", "one\ntwo\n");
   const child = spawn(program, words, {
     cwd: cluster.folder,

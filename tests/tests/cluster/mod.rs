@@ -26,6 +26,7 @@ mod removal;
 mod replaced;
 mod restart;
 mod scene;
+mod schemas;
 mod topics;
 mod transactions;
 mod way_back;

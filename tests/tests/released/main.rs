@@ -11,6 +11,7 @@ mod data;
 mod feature_level_2;
 mod feature_level_4;
 mod feature_level_5;
+mod feature_level_6;
 mod format_2;
 mod format_3;
 mod lists;

@@ -1,0 +1,215 @@
+// The schema registry's REST API, and schemas in the HTTP API, at three brokers.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { after, before, test } from "node:test";
+import { Cluster, until } from "./cluster.js";
+
+const record = (name, ...fields) => JSON.stringify({ type: "record", name, fields });
+const [ID, NOTE] = [
+  { name: "id", type: "long" },
+  { name: "note", type: "string", default: "" },
+];
+
+let cluster;
+before(async () => {
+  cluster = await Cluster.start();
+});
+after(() => cluster.stop());
+
+/** The answer, or the code of the error. Each request goes to the next broker. */
+let turn = 0;
+async function ask(request, body, at = 1 + (turn++ % 3), of = cluster) {
+  const { status, headers, json, text } = await of.registry(request, { body, at });
+  assert.equal(headers.get("content-type"), "application/vnd.schemaregistry.v1+json");
+  if (status === 200) return json === false ? text : json;
+  assert.equal(`${json.error_code}`.slice(0, 3), `${status}`, text);
+  assert.ok(json.message.length > 10);
+  return json.error_code;
+}
+
+async function expect(rows) {
+  for (const [request, expected, body] of rows) {
+    assert.deepEqual(await ask(request, body), expected, request);
+  }
+}
+
+test("an unused registry is empty, and asking it changes nothing", async () => {
+  await expect([
+    ["GET /subjects", []],
+    ["GET /config", { compatibilityLevel: "BACKWARD" }],
+    ["GET /mode/", { mode: "READWRITE" }],
+    ["GET /schemas/types", ["AVRO", "JSON", "PROTOBUF"]],
+    ["GET /schemas/ids/1", 40403],
+    [
+      "POST /compatibility/subjects/s/versions/latest",
+      { is_compatible: true },
+      { schema: '"int"' },
+    ],
+  ]);
+  assert.deepEqual(await cluster.api("GET /topics"), []);
+});
+
+test("a subject lives through its versions, at any broker", async () => {
+  const [first, second] = [record("Order", ID), record("Order", ID, NOTE)];
+  const subject = "/subjects/shop%2Forder";
+  const added = await ask(`POST ${subject}/versions?unknown=1`, { schema: first, more: 1, id: -1 });
+  const { id, guid } = added;
+  assert.deepEqual(added, { subject: "shop/order", version: 1, id, guid, schema: first });
+  const needy = { schema: record("Order", ID, NOTE, { name: "needed", type: "int" }) };
+  const { messages } = await ask(`POST /compatibility${subject}/versions?verbose=True`, needy);
+  assert.match(messages[0], /version 1.*needed/);
+  assert.equal((await ask(`POST ${subject}/versions`, { schema: second })).id, id + 1);
+  await expect([
+    [`POST ${subject}/versions`, 409, needy],
+    [`POST ${subject}`, added, { schema: ` ${first}`, references: null, metadata: null }],
+    [`POST ${subject}`, 40403, needy],
+    [`GET ${subject}/versions`, [1, 2]],
+    [`GET ${subject}/versions/1`, added],
+    [`GET ${subject}/versions/-1/schema`, second],
+    [`GET ${subject}/versions/3`, 40402],
+    [`GET ${subject}/versions/0`, 42202],
+    [`GET /schemas/guids/${guid}`, { id, guid, schema: first }],
+    [`GET /schemas/ids/${id}/versions`, [{ subject: "shop/order", version: 1 }]],
+    [`GET /schemas/ids/${id}/subjects`, ["shop/order"]],
+    ["GET /schemas?subjectPrefix=shop&limit=1", [added]],
+    ["GET /subjects?subjectPrefix=:*:sh", ["shop/order"]],
+    ["GET /config/shop%2Forder", 40408],
+    ["GET /config/shop%2Forder?defaultToGlobal=true", { compatibilityLevel: "BACKWARD" }],
+    ["PUT /config/shop%2Forder", { compatibility: "FULL" }, { compatibility: "full" }],
+    ["DELETE /config/shop%2Forder", { compatibilityLevel: "FULL" }],
+    [`DELETE ${subject}/versions/latest`, 2],
+    [`GET ${subject}/versions?deletedOnly=true`, [2]],
+    [`DELETE ${subject}?permanent=true`, 40405],
+    [`DELETE ${subject}`, [1]],
+    ["GET /subjects", []],
+    ["GET /subjects?deleted=true", ["shop/order"]],
+    [`GET /schemas/ids/${id}/schema`, first],
+    [`DELETE ${subject}?permanent=true`, [1, 2]],
+    [`GET /schemas/ids/${id}/versions`, 40403],
+  ]);
+});
+
+test("what cannot be kept or is too large is refused with its code", async () => {
+  const ruleSet = { domainRules: [{ type: "ENCRYPT" }] };
+  const nested = `${"message A {".repeat(20_000)}${"}".repeat(20_000)}`;
+  await expect([
+    ...[
+      "",
+      "[]",
+      { schema: 1 },
+      { schema: "{" },
+      { schema: '"int"', ruleSet },
+      { schema: '"int"', schemaType: "XML" },
+      { schema: '"int"', metadata: [] },
+      { schema: '"A"', references: [{ name: "A", subject: "nothing", version: 1 }] },
+      { schema: nested, schemaType: "PROTOBUF" },
+      { schema: '{"$ref":"file:///etc/hostname"}', schemaType: "JSON" },
+    ].map((body) => ["POST /subjects/bad/versions", 42201, body]),
+    ["POST /subjects/bad/versions", 42209, { schema: " ".repeat(1_100_000) }],
+    ["POST /subjects/:.other:bad/versions", 42208, { schema: '"int"' }],
+    ["POST /subjects/bad/versions", 42205, { schema: '"int"', id: 77 }],
+    ["PUT /config", 42203, { compatibility: "SIDEWAYS" }],
+    ["PUT /config", 42205, { defaultRuleSet: ruleSet }],
+    ["PUT /mode", 42204, {}],
+    ["GET /mode/bad", 40409],
+    ["GET /schemas/ids/x", 40403],
+    ["PATCH /subjects/bad", 404],
+    ["GET /subjects?deleted=true", []],
+  ]);
+  const headers = { origin: "http://localhost:1" };
+  assert.equal((await cluster.registry("GET /subjects", { headers })).json.error_code, 40301);
+});
+
+test("JSON is produced through a schema, and searched and followed decoded", async () => {
+  await cluster.create("orders", 1, { config: { "schema.validation.value": "id" } });
+  const { id } = await ask("POST /subjects/orders-value/versions", {
+    schema: record("O", ID, NOTE),
+  });
+  const produce = (query, body) =>
+    cluster.ask(`POST /topics/orders/records?${query}`, { body, at: 2 });
+  const tail = await cluster.tail("/topics/orders/tail?decode&contains=later");
+  const body = '{"id":9007199254740993}\n{"id":2,"note":"later"}';
+  assert.equal((await produce("", body)).json.reason, "INVALID_RECORD");
+  assert.equal((await produce("schema=nothing", body)).status, 404);
+  const unfit = await produce("schema=orders-value", `${body}\n{"id":"three"}`);
+  assert.match(unfit.json.message, /line 3.*"id".*nothing was stored/);
+  assert.equal((await produce("schema=orders-value:1", body)).json.records[0].offset, 0);
+  const { records } = await cluster.api(
+    "GET /topics/orders/records?decode&field=id%3D9007199254740993",
+  );
+  assert.deepEqual(
+    records.map((it) => [it.value, it.value_schema]),
+    [['{"id":9007199254740993,"note":""}', `${id}`]],
+  );
+  assert.equal((await tail.next()).data.value, '{"id":2,"note":"later"}');
+  tail.close();
+});
+
+test("an import keeps ids, reports clashes before it writes, follows, and can be undone by an export", async (t) => {
+  const other = await Cluster.start({ count: 1 });
+  t.after(() => other.stop());
+  const there = (request, body) => ask(request, body, 1, other);
+  await there("PUT /mode", { mode: "IMPORT" });
+  const references = [{ name: "Base", subject: "base", version: 3 }];
+  await there("POST /subjects/base/versions", { schema: record("Base"), id: 120, version: 3 });
+  const user = { schema: record("User", { name: "a", type: "Base" }), references, id: 110 };
+  await there("POST /subjects/user/versions", { ...user, metadata: { properties: { a: "b" } } });
+  await there("POST /subjects/user/versions", { schema: "not a schema", id: 130 });
+  await there("DELETE /subjects/user/versions/2");
+  await there("PUT /config/user", { compatibility: "FULL" });
+  const { id } = await ask("GET /subjects/orders-value/versions/1");
+  await there("POST /subjects/clash/versions", { schema: '"int"', id });
+  const line = `schema import --from ${other.url("")} --format json`;
+  await assert.rejects(cluster.cli(line), new RegExp(`nothing was copied.*the id ${id} `, "s"));
+  assert.deepEqual(await ask("GET /subjects"), ["orders-value"]);
+  await there("DELETE /subjects/clash");
+  await there("DELETE /subjects/clash?permanent=true");
+  await there("PUT /mode", { mode: "READWRITE" });
+
+  assert.deepEqual(JSON.parse(await cluster.cli(line)), { versions: 3, deletions: 1, settings: 1 });
+  assert.deepEqual(JSON.parse(await cluster.cli(line)), { versions: 0, deletions: 0, settings: 0 });
+  const follower = cluster.begin(`${line} --follow`.split(" "));
+  let told = "";
+  follower.stderr.on("data", (piece) => {
+    told += piece;
+  });
+  await until("the mode", async () => (await ask("GET /mode")).mode === "IMPORT");
+  assert.equal(await ask("POST /subjects/own/versions", { schema: '"float"' }), 42205);
+  await there("POST /subjects/brief/versions", { schema: '"double"' });
+  await until("the copy", async () => (await ask("GET /subjects")).includes("brief"));
+  await there("DELETE /subjects/brief");
+  await there("DELETE /subjects/brief?permanent=true");
+  await other.kill(1);
+  await until("a retry", () => told.includes("trying again"));
+  await other.boot(1);
+  await there("POST /subjects/new/versions", { schema: '"bytes"' });
+  follower.kill("SIGINT");
+  assert.deepEqual(await once(follower, "exit"), [0, null]);
+  assert.equal((await ask("POST /subjects/own/versions", { schema: '"float"' })).id, 133);
+  assert.equal(await ask("GET /subjects/brief/versions"), 40401);
+
+  const empty = await Cluster.start({ count: 1 });
+  t.after(() => empty.stop());
+  await cluster.cli(`schema export --to ${empty.url("")}`);
+  for (const request of [
+    "GET /schemas?deleted=true",
+    "GET /schemas",
+    "GET /config/user",
+    "GET /mode",
+  ]) {
+    assert.deepEqual(await ask(request, undefined, 1, empty), await ask(request), request);
+  }
+  assert.deepEqual(
+    await ask("GET /schemas?subjectPrefix=user"),
+    await there("GET /schemas?subjectPrefix=user"),
+  );
+});
+
+test("without a leader, known ids are served, and nothing is called missing", async () => {
+  await ask("GET /subjects", undefined, 1);
+  await Promise.all([cluster.kill(2), cluster.kill(3)]);
+  assert.equal((await ask("GET /schemas/ids/120", undefined, 1)).schema, record("Base"));
+  const unknown = ["GET /schemas/ids/999", "GET /subjects/base/versions/latest"];
+  assert.deepEqual(await Promise.all(unknown.map((it) => ask(it, undefined, 1))), [50301, 50301]);
+});
