@@ -13,7 +13,7 @@ use std::fmt;
 use uuid::Uuid;
 
 use crate::limits::MAX_DEPTH;
-use crate::{Format, InvalidData, Schema};
+use crate::{Format, InvalidData, Schema, varint};
 
 /// The key or the value of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,12 +142,7 @@ pub fn prefix(id: u32, message: &[usize]) -> Vec<u8> {
         [0] => bytes.push(0),
         _ => {
             for number in [message.len()].iter().chain(message) {
-                let mut rest = number << 1;
-                while rest >= 0x80 {
-                    bytes.push(rest.to_le_bytes()[0] | 0x80);
-                    rest >>= 7;
-                }
-                bytes.push(rest.to_le_bytes()[0]);
+                varint::put(&mut bytes, (*number as u64) << 1);
             }
         }
     }

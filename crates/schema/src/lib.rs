@@ -13,6 +13,7 @@ mod json;
 pub mod limits;
 mod protobuf;
 mod schema;
+mod varint;
 mod wire;
 
 pub use catalog::{

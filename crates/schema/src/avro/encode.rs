@@ -13,8 +13,8 @@ use super::decode::deeper;
 use super::logical::{Logical, non_finite};
 use super::model::{Field, Kind, Members, Model, Type, TypeId};
 use super::wording::{cite, cut, list};
-use crate::InvalidData;
 use crate::limits::MAX_CHECK_STEPS;
+use crate::{InvalidData, varint};
 
 /// Defaults and the trials of branches multiply work. It may take this many steps for each value
 /// and each byte of text, and [`MAX_CHECK_STEPS`] more.
@@ -336,12 +336,8 @@ impl<'a> Encoder<'a> {
     }
 
     fn long(&mut self, number: i64) {
-        let mut zigzag = (number << 1 ^ number >> 63).cast_unsigned();
-        while zigzag >= 0x80 {
-            self.data.push(zigzag.to_le_bytes()[0] | 0x80);
-            zigzag >>= 7;
-        }
-        self.data.push(zigzag.to_le_bytes()[0]);
+        let zigzag = (number << 1 ^ number >> 63).cast_unsigned();
+        varint::put(&mut self.data, zigzag);
     }
 }
 

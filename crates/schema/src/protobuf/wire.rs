@@ -1,6 +1,7 @@
 //! The binary encoding, without a schema: <https://protobuf.dev/programming-guides/encoding/>.
 
 use crate::InvalidData;
+use crate::varint;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum WireType {
@@ -146,7 +147,7 @@ fn take_varint(rest: &mut &[u8]) -> Result<u64, Malformed> {
 }
 
 fn put_tag(out: &mut Vec<u8>, number: i32, wire_type: WireType) {
-    put_varint(
+    varint::put(
         out,
         u64::from(number.cast_unsigned()) << 3 | wire_type as u64,
     );
@@ -157,7 +158,7 @@ pub(super) fn put_bits(out: &mut Vec<u8>, wire_type: WireType, bits: u64) {
     match wire_type {
         WireType::Fixed64 => out.extend(bits.to_le_bytes()),
         WireType::Fixed32 => out.extend(&bits.to_le_bytes()[..4]),
-        _ => put_varint(out, bits),
+        _ => varint::put(out, bits),
     }
 }
 
@@ -165,7 +166,7 @@ pub(super) fn put_bits(out: &mut Vec<u8>, wire_type: WireType, bits: u64) {
 pub(super) fn put(out: &mut Vec<u8>, number: i32, raw: Raw<'_>) {
     put_tag(out, number, raw.wire_type);
     match raw.wire_type {
-        WireType::Delimited => put_varint(out, raw.bytes.len() as u64),
+        WireType::Delimited => varint::put(out, raw.bytes.len() as u64),
         WireType::Group => {}
         wire_type => return put_bits(out, wire_type, raw.bits),
     }
@@ -190,13 +191,5 @@ pub(super) fn put_bytes(out: &mut Vec<u8>, number: i32, bytes: impl AsRef<[u8]>)
 
 pub(super) fn put_int(out: &mut Vec<u8>, number: i32, value: impl Into<i64>) {
     put_tag(out, number, WireType::Varint);
-    put_varint(out, value.into().cast_unsigned());
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value.to_le_bytes()[0] | 0x80);
-        value >>= 7;
-    }
-    out.push(value.to_le_bytes()[0]);
+    varint::put(out, value.into().cast_unsigned());
 }
