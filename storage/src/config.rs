@@ -15,6 +15,9 @@ pub struct Config {
     /// Bytes journaled or cached since the last checkpoint at which the next is due; at twice that,
     /// turns must wait. Bounds the time a start takes.
     pub checkpoint_interval_bytes: u64,
+    /// Bytes for one segment in one sync from which on that segment is synced, and the journal only
+    /// refers to them. With 0 the journal holds all frames.
+    pub write_once_bytes: u64,
     /// Free disk bytes below which produce is refused. Reads, trims and deletes still work.
     pub min_free_bytes: u64,
     /// Bytes set aside at start for the journal and the checkpoints of a disk that others fill.
@@ -41,6 +44,7 @@ impl Default for Config {
         Self {
             journal_file_bytes: 32 * MIB,
             checkpoint_interval_bytes: 128 * MIB,
+            write_once_bytes: 128 << 10,
             min_free_bytes: 512 * MIB,
             reserve_bytes: 64 * MIB,
             first_segment_bytes: 64 << 10,
@@ -59,6 +63,12 @@ impl Config {
     pub(crate) fn floor_bytes(&self) -> u64 {
         let least = self.reserve_bytes.min(self.journal_file_bytes) / 4;
         self.min_free_bytes.max(least)
+    }
+
+    /// Whether an append of `bytes` counts towards [`Config::write_once_bytes`]. Noting every small
+    /// one would cost more than it can save.
+    pub(crate) fn may_write_once(&self, bytes: u64) -> bool {
+        self.write_once_bytes > 0 && bytes >= self.write_once_bytes / 16
     }
 
     /// Checks each value against what the formats and the other values need.

@@ -29,7 +29,7 @@ const LEAST_RESERVED_FILES: u64 = 2;
 pub(crate) struct Directory {
     pub(crate) fs: Arc<dyn Fs>,
     pub(crate) config: Config,
-    pub(crate) identity: Mutex<Identity>,
+    pub(crate) identity: Arc<Mutex<Identity>>,
     pub(crate) files: Arc<SegmentFiles>,
     pub(crate) next_files: NextFiles,
     pub(crate) pool: Arc<Pool>,
@@ -115,6 +115,13 @@ impl Directory {
             *identity = raised;
         }
         Ok(())
+    }
+
+    /// Records that every frame is durable in its segment, so that a start needs neither the page
+    /// cache nor the journal's references.
+    pub(crate) fn set_clean(&self) -> fs::Result<()> {
+        self.with_reserve(|| self.run_mark.set_clean(&*self.fs))?;
+        self.with_reserve(|| lock(&self.identity).set_has_references(&*self.fs, false))
     }
 
     pub(crate) fn random(&self) -> u64 {

@@ -8,7 +8,7 @@
 //!   +----------+---------+-----+-------------+------------+---------+--------------+-----------+
 //! ```
 //! The CRC is CRC-32 (IEEE) over all but itself. The version is that of all formats in the
-//! directory.
+//! directory, plus 256 while the journal may refer to frames in segments.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -22,6 +22,8 @@ use crate::fs::{self, Fs};
 
 const PATH: &str = "identity";
 const MAGIC: [u8; 8] = *b"HWIDENT\0";
+/// The bit of the stored version that says [`Identity::has_references`].
+const HAS_REFERENCES: u32 = 256;
 
 /// The version of all formats in a data directory.
 ///
@@ -54,6 +56,9 @@ const KNOWN_VERSIONS: RangeInclusive<u32> = Format::V1.version()..=Format::V3.ve
 pub struct Identity {
     /// The version of all formats in the directory.
     pub format_version: u32,
+    /// Whether a start needs frames that the journal only refers to. Releases that do not know such
+    /// references refuse the directory meanwhile. A start and a clean stop reset it.
+    pub has_references: bool,
     /// The cluster; `None` until founded or joined.
     pub cluster: Option<Uuid>,
     /// The broker's number in the cluster; `None` until given.
@@ -71,6 +76,7 @@ impl Identity {
         let incarnation = uuid::Builder::from_random_bytes(bytes).into_uuid();
         Self {
             format_version: Format::V1.version(),
+            has_references: false,
             cluster: None,
             broker_id: None,
             incarnation,
@@ -109,11 +115,33 @@ impl Identity {
         write_whole(fs, Path::new(PATH), &encode(self))?;
         fs.sync_dir(Path::new(""))
     }
+
+    /// Changes [`Identity::has_references`], durably.
+    ///
+    /// # Errors
+    /// If the write fails. Either value may be stored then, and this one says `false`.
+    pub(crate) fn set_has_references(
+        &mut self,
+        fs: &dyn Fs,
+        has_references: bool,
+    ) -> fs::Result<()> {
+        if self.has_references != has_references {
+            self.has_references = false;
+            let changed = Self {
+                has_references,
+                ..*self
+            };
+            changed.write(fs)?;
+            *self = changed;
+        }
+        Ok(())
+    }
 }
 
 fn encode(identity: &Identity) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
-    out.extend_from_slice(&identity.format_version.to_le_bytes());
+    let mark = u32::from(identity.has_references) * HAS_REFERENCES;
+    out.extend_from_slice(&(identity.format_version | mark).to_le_bytes());
     out.extend_from_slice(&[0; 4]);
     out.extend_from_slice(identity.incarnation.as_bytes());
     out.push(u8::from(identity.cluster.is_some()));
@@ -132,7 +160,7 @@ fn decode(bytes: Vec<u8>) -> Option<Identity> {
     let expected = crc_of(&bytes);
     let mut cursor = Cursor::new(bytes.into());
     cursor.bytes(8)?;
-    let (format_version, crc) = (cursor.u32()?, cursor.u32()?);
+    let (version, crc) = (cursor.u32()?, cursor.u32()?);
     if crc != expected {
         return None;
     }
@@ -141,7 +169,8 @@ fn decode(bytes: Vec<u8>) -> Option<Identity> {
     let (has_cluster, cluster) = (cursor.flag()?, uuid(&mut cursor)?);
     let (has_broker, broker) = (cursor.flag()?, cursor.u64()?);
     Some(Identity {
-        format_version,
+        format_version: version & !HAS_REFERENCES,
+        has_references: version & HAS_REFERENCES != 0,
         cluster: has_cluster.then_some(cluster),
         broker_id: has_broker.then_some(broker),
         incarnation,
@@ -176,5 +205,8 @@ mod tests {
             flipped[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(decode(flipped), None, "bit {bit}");
         }
+        identity.has_references = true;
+        assert_eq!(encode(&identity)[8..12], [1, 1, 0, 0]);
+        assert_eq!(decode(encode(&identity)), Some(identity));
     }
 }

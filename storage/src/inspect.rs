@@ -69,6 +69,10 @@ impl Report<'_> {
                     1,
                     format_args!("format version {}", identity.format_version),
                 )?;
+                if identity.has_references {
+                    let mark = "plus 256: releases up to 0.1.1 refuse it until a clean stop";
+                    self.line(1, mark)?;
+                }
                 self.line(1, format_args!("cluster {cluster}, broker {broker}"))?;
                 self.line(1, format_args!("incarnation {}", identity.incarnation))
             }

@@ -114,9 +114,9 @@ impl Store {
             _lock: lock,
         };
         Ok(Opened {
+            identity: store.identity(),
             store: Arc::new(store),
             logs: recovered.logs,
-            identity,
             unknown_directories: recovered.unknown_directories,
             damage: recovered.damage,
         })
@@ -333,9 +333,14 @@ impl Store {
                 || written_bytes >= directory.config.journal_file_bytes)
     }
 
-    /// Bytes journaled, or cached for logs with `write_caching`, since the directory was opened.
+    /// Bytes journaled, referred to, or cached for logs with `write_caching`, since the start.
     pub fn written_bytes(&self) -> u64 {
         self.directory.journal.written_bytes()
+    }
+
+    /// The part of those that the journal only refers to: see [`Config::write_once_bytes`].
+    pub fn referenced_bytes(&self) -> u64 {
+        self.directory.journal.referenced_bytes()
     }
 
     /// Whether a restart would have to replay changes made since the newest checkpoint, or files
@@ -383,6 +388,11 @@ impl Store {
     /// Disk space, as measured for refusing records.
     pub fn space(&self) -> Space {
         self.directory.space()
+    }
+
+    /// Whether records were refused at the last such measurement, or at a later allocation.
+    pub fn was_refusing(&self) -> bool {
+        self.directory.gauge.was_refusing()
     }
 
     /// The slow operations on this directory's files, and those that its users record.
@@ -438,8 +448,7 @@ impl Store {
         while self.directory.next_files.give_back(&*self.directory.fs) {}
         let health = self.health();
         if health.poisoned.is_none() && health.poisoned_logs.is_empty() {
-            let directory = &self.directory;
-            directory.with_reserve(|| directory.run_mark.set_clean(&*directory.fs))?;
+            self.directory.set_clean()?;
         }
         Ok(())
     }

@@ -181,6 +181,10 @@ pub trait File: Debug + Send + Sync {
     /// later sync succeeds.
     fn sync_data(&self) -> Result<()>;
 
+    /// Starts sending what was written to the disk, so that the syncs of several files overlap. It
+    /// promises nothing, and leaves errors to [`File::sync_data`].
+    fn begin_sync(&self) {}
+
     /// Gives the space of `range` back to the disk, where the system can. Reading it gives zeros
     /// then, or what was there; writing to it may meet a full disk. The size stays.
     ///

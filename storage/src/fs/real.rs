@@ -13,7 +13,7 @@ use rustix::io::{Errno, retry_on_intr};
 use super::discard::Discard;
 use super::mmap::FileMap;
 use super::spares::Spares;
-use super::write_back::{Dirty, WriteBack};
+use super::write_back::{self, Dirty, WriteBack};
 use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Map, Result, ZEROS};
 use crate::{SlowKind, SlowLog};
 
@@ -346,6 +346,12 @@ impl File for RealFile {
         // one lost.
         self.timed(SlowKind::Sync, || self.file.sync_data())
             .map_err(|source| self.error(FsOperation::SyncData, source))
+    }
+
+    fn begin_sync(&self) {
+        self.timed(SlowKind::WriteBack, || {
+            write_back::start(&self.file, 0..self.len);
+        });
     }
 
     fn release(&self, range: Range<u64>) -> Result<()> {

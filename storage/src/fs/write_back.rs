@@ -6,9 +6,8 @@
 //! so pieces are as small as the rate of writes allows.
 //!
 //! This promises no durability and hides no error: it does what the kernel may do at any time, and
-//! a failed write is still reported by the file's next sync. That is why it is not part of
-//! [`File`](super::File), and why the simulated disk, which keeps any part of the unsynced bytes in
-//! a crash, covers it.
+//! a failed write is still reported by the file's next sync. That is why the simulated disk, which
+//! keeps any part of the unsynced bytes in a crash, covers it.
 
 use std::ops::Range;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -103,7 +102,7 @@ impl Dirty {
 
 #[cfg(target_os = "linux")]
 #[allow(unsafe_code, reason = "neither std nor rustix has this system call")]
-fn start(file: &fs::File, range: Range<u64>) {
+pub(super) fn start(file: &fs::File, range: Range<u64>) {
     use std::os::fd::AsRawFd as _;
     let (from, bytes) = (
         range.start.cast_signed(),
@@ -115,7 +114,7 @@ fn start(file: &fs::File, range: Range<u64>) {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn start(_: &fs::File, _: Range<u64>) {}
+pub(super) fn start(_: &fs::File, _: Range<u64>) {}
 
 #[cfg(test)]
 mod tests {

@@ -1,8 +1,11 @@
 //! Encoded records on their way to the journal. Large payloads are referred to, not copied.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
-use super::record::ALIGNMENT;
+use super::record::{ALIGNMENT, Record};
+use super::reference::Written;
 
 /// A shorter payload is cheaper to copy than to hand to the kernel as a slice of its own.
 const MIN_SHARED_BYTES: usize = 2048;
@@ -15,6 +18,8 @@ pub(super) struct Buffer {
     pub(super) copied: Vec<u8>,
     /// Each shared part, with the number of copied bytes before it.
     shared: Vec<(usize, Bytes)>,
+    /// The records that a reference may replace, each with its part of `copied`.
+    written: Vec<(Range<usize>, Written)>,
 }
 
 impl Buffer {
@@ -28,12 +33,45 @@ impl Buffer {
         self.copied.extend_from_slice(&payload[shared..]);
     }
 
+    /// Notes that the last record, which begins at `start` of `copied`, holds these frames.
+    pub(super) fn note_written(&mut self, start: usize, written: Written) {
+        self.written.push((start..self.copied.len(), written));
+    }
+
+    pub(super) fn written(&self) -> impl Iterator<Item = &Written> {
+        self.written.iter().map(|(_, written)| written)
+    }
+
+    /// Replaces each noted record for which `reference` gives another. Forgets all notes.
+    pub(super) fn replace_frames(&mut self, mut reference: impl FnMut(&Written) -> Option<Record>) {
+        // From the back, so that the ranges of the others stay true.
+        while let Some((range, written)) = self.written.pop() {
+            if let Some(record) = reference(&written) {
+                let mut bytes = Vec::new();
+                record.encode(&mut bytes);
+                self.replace(range, bytes);
+            }
+        }
+    }
+
+    /// Replaces whole records.
+    fn replace(&mut self, range: Range<usize>, bytes: Vec<u8>) {
+        let [first, after] = [range.start, range.end]
+            .map(|position| self.shared.partition_point(|(at, _)| *at <= position));
+        self.shared.drain(first..after);
+        for (at, _) in &mut self.shared[first..] {
+            *at = *at - range.len() + bytes.len();
+        }
+        self.copied.splice(range, bytes);
+    }
+
     /// Takes back the records that were added after `copied` had this length.
     pub(super) fn truncate(&mut self, copied_len: usize) {
         self.copied.truncate(copied_len);
         // A record begins with a copied header, so a part at exactly this position belongs to an
         // earlier record.
         self.shared.retain(|(at, _)| *at <= copied_len);
+        self.written.retain(|(range, _)| range.end <= copied_len);
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -72,6 +110,26 @@ mod tests {
             buffer.truncate(mark);
             let slices: Vec<_> = buffer.slices().collect();
             assert_eq!(slices.concat(), expected[..len]);
+        }
+    }
+
+    #[test]
+    fn a_replaced_record_takes_its_shared_parts_along_and_leaves_the_others() {
+        let records = [2048, 4096, 5, 2051].map(|len| vec![u8::try_from(len % 251).unwrap(); len]);
+        for replaced in 0..records.len() {
+            let (mut buffer, mut ranges) = (Buffer::default(), vec![]);
+            for record in &records {
+                let start = buffer.copied.len();
+                buffer.copied.push(record[0]);
+                buffer.put_payload(&record.clone().into());
+                ranges.push(start..buffer.copied.len());
+            }
+            buffer.replace(ranges[replaced].clone(), vec![255; 3]);
+            let mut expected = records
+                .clone()
+                .map(|record| [&record[..1], &record].concat());
+            expected[replaced] = vec![255; 3];
+            assert_eq!(Vec::from_iter(buffer.slices()).concat(), expected.concat());
         }
     }
 }

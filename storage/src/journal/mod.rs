@@ -2,7 +2,8 @@
 //!
 //! In each turn, a shard writes frames to their segments (page cache only) and submits one buffer
 //! of records to the journal. The journal writes all queued buffers as one *group* and syncs once
-//! (group commit). The next group accumulates during the sync; there is no timer.
+//! (group commit). The next group accumulates during the sync; there is no timer. Large writes are
+//! synced in their segments instead, and the group only names them ([`reference`](mod@reference)).
 //!
 //! A group is written only after the previous one is synced, so a record is never durable without
 //! its predecessors. A hard state with commit index 7 is in the same group as frame 7 or a later
@@ -15,6 +16,7 @@ mod file;
 mod group;
 mod reader;
 mod record;
+mod reference;
 mod supply;
 mod turn;
 mod writer;
@@ -22,5 +24,6 @@ mod writer;
 pub(crate) use file::{DIRECTORY, Location};
 pub(crate) use reader::{FrameSource, Scan, scan, scan_closed};
 pub(crate) use record::Record;
+pub(crate) use reference::{References, Written};
 pub use turn::{Ticket, Turn};
 pub(crate) use writer::{Journal, Random, Start};

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::buffer::Buffer;
 use super::record::{self, Record};
+use super::reference::Written;
 use crate::LogId;
 use crate::frame::EncodedFrame;
 use crate::log::Frontier;
@@ -61,6 +62,14 @@ impl Turn {
     ) {
         record::encode_frames(&mut self.records, log, generation, position, frames);
         self.needs_sync = true;
+    }
+
+    /// Adds frames that the journal may replace with a reference to their segment.
+    pub(crate) fn add_written(&mut self, frames: &[EncodedFrame], written: Written) {
+        let (start, frontier) = (self.records.copied.len(), &written.frontier);
+        let position = written.end.position - written.bytes;
+        self.add_frames(frontier.log().id(), frontier.generation(), position, frames);
+        self.records.note_written(start, written);
     }
 
     /// Counts bytes that bypassed the journal; the next checkpoint must sync them.

@@ -8,6 +8,7 @@ use super::buffer::Buffer;
 use super::group::{
     FileHeader, GROUP_HEADER_BYTES, GroupHeader, group_file_bytes, second_header_position,
 };
+use super::reference::References;
 use super::supply::{JournalFile, Supply};
 use super::turn::{Ticket, Turn};
 use crate::config::BLOCK_BYTES;
@@ -55,8 +56,11 @@ pub(crate) struct Journal {
     synced: AtomicU64,
     /// Whether no later group has marked the last group with records as synced yet.
     unannounced: AtomicBool,
-    /// Bytes journaled or cached since the directory was opened.
+    /// Bytes journaled, referred to or cached since the directory was opened.
     written_bytes: AtomicU64,
+    /// The part of those that was referred to.
+    referenced_bytes: AtomicU64,
+    references: References,
     poison: Arc<Poison>,
 }
 
@@ -107,8 +111,8 @@ impl Journal {
         random: Random,
         poison: Arc<Poison>,
         file_bytes: u64,
-        start: Start,
-        files: Vec<(u64, u64)>,
+        references: References,
+        (start, files): (Start, Vec<(u64, u64)>),
     ) -> Self {
         let synced_group = start.group - 1;
         let supply = Arc::new(Supply::new(
@@ -134,6 +138,8 @@ impl Journal {
             synced: AtomicU64::new(0),
             unannounced: AtomicBool::new(false),
             written_bytes: AtomicU64::new(0),
+            referenced_bytes: AtomicU64::new(0),
+            references,
             poison,
         }
     }
@@ -215,9 +221,14 @@ impl Journal {
         lock(&self.gathering).needs_sync
     }
 
-    /// Bytes journaled or cached since the directory was opened.
+    /// Bytes journaled, referred to or cached since the directory was opened.
     pub(crate) fn written_bytes(&self) -> u64 {
         self.written_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The part of those that was referred to.
+    pub(crate) fn referenced_bytes(&self) -> u64 {
+        self.referenced_bytes.load(Ordering::Relaxed)
     }
 
     /// Starts a new file, so that all later groups are in it and those after it. Returns where it
@@ -269,7 +280,7 @@ impl Journal {
     }
 
     fn write_gathered(&self, writer: &mut Writer) -> Result<Ticket> {
-        let (turns, segments, ticket, needs_sync) = {
+        let (mut turns, segments, ticket, needs_sync) = {
             let mut gathering = lock(&self.gathering);
             let turns = std::mem::take(&mut gathering.turns);
             let needs_sync = std::mem::take(&mut gathering.needs_sync);
@@ -277,6 +288,9 @@ impl Journal {
             (turns, segments, gathering.ticket, needs_sync)
         };
         let written = sync_or_poison(&*self.fs, &segments).and_then(|()| {
+            let spared = self.references.replace_frames(&*self.fs, &mut turns);
+            self.referenced_bytes.fetch_add(spared, Ordering::Relaxed);
+            self.written_bytes.fetch_add(spared, Ordering::Relaxed);
             let written = writer.write_group(&turns);
             written.map_err(|error| self.refuse_or_poison(error))
         });

@@ -14,7 +14,7 @@ use super::log::{Active, Log};
 use super::shared::Frontier;
 use crate::error::{Error, Result};
 use crate::frame::{self, EncodedFrame, FrameHeader, FrameKind, NewFrame};
-use crate::journal::{Record, Turn};
+use crate::journal::{Record, Turn, Written};
 use crate::segment::{ActiveSegment, SegmentEnd, SegmentSpec, next_file_bytes};
 use crate::{Offset, RaftIndex};
 
@@ -321,7 +321,9 @@ impl Log {
             .segment
             .append(&encoded)
             .map_err(|error| self.shared.read_error(error))?;
-        let bytes = active.segment.end().position - position;
+        let end = active.segment.end();
+        let bytes = end.position - position;
+        let frontier = Arc::clone(&active.frontier);
         // A power loss must not take the frames of heads, which were durable already.
         let is_cached = self.spec.write_caching
             && self.heads.is_empty()
@@ -329,9 +331,23 @@ impl Log {
             && !self.must_outlast_cache(frames);
         if is_cached {
             turn.count_cached(bytes);
+            return Ok(());
+        }
+        self.wrote_journal = true;
+        let begins_term = end.term > self.last_term() || !self.heads.is_empty();
+        let may_refer = !self.spec.write_caching && !begins_term;
+        if may_refer && self.directory.config.may_write_once(bytes) {
+            let sealed = self.sealed.iter().rev().map(|sealed| &sealed.frontier);
+            let earlier = sealed.take_while(|frontier| !frontier.is_done());
+            let written = Written {
+                frontier,
+                end,
+                bytes,
+                earlier: earlier.map(Arc::clone).collect(),
+            };
+            turn.add_written(&encoded, written);
         } else {
             turn.add_frames(log, spec.generation, position, &encoded);
-            self.wrote_journal = true;
         }
         Ok(())
     }

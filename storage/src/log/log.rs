@@ -24,7 +24,7 @@ use crate::{LogId, NewFrame, Offset, RaftIndex, Term};
 /// - Segments are in the order of their indexes, which but around a hole is that of their
 ///   generations. Only the last can be active, and heads follow all files.
 /// - What is written to a segment is in the turn's journal record too, unless `write.caching` is
-///   on.
+///   on. The journal may sync the segment instead of writing that record.
 #[derive(Debug)]
 pub struct Log {
     pub(super) shared: Arc<LogShared>,

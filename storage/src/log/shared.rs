@@ -249,8 +249,17 @@ impl Frontier {
             .segment
             .sync()
             .map_err(|error| self.log.poison(&error))?;
-        *self.lock() = end;
+        // The journal and a checkpoint may sync at once, and come here in either order.
+        let mut durable = self.lock();
+        if end.position > durable.position {
+            *durable = end;
+        }
         Ok(())
+    }
+
+    /// See [`File::begin_sync`](crate::fs::File::begin_sync).
+    pub(crate) fn begin_sync(&self) {
+        self.segment.begin_sync();
     }
 
     /// Whether bytes were written that no sync covers.

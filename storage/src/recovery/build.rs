@@ -137,12 +137,14 @@ impl Build {
             .for_each(|(first, term)| self.add_term(first, term));
     }
 
-    pub(super) fn add_term(&mut self, index: RaftIndex, term: Term) {
-        let last = self
-            .terms
+    pub(super) fn last_term(&self) -> Term {
+        self.terms
             .last()
-            .map_or(self.start.term_before, |(_, term)| *term);
-        if term > last || self.terms.is_empty() {
+            .map_or(self.start.term_before, |(_, term)| *term)
+    }
+
+    pub(super) fn add_term(&mut self, index: RaftIndex, term: Term) {
+        if term > self.last_term() || self.terms.is_empty() {
             self.terms.push((index, term));
         }
     }

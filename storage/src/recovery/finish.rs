@@ -13,7 +13,7 @@ use crate::directory::{Deleted, Directory, Registered, Registry};
 use crate::error::Result;
 use crate::fs::Fs;
 use crate::identity::Identity;
-use crate::journal::{Journal, Random, Start};
+use crate::journal::{Journal, Random, References, Start};
 use crate::log::{AppliedState, Frontier, Frontiers, Log, LogParts, LogShared, NextFiles, Sealed};
 use crate::poison::Poison;
 use crate::pool::Pool;
@@ -50,14 +50,19 @@ impl Restored {
                 .next_group
                 .max(scan.synced_through.max(contents.synced_group) + 1),
         };
+        let identity = Arc::new(Mutex::new(identity));
+        let references = References {
+            identity: Arc::clone(&identity),
+            least_bytes: config.write_once_bytes,
+        };
         let journal = Journal::new(
             Arc::clone(&fs),
             Arc::clone(&pool),
             Arc::clone(&random),
             Arc::clone(&poison),
             config.journal_file_bytes,
-            next,
-            scan.files,
+            references,
+            (next, scan.files),
         );
         let directory = Arc::new(Directory {
             gauge: Gauge::new(Arc::clone(&fs), config.floor_bytes()),
@@ -72,7 +77,7 @@ impl Restored {
             poison,
             random,
             run_mark: RunMark::default(),
-            identity: Mutex::new(identity),
+            identity,
             has_leaving: AtomicBool::new(false),
             wants_checkpoint: AtomicBool::new(false),
             registry: Mutex::new(Registry {
@@ -114,7 +119,7 @@ impl Recovered {
             .map(|recovered| recovered.log.capture(recovered.applied.clone()))
             .collect();
         first.finish(captured)?;
-        directory.with_reserve(|| directory.run_mark.set_clean(&*directory.fs))?;
+        directory.set_clean()?;
         self.logs
             .iter()
             .for_each(|recovered| recovered.log.release_tail());

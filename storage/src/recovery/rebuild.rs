@@ -67,6 +67,17 @@ pub(crate) struct Rebuilder<'a> {
 /// Segments that are synced together; their files are open until then.
 const SYNCED_AT_ONCE: usize = 512;
 
+/// What a segment may hold beyond its durable end although the journal does not.
+#[derive(Clone, Copy, Debug, Default)]
+struct Bypassed<'a> {
+    /// The places that the journal calls durable.
+    synced: &'a [SegmentEnd],
+    /// The segment's limit. What follows may be gone from the file.
+    limit: RaftIndex,
+    /// Any frames that the page cache has left.
+    is_cached: bool,
+}
+
 /// Whether there is more to come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reach {
@@ -171,7 +182,7 @@ impl Rebuilder<'_> {
         let continues = chains
             .first()
             .is_some_and(|chain| chain.position == durable.position);
-        let is_scanned = build.was_cached || synced.is_some();
+        let is_scanned = build.was_cached || !synced.is_empty();
         if has_durable || continues || is_scanned {
             if self.reach(build, spec.first_index, spec.base_offset) == Reach::Cut {
                 return Ok(Reach::Cut);
@@ -184,7 +195,12 @@ impl Rebuilder<'_> {
             }
             let needs_writing = !own.is_empty() || is_scanned;
             let sealed = if needs_writing {
-                self.rewrite(build, spec, durable, &mut own, is_scanned)
+                let bypassed = Bypassed {
+                    synced: &synced,
+                    limit,
+                    is_cached: build.was_cached,
+                };
+                self.rewrite(build, spec, durable, &mut own, bypassed)
             } else {
                 self.check_there(build, spec, durable)
             };
@@ -197,7 +213,7 @@ impl Rebuilder<'_> {
                     build.lose_until(hole.to.min(limit), hole.to_offset);
                 }
             }
-            if let Some(synced) = synced {
+            if let Some(synced) = synced.last() {
                 build.lose_until(synced.next_index.min(limit), synced.next_offset);
             }
         }
@@ -236,41 +252,44 @@ impl Rebuilder<'_> {
         ))
     }
 
-    /// Writes again what the journal, and for cached frames the file itself, has beyond the durable
-    /// end. Chains that cannot be reached are left in `chains`.
+    /// Writes again what the journal has beyond the durable end, and takes from the file itself
+    /// what bypassed the journal. Chains that cannot be reached are left in `chains`.
     fn rewrite(
         &mut self,
         build: &Build,
         spec: SegmentSpec,
         durable: SegmentEnd,
         chains: &mut Vec<Chain>,
-        is_scanned: bool,
+        bypassed: Bypassed<'_>,
     ) -> segment::Result<(SealedSegment, Vec<FrameHeader>)> {
+        let (mut synced, limit) = (bypassed.synced, bypassed.limit);
+        if let Some(last) = synced.last() {
+            // A missing file must not be created: the next start would take it for whole.
+            self.check_there(build, spec, *last)?;
+        }
         let mut active = self
             .files
             .reopen(build.log, &build.directory, spec, durable)?;
         let mut headers = vec![];
         loop {
-            if chains
-                .first()
-                .is_some_and(|chain| chain.position == active.end().position)
-            {
+            let end = active.end();
+            chains.drain(..chains.partition_point(|chain| chain.position < end.position));
+            if (chains.first()).is_some_and(|chain| chain.position == end.position) {
                 let chain = chains.remove(0);
                 headers.extend(self.write_pieces(&mut active, &chain.pieces)?);
                 continue;
             }
-            let before = active.end().position;
-            if is_scanned {
-                headers.extend(active.recover_tail()?);
-            }
-            // A chain that the scan went over is there already.
-            while chains
-                .first()
-                .is_some_and(|chain| chain.position < active.end().position)
+            synced = &synced[synced.partition_point(|it| it.position <= end.position)..];
+            let next = synced.first().filter(|_| end.next_index < limit);
+            // Frames that are durable are read only to find the start of a term, or the limit.
+            let term = end.term.max(build.last_term());
+            if let Some(next) = next.filter(|it| it.term == term && it.next_index <= limit) {
+                active.skip_to(*next);
+            } else if (next.is_some() || bypassed.is_cached)
+                && let Some(header) = active.recover_frame()?
             {
-                chains.remove(0);
-            }
-            if active.end().position == before {
+                headers.push(header);
+            } else {
                 break;
             }
         }
@@ -326,7 +345,7 @@ impl Rebuilder<'_> {
                 position: start,
                 ..chain
             }],
-            false,
+            Bypassed::default(),
         );
         match written {
             Ok((sealed, headers)) => {

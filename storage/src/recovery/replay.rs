@@ -52,8 +52,8 @@ pub(crate) struct SegmentReplay {
     pub(crate) limit: RaftIndex,
     /// How far its file is durable by itself.
     pub(crate) durable: SegmentEnd,
-    /// How far a sync of a cached segment had come.
-    pub(crate) synced: Option<SegmentEnd>,
+    /// The places beyond that which the journal calls durable, in their order.
+    pub(crate) synced: Vec<SegmentEnd>,
     /// Of a head, what the checkpoint has.
     pub(crate) head: Option<Head>,
     /// Frames in the journal beyond `durable`, by position. Between two chains frames are missing.
@@ -207,10 +207,24 @@ impl LogReplay {
             }
             Record::SegmentSynced {
                 generation, end, ..
-            } => {
-                if let Some(segment) = self.segments.get_mut(&generation) {
-                    segment.synced = Some(end);
-                }
+            } => self.note_synced(generation, end, group),
+        }
+    }
+
+    fn note_synced(&mut self, generation: Generation, end: SegmentEnd, group: u64) {
+        let Some(segment) = self.segments.get_mut(&generation) else {
+            self.has_strays |= generation >= self.next_generation;
+            return;
+        };
+        if end.position > segment.spec.file_bytes {
+            self.misfit = Some(format!(
+                "group {group} of the journal names frames beyond a file"
+            ));
+        } else if end.position > segment.synced.last().unwrap_or(&segment.durable).position {
+            segment.synced.push(end);
+            // Where caching is turned off, the record does not stand for the log's newest frames.
+            if !self.was_cached {
+                self.last_frames_group = group;
             }
         }
     }
@@ -311,7 +325,7 @@ impl SegmentReplay {
             spec,
             limit: NO_LIMIT,
             durable: spec.start(),
-            synced: None,
+            synced: vec![],
             head,
             chains: vec![],
         }

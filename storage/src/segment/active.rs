@@ -104,37 +104,36 @@ impl ActiveSegment {
         Ok(Some(headers))
     }
 
-    /// Finds the frames beyond the end and writes them again, so that a sync covers them. Only for
-    /// frames that bypassed the journal. It stops at the first invalid frame.
+    /// Finds the frame behind the end and writes it again, so that a sync covers it. Only for
+    /// frames that bypassed the journal. `None` if no valid frame is there.
     ///
     /// # Errors
     /// When the disk cannot be read or written.
-    pub(crate) fn recover_tail(&mut self) -> Result<Vec<FrameHeader>> {
+    pub(crate) fn recover_frame(&mut self) -> Result<Option<FrameHeader>> {
         let file = Arc::clone(&self.segment.open()?.file);
-        let mut found = Vec::new();
-        loop {
-            let position = self.end().position;
-            let mut bytes = vec![0; frame::HEADER_BYTES];
-            if !self.fits(bytes.len() as u64) {
-                return Ok(found);
-            }
-            file.read_exact_at(&mut bytes, position)?;
-            let Ok(Decoded::Header(header)) = frame::decode_header(&bytes, self.spec().salt) else {
-                return Ok(found);
-            };
-            if !self.fits(header.frame_bytes()) {
-                return Ok(found);
-            }
-            bytes.resize(
-                usize::try_from(header.frame_bytes()).expect("fits into the file"),
-                0,
-            );
-            file.read_exact_at(&mut bytes, position)?;
-            match self.rewrite(&bytes)? {
-                Some(headers) => found.extend(headers),
-                None => return Ok(found),
-            }
+        let position = self.end().position;
+        let mut bytes = vec![0; frame::HEADER_BYTES];
+        if !self.fits(bytes.len() as u64) {
+            return Ok(None);
         }
+        file.read_exact_at(&mut bytes, position)?;
+        let Ok(Decoded::Header(header)) = frame::decode_header(&bytes, self.spec().salt) else {
+            return Ok(None);
+        };
+        if !self.fits(header.frame_bytes()) {
+            return Ok(None);
+        }
+        bytes.resize(
+            usize::try_from(header.frame_bytes()).expect("fits into the file"),
+            0,
+        );
+        file.read_exact_at(&mut bytes, position)?;
+        Ok(self.rewrite(&bytes)?.map(|_| header))
+    }
+
+    /// Takes the frames up to `end`, which are durable in the file. Their readers check them.
+    pub(crate) fn skip_to(&mut self, end: SegmentEnd) {
+        self.segment.extend(end);
     }
 
     /// Takes no more frames.

@@ -149,6 +149,12 @@ impl Segment {
         Ok(end)
     }
 
+    /// See [`File::begin_sync`]. A file that is closed has nothing to write.
+    pub(crate) fn begin_sync(&self) {
+        let opened = lock(&self.place).opened.clone();
+        opened.inspect(|opened| opened.file.begin_sync());
+    }
+
     /// Syncs the file so that it can be closed. It opens nothing and waits for no other sync, as
     /// that one may be making room for a file. The next write or sync reports a failure.
     pub(super) fn sync_if_open(&self) {
@@ -244,6 +250,13 @@ impl Segment {
         Ok(start)
     }
 
+    /// Takes the frames that the file has up to `end`, unread.
+    pub(super) fn extend(&self, end: SegmentEnd) {
+        let mut frames = lock(&self.frames);
+        frames.index.add(vec![end]);
+        frames.end = end;
+    }
+
     /// Ends the segment earlier.
     pub(super) fn cut(&self, end: SegmentEnd) {
         let mut frames = lock(&self.frames);
@@ -260,8 +273,13 @@ impl Segment {
         (frames.index.last_before(is_before), frames.end)
     }
 
-    pub(super) fn add_places(&self, found: Vec<SegmentEnd>) {
-        lock(&self.frames).index.add(found);
+    /// Notes the places that a walk has found, and where it took its last step.
+    pub(super) fn add_places(&self, found: Vec<SegmentEnd>, recent: SegmentEnd) {
+        let mut frames = lock(&self.frames);
+        frames.index.add(found);
+        if recent.position <= frames.end.position {
+            frames.index.note_recent(recent);
+        }
     }
 
     /// The file's handle.

@@ -13,12 +13,15 @@ pub(super) const INTERVAL_BYTES: u64 = 32 * 1024;
 #[derive(Debug)]
 pub(super) struct SparseIndex {
     places: Vec<SegmentEnd>,
+    /// Where the last walk took its last step. Readers that follow the writer go on from there.
+    recent: SegmentEnd,
 }
 
 impl SparseIndex {
     pub(super) fn new(start: SegmentEnd) -> Self {
         Self {
             places: vec![start],
+            recent: start,
         }
     }
 
@@ -49,15 +52,24 @@ impl SparseIndex {
         places.splice(from..to, merged);
     }
 
+    pub(super) fn note_recent(&mut self, place: SegmentEnd) {
+        self.recent = place;
+    }
+
     /// Forgets the places after `end`.
     pub(super) fn cut(&mut self, end: &SegmentEnd) {
         self.places.retain(|place| place.position <= end.position);
+        self.recent = self.places[0];
     }
 
     /// The last position for which `is_before` is true. It must be true for a prefix of the
     /// positions.
     pub(super) fn last_before(&self, is_before: impl Fn(&SegmentEnd) -> bool) -> SegmentEnd {
-        let count = self.places.partition_point(is_before);
-        self.places[count.saturating_sub(1)]
+        let count = self.places.partition_point(&is_before);
+        let place = self.places[count.saturating_sub(1)];
+        match self.recent.position > place.position && is_before(&self.recent) {
+            true => self.recent,
+            false => place,
+        }
     }
 }

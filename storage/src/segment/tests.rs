@@ -422,11 +422,8 @@ fn frames_of_a_file_in_its_former_life_are_no_frames() {
             spec(2, 1, 0, 65536).start(),
         )
         .unwrap();
-    assert_eq!(
-        active.recover_tail().unwrap().len(),
-        1,
-        "the old file had ten"
-    );
+    let found = std::iter::from_fn(|| active.recover_frame().unwrap());
+    assert_eq!(found.count(), 1, "the old file had ten");
     assert_eq!(active.end(), end);
 }
 
@@ -587,7 +584,7 @@ fn durable_frames_survive_power_loss_with_their_names() {
     let mut active = files(&lost)
         .reopen(LOG, directory(), *active.spec(), durable)
         .unwrap();
-    assert_eq!(active.recover_tail().unwrap(), []);
+    assert_eq!(active.recover_frame().unwrap(), None);
     assert_eq!(indexes(&all(active.segment()).unwrap()), [1, 2, 3]);
     append(&mut active, &[batch(4, 2, 100)]);
     assert_eq!(all(active.segment()).unwrap().len(), 4);
@@ -968,7 +965,7 @@ proptest! {
             bytes[usize::try_from(end.position).unwrap()..][..noise.len()].copy_from_slice(&noise)
         });
         let mut active = files(&fs).reopen(LOG, directory(), spec(1, 1, 0, 65536), end).unwrap();
-        prop_assert_eq!(active.recover_tail().unwrap(), vec![]);
+        prop_assert_eq!(active.recover_frame().unwrap(), None);
         prop_assert_eq!(active.end(), end);
     }
 }

@@ -44,6 +44,8 @@ pub(super) struct Walk<'a> {
     touch: Touch,
     /// What stands before the next frame.
     at: SegmentEnd,
+    /// The same for the last frame that it went over.
+    before_last: SegmentEnd,
     end: SegmentEnd,
     window: Bytes,
     window_start: u64,
@@ -82,6 +84,7 @@ impl<'a> Walk<'a> {
             map,
             touch,
             at,
+            before_last: at,
             end,
             window: Bytes::new(),
             window_start: at.position,
@@ -128,7 +131,7 @@ impl<'a> Walk<'a> {
             }
             return Err(self.lost_header()?);
         };
-        self.at = self.at.after(&header);
+        (self.before_last, self.at) = (self.at, self.at.after(&header));
         if self.at.position >= self.last_place + INTERVAL_BYTES {
             self.last_place = self.at.position;
             self.found.push(self.at);
@@ -316,6 +319,7 @@ impl<'a> Walk<'a> {
 impl Drop for Walk<'_> {
     fn drop(&mut self) {
         // What was learned on the way shortens later walks.
-        self.segment.add_places(std::mem::take(&mut self.found));
+        self.segment
+            .add_places(std::mem::take(&mut self.found), self.before_last);
     }
 }

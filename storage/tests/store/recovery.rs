@@ -16,6 +16,8 @@ pub(crate) fn tiny() -> Config {
     Config {
         journal_file_bytes: 16 << 10,
         checkpoint_interval_bytes: 48 << 10,
+        // A third of the frames are larger.
+        write_once_bytes: 2 << 10,
         min_free_bytes: 0,
         reserve_bytes: 8 << 10,
         first_segment_bytes: 8 << 10,

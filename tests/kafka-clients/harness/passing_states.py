@@ -1,10 +1,11 @@
-"""Archives of two states that a broker ends when it starts: a pending fork and a lost tail.
+"""Archives of states that a broker ends when it starts: a pending fork, a lost tail, references.
 
 With the programs of version 0.1.2 in $BINARIES, `python -m harness.passing_states` writes them
-again. `tests/tests/released/passing_states.rs` says what they hold.
+again. `passing_states.rs` and `references.rs` in `tests/tests/released` say what they hold.
 """
 
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 
 from harness.brokers import Highwater, binary, write_properties
@@ -48,14 +49,23 @@ def write_lost_tail(broker: Highwater, data: Path) -> None:
     offline(data, "repair")
 
 
-def write_archives(folder: Path) -> None:
+def write_references(broker: Highwater, _: Path) -> None:
+    broker.cli("topic create mixed -p 1 -c retention.ms=-1")
+    for value in ["one", "x" * 200_000, "two", "y" * 200_000, "three"]:
+        broker.cli("produce mixed", f"{value}\n")
+    broker.kill(1)
+
+
+def write_archives(folder: Path, writers: dict[str, Callable[[Highwater, Path], None]]) -> None:
+    """Each goes on with the directory of the one before."""
     data = folder / "data-1"
-    for name, write in [("fork-pending", write_fork), ("lost-tail", write_lost_tail)]:
+    for name, write in writers.items():
         with Highwater(folder, settings=SETTINGS) as broker:
             write(broker, data)
         run("tar", "--sparse", "-czf", ARCHIVES / f"{name}.tar.gz", "-C", data, ".")
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as temporary:
-        write_archives(Path(temporary))
+    with tempfile.TemporaryDirectory() as first, tempfile.TemporaryDirectory() as second:
+        write_archives(Path(first), {"fork-pending": write_fork, "lost-tail": write_lost_tail})
+        write_archives(Path(second), {"references-killed": write_references})

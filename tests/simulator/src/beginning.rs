@@ -15,7 +15,7 @@ use super::ledger::Ledger;
 use super::managed::Management;
 use super::network::Network;
 use super::node::{Node, Placed};
-use super::plan::{COORDINATOR_GROUP, NodeId, Peril, Plan};
+use super::plan::{COORDINATOR_GROUP, NodeId, Peril, Plan, WRITE_ONCE_BYTES};
 use super::range_repair::RangeRepairs;
 use super::schedule::Schedule;
 use super::trace::Trace;
@@ -28,6 +28,9 @@ impl World {
         Self::with(seed, options, |plan, chance| {
             let bug = options.bug;
             plan.is_differential = seed % 7 == 6 && !options.is_plain;
+            if (seed % 2 == 1 && !options.is_plain) || bug == Some(Bug::ReferenceBeforeBytes) {
+                plan.storage.write_once_bytes = WRITE_ONCE_BYTES;
+            }
             if options.is_plain {
                 plan.transactional.clear();
                 plan.compacts = false;

@@ -33,11 +33,13 @@ pub enum Bug {
     CloneAdmitted,
     /// A leader reports a move as made while its new replica is still a learner.
     MoveEndsEarly,
+    /// The journal's reference to frames is durable before their segment is.
+    ReferenceBeforeBytes,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::AckBeforeSync,
         Self::ReplyBeforeSync,
         Self::VoteNotPersisted,
@@ -52,5 +54,6 @@ impl Bug {
         Self::ClockBelieved,
         Self::CloneAdmitted,
         Self::MoveEndsEarly,
+        Self::ReferenceBeforeBytes,
     ];
 }

@@ -232,6 +232,7 @@ struct GatedFile {
     file: Arc<dyn File>,
     disk: SimDisk,
     is_journal: bool,
+    is_segment: bool,
     lies: bool,
 }
 
@@ -241,6 +242,7 @@ impl SimDisk {
             file,
             disk: self.clone(),
             is_journal: is_journal(path),
+            is_segment: path.extension().is_some_and(|it| it == "segment"),
             lies: self.lies_about(path),
         })
     }
@@ -320,7 +322,9 @@ impl File for GatedFile {
         if self.is_journal {
             self.disk.gate.pass();
         }
-        if self.lies {
+        // The gate is armed from the start of a journal's sync until its group is written.
+        let precedes_group = self.is_segment && self.disk.gate.hold().is_some();
+        if self.lies || (precedes_group && self.disk.bug == Some(Bug::ReferenceBeforeBytes)) {
             return Ok(());
         }
         self.file.sync_data()

@@ -29,7 +29,7 @@ use operator::Deed;
 pub use scale::{Scaled, run_large};
 
 use crate::chance::Chance;
-use crate::plan::{GroupPlan, NodeId, Peril, Plan};
+use crate::plan::{GroupPlan, NodeId, Peril, Plan, WRITE_ONCE_BYTES};
 use crate::schedule::{SECOND, Time};
 use crate::world::{Event, World};
 
@@ -122,6 +122,7 @@ impl Management {
         plan.think_time = 2 * plan.trouble * partitions / BATCHES;
         plan.max_value_bytes = plan.max_value_bytes.min(1000);
         plan.is_differential = chance.percent(50);
+        plan.storage.write_once_bytes = u64::from(plan.is_differential) * WRITE_ONCE_BYTES;
         Self {
             deeds,
             racks: racks.chars().map(String::from).collect(),

@@ -16,6 +16,8 @@ const MOST_BATCHES: u64 = 2_500;
 const MINUTE_MS: u64 = 60_000;
 /// The group of the coordinator: partitions have lower numbers.
 pub(super) const COORDINATOR_GROUP: u64 = 9;
+/// In the runs that write some batches once.
+pub(super) const WRITE_ONCE_BYTES: u64 = 512;
 /// The partitions that only transactions write to.
 pub(super) const TRANSACTIONAL_GROUPS: [GroupId; 2] = [GroupId(7), GroupId(8)];
 
@@ -285,6 +287,7 @@ impl Plan {
         storage::Config {
             journal_file_bytes: *chance.pick(&[32 << 10, 128 << 10, 512 << 10]),
             checkpoint_interval_bytes: *chance.pick(&[32 << 10, 128 << 10, 1 << 20]),
+            write_once_bytes: 0,
             min_free_bytes: 4 << 10,
             reserve_bytes: *chance.pick(&[0, 64 << 10]),
             first_segment_bytes: 8 << 10,

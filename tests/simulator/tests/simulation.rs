@@ -27,6 +27,7 @@ const FINDERS: [(Bug, u64); Bug::ALL.len()] = [
     (Bug::ClockBelieved, 7),
     (Bug::CloneAdmitted, 0),
     (Bug::MoveEndsEarly, 0),
+    (Bug::ReferenceBeforeBytes, 1),
 ];
 
 /// Runs seeds on all cores, each on one. What came of them, in any order.

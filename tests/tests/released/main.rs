@@ -17,6 +17,7 @@ mod format_3;
 mod lists;
 mod passing_states;
 mod protos;
+mod references;
 mod releases;
 mod tasks;
 mod transactions;

@@ -10,6 +10,7 @@ mod next_file;
 mod pressure;
 mod range_repair;
 mod recovery;
+mod references;
 mod refill;
 mod repair;
 mod rewrite;

@@ -105,6 +105,47 @@ fn roll_forth_and_back(mut scene: Scene, use_features: impl Fn(&Scene, &str)) {
 }
 
 #[test]
+fn large_batches_keep_a_release_out_only_until_a_clean_stop() {
+    for release in [FIRST_RELEASE, SECOND_RELEASE] {
+        let Some(mut scene) = released_cluster(release) else {
+            return;
+        };
+        for number in scene.cluster.numbers() {
+            scene.cluster.terminate(number).unwrap();
+            scene.start(number, Version::Today);
+        }
+        scene.topic(TOPIC, 1);
+        let lengths = [1, 200_000, 2, 200_000, 3];
+        scene.send(TOPIC, &lengths);
+        // Two of the three have all records.
+        let mut refusals = 0;
+        for number in scene.cluster.numbers() {
+            scene.cluster.kill(number).unwrap();
+        }
+        for number in scene.cluster.numbers() {
+            let identity =
+                std::fs::read(scene.cluster.broker(number).data_dir().join("identity")).unwrap();
+            if identity[9] == 1 {
+                let refusal = scene.try_start(number, Version::Released).unwrap_err();
+                assert!(
+                    format!("{refusal:#}").contains("version 257"),
+                    "{refusal:#}"
+                );
+                refusals += 1;
+            }
+        }
+        assert!(refusals >= 2);
+        scene.start_all(Version::Today);
+        scene.send(TOPIC, &lengths);
+        for number in scene.cluster.numbers() {
+            scene.cluster.terminate(number).unwrap();
+        }
+        scene.start_all(Version::Released);
+        assert_eq!(scene.read(TOPIC, 10), [lengths; 2].concat());
+    }
+}
+
+#[test]
 fn a_new_feature_waits_for_the_last_broker_and_then_keeps_the_release_out() {
     let Some(mut scene) = released_cluster(FIRST_RELEASE) else {
         return;

@@ -3,9 +3,10 @@
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 
-use highwater_client::{Admin, Client, NewTopic};
+use highwater_client::{Admin, Client, NewTopic, Record};
 use highwater_kit::cluster::Cluster;
 use highwater_kit::process::Setup;
 use highwater_tests::stamp::Place;
@@ -62,6 +63,20 @@ impl Scene {
 
     /// The same for a start that may fail.
     pub(crate) fn try_start(&mut self, number: u32, version: Version) -> anyhow::Result<()> {
+        self.install(number, version);
+        self.cluster.start(number)
+    }
+
+    /// Starts all brokers, which are down.
+    pub(crate) fn start_all(&mut self, version: Version) {
+        for number in self.cluster.numbers() {
+            self.install(number, version);
+            self.cluster.spawn(number).unwrap();
+        }
+        self.cluster.wait_ready().unwrap();
+    }
+
+    fn install(&self, number: u32, version: Version) {
         let program = match version {
             Version::Released => self.released.join("highwater-broker"),
             Version::Today => Path::new(env!("CARGO_BIN_EXE_broker-under-test")).to_owned(),
@@ -69,7 +84,30 @@ impl Scene {
         let link = link(&self.links, number);
         std::fs::remove_file(&link).unwrap();
         symlink(program, link).unwrap();
-        self.cluster.start(number)
+    }
+
+    /// Stores values of these lengths, one after the other.
+    pub(crate) fn send(&self, topic: &str, lengths: &[usize]) {
+        self.runtime.block_on(async {
+            let client = Client::connect(&self.addresses()).await.unwrap();
+            let producer = client.producer().build().unwrap();
+            for value in lengths.iter().map(|length| "x".repeat(*length)) {
+                let sent = producer.send(Record::to(topic).value(&value)).await;
+                sent.unwrap().await.unwrap();
+            }
+        });
+    }
+
+    /// The lengths of the first values of a topic, as the release's command line reads them.
+    pub(crate) fn read(&self, topic: &str, count: usize) -> Vec<usize> {
+        let arguments = format!(
+            "--brokers {} consume {topic} -o start -n {count}",
+            self.addresses()
+        );
+        let mut command = Command::new(self.command_line());
+        let output = command.args(arguments.split(' ')).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        text.lines().map(str::len).collect()
     }
 
     /// The command line of the release.
