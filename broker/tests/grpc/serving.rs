@@ -437,10 +437,7 @@ async fn a_full_disk_refuses_records_and_goes_on_when_there_is_room() {
     broker.append_values("t", 0, &["before"]).await;
 
     disk.set_capacity_bytes(1 << 20);
-    let refused = broker.append("t", 0, batch(&["while"])).await.unwrap_err();
-    assert_eq!(refused.reason, Reason::DiskFull);
-    assert!(refused.is_retriable() && refused.is_definite());
-    assert_eq!(broker.values("t", 0, 0).await, ["before"]);
+    // This measures the space, which the shard would do within a tenth of a second.
     let described = broker
         .cluster()
         .describe_cluster(v1::DescribeClusterRequest {})
@@ -449,6 +446,10 @@ async fn a_full_disk_refuses_records_and_goes_on_when_there_is_room() {
         .into_inner();
     assert_eq!(described.health(), v1::HealthState::Critical);
     assert_eq!(described.findings[0].reason, "DISK_FULL");
+    let refused = broker.append("t", 0, batch(&["while"])).await.unwrap_err();
+    assert_eq!(refused.reason, Reason::DiskFull);
+    assert!(refused.is_retriable() && refused.is_definite());
+    assert_eq!(broker.values("t", 0, 0).await, ["before"]);
 
     disk.set_capacity_bytes(256 << 20);
     assert_eq!(broker.append_values("t", 0, &["after"]).await, 1);

@@ -167,7 +167,7 @@ settings! {
         pub max_partitions: usize = 100_000, in 1..=1 << 20;
         /// Memory for the fetch sessions of Kafka's clients, which take about 500 bytes for each
         /// partition. One may take half of what the others leave; a client without one sends full
-        /// requests. 0 turns them off.
+        /// requests. Half of it may go to remembering those. 0 turns both off.
         pub session_memory_bytes: u64 = 128 << 20, in 0..=1 << 40;
         /// Bytes that a batch may take when the broker decompresses it for a client that wants
         /// plain records.

@@ -79,6 +79,11 @@ settings! {
         /// write too; a batch counts as 4 KiB at least. Less keeps the others' latency lower; more
         /// gives a fast producer more of a disk whose syncs are slow.
         pub fair_share_bytes: usize = raft::Config::default().fair_share_bytes, in 4096..=1 << 40;
+        /// While batches below 8 KiB keep coming from several producers or leaders, a thread takes
+        /// them only once in this many milliseconds, so that they share a sync. That saves CPU and
+        /// disk writes. It adds half of this time to their latency on average, and three times as
+        /// much with replication. With 0 each is taken at once.
+        pub gather_ms: u32 = 2, in 0..=100;
         /// Bytes that one partition may have proposed and not committed; further batches are
         /// refused until the disk (or a majority) follows.
         pub max_uncommitted_bytes: u64 = 64 << 20, in 1 << 20..=1 << 40;
@@ -98,6 +103,7 @@ impl ShardsConfig {
             mailbox_messages: self.mailbox_requests,
             mailbox_bytes: self.mailbox_bytes.max(entry_bytes),
             fair_share_bytes: self.fair_share_bytes,
+            gathering: std::time::Duration::from_millis(self.gather_ms.into()),
             uncommitted_bytes: self.max_uncommitted_bytes,
             log_copy_bytes: self.seeding_bytes,
             entry_bytes,
@@ -132,6 +138,12 @@ settings! {
         /// Whether a checkpoint writes only the logs that differ from an earlier one. It pays with
         /// thousands of replicas on a broker, and raises the data directory to format 3.
         pub differential_checkpoints: bool = false;
+        /// Bytes for one partition in one sync from which on they are written to its segment alone,
+        /// and not to the journal too. That takes a sync of its own, and half of the bandwidth.
+        /// With 0 all bytes are written twice, and releases up to 0.1.1 can open the directory even
+        /// after a crash.
+        pub write_once_bytes: u64 = highwater_storage::Config::default().write_once_bytes,
+            in 0..=1 << 40;
         /// Free bytes of the disk below which produce is refused. Reads, trims and deletes still
         /// work, so space can be freed. Files kept for reuse count as free. At least a quarter of
         /// the reserve or of a journal file, whichever is less, stays free for checkpoints.
@@ -169,6 +181,7 @@ impl StorageConfig {
         highwater_storage::Config {
             journal_file_bytes: self.journal_file_bytes,
             checkpoint_interval_bytes: self.checkpoint_interval_bytes,
+            write_once_bytes: self.write_once_bytes,
             min_free_bytes: self.min_free_bytes,
             reserve_bytes: self.reserve_bytes,
             pool_bytes: self.pool_bytes,

@@ -66,6 +66,9 @@ pub struct Config {
     pub mailbox_operations: usize,
     /// Bytes that one sender may add to one journal sync while other senders are active.
     pub fair_share_bytes: usize,
+    /// The shortest time between two turns with small batches, while several senders keep sending
+    /// them. With zero each is taken at once.
+    pub gathering: Duration,
     /// How long a turn decides the commands of one group, or captures logs for a checkpoint. Turns
     /// are deterministic with zero (one step each) and [`Duration::MAX`].
     pub time_slice: Duration,
@@ -99,6 +102,7 @@ impl Default for Config {
             mailbox_bytes: 128 << 20,
             mailbox_operations: 16 << 10,
             fair_share_bytes: 512 << 10,
+            gathering: Duration::from_millis(2),
             time_slice: Duration::from_millis(1),
         }
     }

@@ -23,6 +23,7 @@
 //! Left out: priorities.
 
 mod check;
+mod commit_notices;
 mod in_sync;
 mod leadership;
 mod log_copy;
@@ -40,6 +41,7 @@ use highwater_storage::{AppliedState, Frame, HardState, Log, Offset, RaftIndex, 
 use raft::eraftpb::{ConfChangeV2, ConfState, Message, MessageType};
 use raft::{GetEntriesContext, RawNode, StateRole};
 
+pub(super) use self::commit_notices::waive_commit_notices;
 use super::config::Config;
 use super::effects::{Effects, WriteNumber};
 use super::election::ElectionClock;
@@ -76,6 +78,8 @@ pub(super) struct Group {
     next_offset: Offset,
     unapplied: unapplied::Unapplied,
     followers: in_sync::Followers,
+    /// The followers that need not hear of each commit at once.
+    waivers: Vec<u64>,
     quiescence: quiescence::Quiescence,
     /// Whether the disk has not finished a sync for too long.
     is_disk_stalled: bool,
@@ -151,6 +155,7 @@ impl Group {
             next_offset,
             unapplied: unapplied::Unapplied::default(),
             followers: in_sync::Followers::default(),
+            waivers: Vec::new(),
             quiescence: quiescence::Quiescence::default(),
             is_disk_stalled: false,
             outbox: Vec::new(),
@@ -395,6 +400,7 @@ impl Group {
         }
         self.check_committed(&message)?;
         self.hear_skipped(&message);
+        self.hear_waiver(&message);
         let agreed = self.hear(&mut message);
         if message.get_msg_type() == MessageType::MsgRequestPreVote {
             self.asked_before_vote(&message);

@@ -18,6 +18,8 @@ pub struct Instruments {
     pub group_turns: Histogram,
     /// Bytes that were written between the ends of two journal syncs.
     pub group_bytes: Histogram,
+    /// Bytes that were synced in their segments instead of being journaled.
+    pub referenced_bytes: IntCounter,
     /// Duration of checkpoints, in seconds.
     pub checkpoint_seconds: Histogram,
     /// Bytes of logs that one checkpoint released from the journal.
@@ -31,15 +33,17 @@ impl Default for Instruments {
     fn default() -> Self {
         let histogram =
             || Histogram::with_opts(HistogramOpts::new("unread", "unread")).expect("a valid name");
+        let counter = || IntCounter::new("unread", "unread").expect("a valid name");
         Self {
             turn_seconds: histogram(),
             turn_commands: histogram(),
             sync_seconds: histogram(),
             group_turns: histogram(),
             group_bytes: histogram(),
+            referenced_bytes: counter(),
             checkpoint_seconds: histogram(),
             checkpoint_bytes: histogram(),
-            checkpoint_failures: IntCounter::new("unread", "unread").expect("a valid name"),
+            checkpoint_failures: counter(),
         }
     }
 }

@@ -35,6 +35,7 @@ mod error;
 mod event;
 mod failure_kind;
 mod fair_queue;
+mod gathering;
 mod group;
 mod instruments;
 mod journal;

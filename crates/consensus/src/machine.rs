@@ -335,6 +335,12 @@ pub trait Machine: Send + 'static {
     /// Publishes new state to readers. Called after entries were applied or the role changed, and
     /// before waiting callers get their responses.
     fn publish(&mut self) {}
+
+    /// Whether somebody may wait for what it applies as a follower. If not, it may learn of a
+    /// commit as late as with the next heartbeat. Asked once for each answer to an append.
+    fn has_readers(&self) -> bool {
+        true
+    }
 }
 
 /// An entry that no correct leader of a known version writes.

@@ -3,6 +3,7 @@
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use super::gathering::{Gathering, Input, Source};
 use super::machine::{Machine, Refusal};
 use super::message::PeerMessage;
 use super::request::{Request, ShardOperation};
@@ -51,6 +52,7 @@ pub(super) struct Mailbox<M: Machine> {
 
 struct State<M: Machine> {
     waiting: Inbox<M>,
+    gathering: Gathering,
     held_messages: usize,
     held_bytes: usize,
     /// Whether the shard must run a turn even without input.
@@ -99,6 +101,7 @@ impl<M: Machine> Mailbox<M> {
         Self {
             state: Mutex::new(State {
                 waiting: Inbox::default(),
+                gathering: Gathering::new(config.gathering, Instant::now()),
                 held_messages: 0,
                 held_bytes: 0,
                 is_woken: false,
@@ -122,9 +125,12 @@ impl<M: Machine> Mailbox<M> {
                 limit: "the limit of requests that wait for a shard",
             }
         } else {
-            state.waiting.queued_at.get_or_insert_with(Instant::now);
+            let now = Instant::now();
+            let batch = |sender| Input::Batch(Source::Client(sender), request.bytes);
+            let input = request.sender.map_or(Input::Command, batch);
+            state.waiting.queued_at.get_or_insert(now);
             state.waiting.requests.push(request);
-            self.notify(state);
+            self.gather(state, input, now);
             return;
         };
         drop(state);
@@ -139,8 +145,12 @@ impl<M: Machine> Mailbox<M> {
         let beyond = if message.is_snapshot() { bytes } else { 0 };
         if !state.is_closed && self.hold(&mut state, bytes - beyond) {
             state.held_bytes += beyond;
+            let input = match message.message.entries.is_empty() {
+                true => Input::Message,
+                false => Input::Batch(Source::Leader(message.group), bytes),
+            };
             state.waiting.messages.push(message);
-            self.notify(state);
+            self.gather(state, input, Instant::now());
         }
     }
 
@@ -184,7 +194,7 @@ impl<M: Machine> Mailbox<M> {
         self.notify(state);
     }
 
-    /// Whether nothing waits.
+    /// Whether nothing is due.
     pub(super) fn is_empty(&self) -> bool {
         let state = self.state();
         !state.is_woken && !state.has_operations() && !state.has_work()
@@ -203,30 +213,31 @@ impl<M: Machine> Mailbox<M> {
     /// and empty.
     pub(super) fn take(&self, inbox: &mut Inbox<M>, take: Take) -> bool {
         let mut state = self.state();
-        loop {
+        let now = loop {
+            let now = Instant::now();
+            state.gathering.look(now);
             let is_there = state.is_woken
                 || state.has_operations()
                 || (state.has_work() && !take.operations_only);
-            if is_there || state.is_closed {
-                break;
-            }
+            let deadline = match take.wait {
+                _ if is_there || state.is_closed => break now,
+                Wait::Until(deadline) if deadline > now => Some(deadline),
+                Wait::No | Wait::Until(_) => break now,
+                Wait::ForEver => None,
+            };
             state.is_parked = true;
-            state = match take.wait {
-                Wait::No => break,
-                Wait::ForEver => self
-                    .came
-                    .wait(state)
-                    .unwrap_or_else(PoisonError::into_inner),
-                Wait::Until(deadline) => {
-                    let left = deadline.saturating_duration_since(Instant::now());
-                    if left.is_zero() {
-                        break;
-                    }
-                    let waited = self.came.wait_timeout(state, left);
+            state = match deadline
+                .into_iter()
+                .chain(state.gathering.holds_until())
+                .min()
+            {
+                None => (self.came.wait(state)).unwrap_or_else(PoisonError::into_inner),
+                Some(deadline) => {
+                    let waited = self.came.wait_timeout(state, deadline - now);
                     waited.unwrap_or_else(PoisonError::into_inner).0
                 }
             };
-        }
+        };
         state.is_parked = false;
         state.is_woken = false;
         let count = match state.is_closed {
@@ -234,10 +245,11 @@ impl<M: Machine> Mailbox<M> {
             false => state.waiting.operations.len().min(MAX_OPERATIONS_PER_TURN),
         };
         (inbox.operations).extend(state.waiting.operations.drain(..count));
-        if !take.operations_only || state.is_closed {
+        if (state.has_work() && !take.operations_only) || state.is_closed {
             std::mem::swap(&mut inbox.messages, &mut state.waiting.messages);
             std::mem::swap(&mut inbox.requests, &mut state.waiting.requests);
             inbox.queued_at = state.waiting.queued_at.take();
+            state.gathering.taken(now);
         }
         !state.is_closed || !inbox.is_empty()
     }
@@ -250,6 +262,14 @@ impl<M: Machine> Mailbox<M> {
         state.held_messages += 1;
         state.held_bytes = held_bytes;
         true
+    }
+
+    /// Wakes the shard for input that was queued, unless that waits for the end of a round.
+    fn gather(&self, mut state: MutexGuard<'_, State<M>>, input: Input, now: Instant) {
+        state.gathering.arrived(input, now);
+        if state.gathering.holds_until().is_none() {
+            self.notify(state);
+        }
     }
 
     fn notify(&self, mut state: MutexGuard<'_, State<M>>) {
@@ -272,8 +292,10 @@ impl<M: Machine> State<M> {
         !self.waiting.operations.is_empty()
     }
 
+    /// Whether messages or requests are due.
     fn has_work(&self) -> bool {
-        !(self.waiting.messages.is_empty() && self.waiting.requests.is_empty())
+        let is_empty = self.waiting.messages.is_empty() && self.waiting.requests.is_empty();
+        !is_empty && self.gathering.holds_until().is_none()
     }
 }
 
@@ -306,16 +328,20 @@ mod tests {
         })
     }
 
-    fn send(mailbox: &Mailbox<Words>, bytes: usize) -> Receiver<Outcome<Words>> {
-        let (reply, answered) = Reply::once();
-        mailbox.send(Request {
+    fn request(bytes: usize, reply: Reply<Words>) -> Request<Words> {
+        Request {
             group: GroupId(1),
             command: Add("a".to_owned()),
             bytes,
             sender: None,
             acks: Acks::default(),
             reply,
-        });
+        }
+    }
+
+    fn send(mailbox: &Mailbox<Words>, bytes: usize) -> Receiver<Outcome<Words>> {
+        let (reply, answered) = Reply::once();
+        mailbox.send(request(bytes, reply));
         answered
     }
 
@@ -385,6 +411,30 @@ mod tests {
         assert!(mailbox.take(&mut inbox, NOW));
         assert_eq!(inbox.requests.len(), 1);
         assert!(!mailbox.take(&mut Inbox::default(), NOW));
+    }
+
+    #[test]
+    fn small_batches_that_gather_go_with_the_next_other_request() {
+        let length = std::time::Duration::from_secs(3600);
+        let mailbox = Mailbox::<Words>::new(&Config {
+            gathering: length,
+            ..Config::default()
+        });
+        let (batch, start) = (|| Some(crate::SenderId::default()), Instant::now());
+        for number in 0..300 {
+            let input = Input::Batch(Source::Leader(GroupId(number.into())), 1);
+            (mailbox.state().gathering).arrived(input, start + length * number / 4);
+        }
+        let taken = [batch(), batch(), batch(), None].map(|sender| {
+            mailbox.send(Request {
+                sender,
+                ..request(1, Reply::once().0)
+            });
+            let mut inbox = Inbox::default();
+            mailbox.take(&mut inbox, NOW);
+            inbox.requests.len()
+        });
+        assert_eq!(taken, [1, 0, 0, 3]);
     }
 
     #[test]

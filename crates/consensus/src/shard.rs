@@ -33,6 +33,10 @@ use super::replica::{GroupReplica, NewFile, Released, TurnContext};
 use super::request::{Answer, ReplicaStatus};
 use super::{Config, Error, GroupId};
 
+/// How long a turn relies on free disk space that an earlier one has measured. Records go into
+/// files that are allocated, and each new file is checked against the floor by itself.
+const SPACE_CHECK_MS: u64 = 100;
+
 /// The groups of one thread. See the module's documentation.
 pub struct Shard<M: Machine> {
     store: Arc<Store>,
@@ -61,6 +65,8 @@ pub struct Shard<M: Machine> {
     stall: StallClock,
     /// Whether the disk counts as stuck.
     is_stalled: bool,
+    /// When the disk was last seen to have room.
+    had_room_at: Option<Timestamp>,
     /// Replicas that need ticks.
     ticking: BTreeSet<Slot>,
     /// Requests that left the shard since the last report.
@@ -124,6 +130,7 @@ impl<M: Machine> Shard<M> {
             leaving: Vec::new(),
             stall: StallClock::default(),
             is_stalled: false,
+            had_room_at: None,
             ticking: BTreeSet::new(),
             released: Released::default(),
             counters: Arc::default(),
@@ -147,7 +154,7 @@ impl<M: Machine> Shard<M> {
         let mut context = TurnContext {
             turn: self.store.turn(),
             now,
-            is_disk_full: may_decide && self.store.space().refusing,
+            is_disk_full: may_decide && self.is_disk_full(now),
             outbox: Vec::new(),
             leaderships: Vec::new(),
             catch_up_scheduler: std::mem::take(&mut self.catch_up_scheduler),
@@ -188,6 +195,14 @@ impl<M: Machine> Shard<M> {
             wants_ticks,
             has_more: !self.postponed.is_empty() || self.capture.is_some(),
         }
+    }
+
+    fn is_disk_full(&mut self, now: Timestamp) -> bool {
+        let is_recent = |then: Timestamp| now.0.abs_diff(then.0) < SPACE_CHECK_MS;
+        if self.store.was_refusing() || !self.had_room_at.is_some_and(is_recent) {
+            self.had_room_at = (!self.store.space().refusing).then_some(now);
+        }
+        self.had_room_at.is_none()
     }
 
     /// Carries out the operations, and passes everything else to its replica.

@@ -288,6 +288,10 @@ impl Machine for GroupMachine {
     fn publish(&mut self) {
         each!(self, machine => machine.publish());
     }
+
+    fn has_readers(&self) -> bool {
+        each!(self, machine => machine.has_readers())
+    }
 }
 
 fn decided<R>(decision: Decision<R>, wrap: impl FnOnce(R) -> Response) -> Decision<Response> {

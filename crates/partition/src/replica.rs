@@ -131,6 +131,10 @@ impl Machine for PartitionReplica {
         self.shared.set_role(role);
     }
 
+    fn has_readers(&self) -> bool {
+        self.shared.has_readers()
+    }
+
     fn publish(&mut self) {
         let state = self.machine.state();
         self.shared.set_log_end(self.machine.log_end());

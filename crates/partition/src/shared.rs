@@ -290,6 +290,10 @@ impl PartitionShared {
         self.watchers.add(watcher, tag)
     }
 
+    pub(super) fn has_readers(&self) -> bool {
+        self.watchers.were_there_lately()
+    }
+
     /// Waits for a matching role and returns it; `None` at the deadline.
     pub async fn wait_until(
         &self,

@@ -4,7 +4,12 @@ use std::fmt::Debug;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use slab::Slab;
 use tokio::sync::Notify;
+
+/// How often [`Watchers::were_there_lately`] still says yes after the last watch has ended. A
+/// reader has none between its fetches.
+const REMEMBERED: usize = 256;
 
 /// Hears of changes of the partitions that it watches.
 pub trait Watcher: Debug + Send + Sync {
@@ -24,23 +29,17 @@ pub(super) struct Watchers {
     /// Length of `list`. A watcher counts itself before it looks at the partition, and the shard
     /// looks here after it published, both sequentially consistent: one of them sees the other.
     count: AtomicUsize,
-    list: Mutex<WatchList>,
-}
-
-#[derive(Debug, Default)]
-struct WatchList {
-    next_id: u64,
-    /// Each with the id of its watch, and its tag.
-    watchers: Vec<(u64, Arc<dyn Watcher>, usize)>,
+    /// What is left of [`REMEMBERED`].
+    remembered: AtomicUsize,
+    /// Each with its tag, by the id of its watch.
+    list: Mutex<Slab<(Arc<dyn Watcher>, usize)>>,
 }
 
 impl Watchers {
     pub(super) fn add(self: &Arc<Self>, watcher: Arc<dyn Watcher>, tag: usize) -> Watch {
         let mut list = self.list.lock().unwrap_or_else(PoisonError::into_inner);
-        let id = list.next_id;
-        list.next_id += 1;
-        list.watchers.push((id, watcher, tag));
-        self.count.store(list.watchers.len(), Ordering::SeqCst);
+        let id = list.insert((watcher, tag));
+        self.count.store(list.len(), Ordering::SeqCst);
         drop(list);
         Watch {
             id,
@@ -53,15 +52,26 @@ impl Watchers {
             return;
         }
         let list = self.list.lock().unwrap_or_else(PoisonError::into_inner);
-        for (_, watcher, tag) in &list.watchers {
+        for (_, (watcher, tag)) in list.iter() {
             watcher.changed(*tag);
         }
     }
 
-    fn remove(&self, id: u64) {
+    /// Whether there are watchers, or were not many calls ago.
+    pub(super) fn were_there_lately(&self) -> bool {
+        let (order, forget) = (Ordering::Relaxed, |left: usize| left.checked_sub(1));
+        self.count.load(order) > 0 || self.remembered.fetch_update(order, order, forget).is_ok()
+    }
+
+    fn remove(&self, id: usize) {
+        self.remembered.store(REMEMBERED, Ordering::Relaxed);
         let mut list = self.list.lock().unwrap_or_else(PoisonError::into_inner);
-        list.watchers.retain(|(other, ..)| *other != id);
-        self.count.store(list.watchers.len(), Ordering::SeqCst);
+        list.remove(id);
+        if list.is_empty() {
+            // Waking walks over the free places too.
+            list.clear();
+        }
+        self.count.store(list.len(), Ordering::SeqCst);
     }
 }
 
@@ -69,7 +79,7 @@ impl Watchers {
 #[derive(Debug)]
 #[must_use = "the watch ends when it is dropped"]
 pub struct Watch {
-    id: u64,
+    id: usize,
     watchers: Arc<Watchers>,
 }
 

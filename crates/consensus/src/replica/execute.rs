@@ -5,6 +5,7 @@ use crate::Error;
 use crate::effects::{Applicable, Effects, Write};
 use crate::entry::Committed;
 use crate::event::Event;
+use crate::group::waive_commit_notices;
 use crate::machine::Machine;
 use crate::message::PeerMessage;
 
@@ -35,6 +36,7 @@ impl<M: Machine> GroupReplica<M> {
         if effects.number.is_some() {
             self.unsubmitted = effects.number;
         }
+        waive_commit_notices(&mut effects.send, || self.machine.has_readers());
         let group = self.group_id;
         context.outbox.extend(
             effects

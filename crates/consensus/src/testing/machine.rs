@@ -49,7 +49,7 @@ pub(crate) struct Words {
 /// Adds a word; one that begins with `#` as a record in a batch. `trim5` says that records below
 /// offset 5 may go, too. `bad` is refused, `unlawful` cannot be applied, `bug` panics when applied,
 /// `+word` is answered when the pending `word` is applied, and adds nothing. Refusals wait for a
-/// pending `rule`.
+/// pending `rule`. From `unread` until `read`, nobody reads the replica.
 #[derive(Debug)]
 pub(crate) struct Add(pub(crate) String);
 
@@ -216,6 +216,10 @@ impl Machine for Words {
             Role::Quarantined => "is quarantined".to_owned(),
         };
         self.seen.tell(role);
+    }
+
+    fn has_readers(&self) -> bool {
+        self.applied.iter().rfind(|word| word.ends_with("read")) != Some(&"unread".to_owned())
     }
 
     fn publish(&mut self) {

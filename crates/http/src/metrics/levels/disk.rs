@@ -55,8 +55,8 @@ impl DiskLevels {
                 .counter("highwater_log_entry_bytes_total", "Bytes of those entries"),
             written_bytes: catalog.counter(
                 "highwater_written_bytes_total",
-                "Bytes written to the journal, and bytes that topics with write.caching wrote to \
-                 memory only",
+                "Bytes written to the journal or referred to by it, and bytes that topics with \
+                 write.caching wrote to memory only",
             ),
         }
     }
