@@ -1,4 +1,4 @@
-//! Fetch sessions, over a topic `t` with three partitions.
+//! Fetch sessions, over a topic `t` with three partitions, and implicit ones over twenty.
 
 use highwater_broker::{Broker, BrokerBuilder};
 use highwater_kafka::ErrorCode;
@@ -141,4 +141,93 @@ async fn a_large_session_leaves_room_for_a_small_one() {
     let declined = client.ask(12, fetch(0, 0, &ALL)).await;
     assert_eq!((declined.session_id, told(&declined).len()), (0, 3));
     assert_ne!(client.ask(12, fetch(0, 0, &ALL[..1])).await.session_id, 0);
+}
+
+/// A full fetch without a session, of these partitions from offset 0.
+fn full(partitions: impl IntoIterator<Item = i32>) -> FetchRequest {
+    fetch(0, -1, &Vec::from_iter(partitions.into_iter().zip([0; 99])))
+}
+
+fn with_partitions(count: u32) -> BrokerBuilder {
+    records::builder().configure(move |config| config.topics.default_partitions = count)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_full_fetches_are_answered_as_on_a_new_connection() {
+    let (broker, mut client) = records::start(with_partitions(20), &[]).await;
+    let moved = [
+        &[(7, 1)][..],
+        &Vec::from_iter((0..20).filter(|at| *at != 7).zip([0; 19])),
+    ];
+    let committed = FetchRequest {
+        isolation_level: 1,
+        ..full(0..20)
+    };
+    let one_batch = |request| FetchRequest {
+        max_bytes: 1,
+        ..request
+    };
+    // Each after an append to its partition.
+    let requests = [
+        (7, full(0..20)),
+        (3, fetch(0, -1, &moved.concat())),
+        (19, one_batch(full((0..20).rev()))),
+        (4, one_batch(full((4..20).chain(0..4)))),
+        (1, full(2..20)),
+        (2, full(0..21)),
+        (5, full((0..20).chain([6]))),
+        (6, committed),
+        (8, full(0..20)),
+    ];
+    for (appended, request) in requests {
+        append(&broker, appended).await;
+        let mut new = Connection::to(&broker).await;
+        // A connection with a session has no implicit one.
+        assert_ne!(new.ask(12, fetch(0, 0, &ALL)).await.session_id, 0);
+        let expected = new.ask(12, request.clone()).await;
+        for _ in 0..2 {
+            assert_eq!(
+                client.ask(12, request.clone()).await,
+                expected,
+                "{appended}"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_full_fetch_waits_for_any_of_its_partitions() {
+    let (broker, mut client) = records::start(with_partitions(20), &[]).await;
+    client.ask(12, full(0..20)).await;
+    let waiting = FetchRequest {
+        max_wait_ms: i32::MAX,
+        min_bytes: 1,
+        ..full(0..20)
+    };
+    let waiting = client.send(12, waiting).await;
+    append(&broker, 11).await;
+    let expected = (0..20).map(|partition| (partition, usize::from(partition == 11)));
+    assert_eq!(
+        told(&client.receive(&waiting).await),
+        Vec::from_iter(expected)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_that_forgets_most_partitions_still_hears_of_the_rest() {
+    let (broker, mut client) = records::start(with_partitions(20), &[]).await;
+    let all = FetchRequest {
+        session_epoch: 0,
+        ..full(0..20)
+    };
+    let id = client.ask(12, all).await.session_id;
+    let mut forgetting = fetch(id, 1, &[]);
+    forgetting.forgotten_topics_data = vec![ForgottenTopic {
+        topic: "t".into(),
+        partitions: (0..19).collect(),
+        ..Default::default()
+    }];
+    assert_eq!(told(&client.ask(12, forgetting).await), []);
+    append(&broker, 19).await;
+    assert_eq!(told(&client.ask(12, fetch(id, 2, &[])).await), [(19, 1)]);
 }

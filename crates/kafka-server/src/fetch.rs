@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use super::call::Call;
 use super::dispatch::Request;
-use super::fetch_session::Session;
+use super::fetch_session::{Session, Told};
 use super::frames::{Disconnect, Response};
 use super::gap::GapAnswer;
 use super::metadata::LeaderHints;
@@ -108,13 +108,18 @@ pub(super) async fn answer(
         memory: None,
     };
     let session_id = session.as_ref().map_or(0, |session| session.id);
-    match session {
-        Some(session) => fetch.in_session(session).await,
-        None => {
-            fetch
-                .in_full(|it| reads_offsets && is_offsets(it.topic, it.topic_id))
-                .await
-        }
+    if let Some(session) = session {
+        let mut topics = Vec::new();
+        let tell = |_, wanted: Wanted<'_>, response| push(&mut topics, wanted, response);
+        fetch.in_session(session, tell).await;
+        fetch.topics = topics;
+    } else if let Some((session, tags)) =
+        budget.and_then(|budget| Session::imply(&mut kept, &body, (call.version, count), budget))
+    {
+        fetch.in_implicit_session(session, &tags).await;
+    } else {
+        let is_offsets = |it: Wanted<'_>| reads_offsets && is_offsets(it.topic, it.topic_id);
+        fetch.in_full(is_offsets).await;
     }
     let response = FetchResponse {
         session_id,
@@ -169,8 +174,35 @@ impl Fetch<'_> {
         }
     }
 
-    /// Answers the partitions of a session that have news.
-    async fn in_session(&mut self, session: &mut Session) {
+    /// The same, but looks only at the partitions that may have news. `tags` are theirs.
+    async fn in_implicit_session(&mut self, session: &mut Session, tags: &[usize]) {
+        let mut news = Vec::new();
+        let tell = |tag, _: Wanted<'_>, response| news.push((tag, response));
+        self.in_session(session, tell).await;
+        // News come in the order of the request.
+        let mut news = news.into_iter().peekable();
+        let isolation = ids::isolation(self.request.isolation_level);
+        let mut tags = tags.iter();
+        let topics = self.request.topics.iter();
+        for topic in topics.filter(|topic| !topic.partitions.is_empty()) {
+            let answer = |(wanted, tag): (_, &usize)| match news.next_if(|it| it.0 == *tag) {
+                Some((_, response)) => response,
+                None => without_records(wanted, isolation, session.told(*tag)),
+            };
+            self.topics.push(FetchableTopicResponse {
+                topic: topic.topic.clone(),
+                topic_id: topic.topic_id,
+                partitions: topic.partitions.iter().zip(&mut tags).map(answer).collect(),
+            });
+        }
+    }
+
+    /// Gives the partitions of a session that have news to `tell`.
+    async fn in_session(
+        &mut self,
+        session: &mut Session,
+        tell: impl FnMut(usize, Wanted<'_>, FetchResponsePartition),
+    ) {
         let (reader, call, request) = (&self.operations.reader, self.call, self.request);
         let polled = loop {
             let readers = session.open_due(|wanted| open(reader, call, request, wanted));
@@ -188,9 +220,7 @@ impl Fetch<'_> {
             let response = partition(call, &mut self.hints, isolation, wanted.partition, polled);
             (response, is_pending)
         };
-        session.conclude(answer, |wanted, response| {
-            push(&mut self.topics, wanted, response)
-        });
+        session.conclude(answer, tell);
     }
 
     fn limits(&self) -> PollLimits {
@@ -290,6 +320,23 @@ fn open(
     Ok(opened)
 }
 
+fn without_records(
+    wanted: &FetchPartition,
+    isolation: Isolation,
+    offsets: Option<Told>,
+) -> FetchResponsePartition {
+    let [high_watermark, last_stable_offset, log_start_offset] = offsets.unwrap_or([-1; 3]);
+    FetchResponsePartition {
+        partition_index: wanted.partition,
+        high_watermark,
+        last_stable_offset,
+        log_start_offset,
+        // Clients that read uncommitted records expect null.
+        aborted_transactions: (isolation == Isolation::Committed).then(Vec::new),
+        ..Default::default()
+    }
+}
+
 fn partition(
     call: &Call,
     hints: &mut LeaderHints<'_>,
@@ -297,30 +344,29 @@ fn partition(
     wanted: &FetchPartition,
     polled: Polled,
 ) -> FetchResponsePartition {
-    let mut response = FetchResponsePartition {
-        partition_index: wanted.partition,
-        high_watermark: -1,
-        // Clients that read uncommitted records expect null.
-        aborted_transactions: (isolation == Isolation::Committed).then(Vec::new),
-        ..Default::default()
-    };
     let read = match polled.outcome {
         Ok(read) => read,
         Err(error) => {
-            response.error_code = call.code(&error);
-            response.current_leader = hints.leader_in(&error);
-            return response;
+            return FetchResponsePartition {
+                error_code: call.code(&error),
+                current_leader: hints.leader_in(&error),
+                ..without_records(wanted, isolation, None)
+            };
         }
     };
-    response.high_watermark = ids::offset(read.marks.high_watermark);
-    response.last_stable_offset = ids::offset(read.marks.last_stable_offset);
+    let marks = read.marks;
+    let offsets = [
+        marks.high_watermark,
+        marks.last_stable_offset,
+        marks.log_start,
+    ];
+    let mut response = without_records(wanted, isolation, Some(offsets.map(ids::offset)));
     if let Some(list) = &mut response.aborted_transactions {
         list.extend(read.aborted.iter().map(|aborted| AbortedTransaction {
             producer_id: aborted.producer_id.0,
             first_offset: ids::offset(aborted.first_offset),
         }));
     }
-    response.log_start_offset = ids::offset(read.marks.log_start);
     let from = wanted.fetch_offset.cast_unsigned();
     match read.found {
         Found::Batches(batches) => response.records = RecordBatches(batches),
