@@ -49,6 +49,8 @@ impl Slot {
 #[derive(Debug, Default)]
 struct Lane {
     tags: VecDeque<u64>,
+    /// How the last of them named it.
+    named: Option<v1::TopicPartition>,
     bytes: u64,
 }
 
@@ -82,13 +84,19 @@ impl InFlight {
         self.lanes.get(&group).map_or(0, |lane| lane.bytes)
     }
 
-    /// Adds a batch and returns its tag.
-    pub(super) fn push(&mut self, entry: Entry) -> u64 {
+    /// Adds a batch that has `named` its partition, and returns its tag.
+    pub(super) fn push(&mut self, mut entry: Entry, named: Option<v1::TopicPartition>) -> u64 {
+        if entry.group.is_none() {
+            // The replica may have left this broker while earlier batches wait for it.
+            let earlier = self.lanes.iter().find(|(_, lane)| lane.named == named);
+            entry.group = earlier.map(|(group, _)| *group);
+        }
         let tag = self.first_tag + self.slots.len() as u64;
         self.bytes += entry.bytes;
         if let Some(group) = entry.group {
             let lane = self.lanes.entry(group).or_default();
             lane.tags.push_back(tag);
+            lane.named = named;
             lane.bytes += entry.bytes;
         }
         self.slots.push_back(Slot {
@@ -195,14 +203,20 @@ mod tests {
 
     use super::*;
 
-    fn entry(correlation_id: u64, group: Option<u64>) -> Entry {
-        Entry {
+    /// A batch for the partition with the number of its group; for partition 0 without one.
+    fn push(in_flight: &mut InFlight, correlation_id: u64, group: Option<u32>) -> u64 {
+        let named = v1::TopicPartition {
+            partition: group.unwrap_or(0),
+            ..Default::default()
+        };
+        let entry = Entry {
             correlation_id,
-            group: group.map(GroupId),
+            group: group.map(|group| GroupId(group.into())),
             bytes: 10,
             deadline: Instant::now() + Duration::from_secs(correlation_id),
             charge: None,
-        }
+        };
+        in_flight.push(entry, Some(named))
     }
 
     fn outcome() -> Outcome {
@@ -227,7 +241,7 @@ mod tests {
         let tags: Vec<_> = [Some(1), Some(2), Some(1), None, Some(2)]
             .into_iter()
             .zip(100..)
-            .map(|(group, id)| in_flight.push(entry(id, group)))
+            .map(|(group, id)| push(&mut in_flight, id, group))
             .collect();
         in_flight.complete(tags[2], outcome());
         assert_eq!(ready(&mut in_flight), [0; 0]);
@@ -243,10 +257,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_batch_whose_replica_has_left_waits_for_those_that_found_it() {
+        let mut in_flight = InFlight::default();
+        let [found, refused] =
+            [(1, Some(0)), (2, None)].map(|(id, group)| push(&mut in_flight, id, group));
+        in_flight.complete(refused, outcome());
+        assert_eq!(ready(&mut in_flight), [0; 0]);
+        in_flight.complete(found, outcome());
+        assert_eq!(ready(&mut in_flight), [1, 2]);
+    }
+
+    #[tokio::test]
     async fn a_late_outcome_of_an_answered_batch_is_dropped() {
         let mut in_flight = InFlight::default();
-        let first = in_flight.push(entry(1, Some(1)));
-        let second = in_flight.push(entry(2, Some(2)));
+        let first = push(&mut in_flight, 1, Some(1));
+        let second = push(&mut in_flight, 2, Some(2));
         in_flight.complete(second, outcome());
         in_flight.complete(second, outcome());
         in_flight.complete(first, outcome());
@@ -257,9 +282,7 @@ mod tests {
     #[tokio::test]
     async fn only_batches_without_outcome_expire() {
         let mut in_flight = InFlight::default();
-        let tags: Vec<_> = (0..4)
-            .map(|id| in_flight.push(entry(id, Some(1))))
-            .collect();
+        let tags: Vec<_> = (0..4).map(|id| push(&mut in_flight, id, Some(1))).collect();
         in_flight.complete(tags[1], outcome());
         let late = Instant::now() + Duration::from_millis(2_500);
         assert_eq!(in_flight.expired(late), [tags[0], tags[2]]);

@@ -187,7 +187,7 @@ impl ProduceStream {
 
     fn append(
         &mut self,
-        item: v1::ProduceStreamItem,
+        mut item: v1::ProduceStreamItem,
         rules: BatchRules<'_>,
         acks: Acks,
         deadline: Instant,
@@ -198,13 +198,15 @@ impl ProduceStream {
         let found = produce::open(&self.appender, &self.caller, item.item.as_ref());
         let group = found.as_ref().ok().map(Writable::group);
         let lane_bytes = group.map_or(0, |group| self.in_flight.lane_bytes(group));
-        let tag = self.in_flight.push(Entry {
+        let entry = Entry {
             correlation_id: item.correlation_id,
             group,
             bytes,
             deadline,
             charge: charge.cloned(),
-        });
+        };
+        let named = item.item.as_mut().and_then(|item| item.partition.take());
+        let tag = self.in_flight.push(entry, named);
         let most = self.appender.config.produce.max_partition_bytes;
         let sent = found.and_then(|to| {
             let written = self.partitions.entry(to.group()).or_default();
