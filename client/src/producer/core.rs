@@ -146,8 +146,7 @@ impl Core {
         let partition = match (partition, record.key) {
             _ if partitions == 0 => return Err(NotAppended::UnknownTopic),
             (Some(partition), _) if partition >= partitions => {
-                let error = no_such_partition(topic, partition, partitions);
-                return Err(NotAppended::Failed(Box::new(error)));
+                return Err(NotAppended::UnknownPartition(partition));
             }
             (Some(partition), _) => partition,
             (None, Some(key)) => partition_of_key(key, partitions),
@@ -196,6 +195,16 @@ impl Core {
             self.last_topic = *self.names.get(topic)?;
         }
         Some(self.last_topic)
+    }
+
+    /// Refuses a partition that a known topic does not have.
+    pub(crate) fn check_partition(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
+        match self.place(topic).map(|place| self.topics[place].partitions) {
+            Some(count @ 1..) if partition >= count => {
+                Err(no_such_partition(topic, partition, count))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Makes all buffered records due now. Returns the slots of all unacknowledged batches.
@@ -655,9 +664,8 @@ mod tests {
     fn a_partition_that_does_not_exist_is_named() {
         let mut core = core(4);
         let error = core.append(Instant::now, "t", Some(4), &NewRecord::default());
-        let Err(NotAppended::Failed(error)) = error else {
-            panic!("{error:?}");
-        };
+        assert!(matches!(error, Err(NotAppended::UnknownPartition(4))));
+        let error = core.check_partition("t", 4).unwrap_err();
         assert_eq!(error.reason(), Reason::UnknownTopicOrPartition);
         let unknown = core.append(Instant::now, "u", None, &NewRecord::default());
         assert!(matches!(unknown, Err(NotAppended::UnknownTopic)));

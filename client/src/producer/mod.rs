@@ -5,6 +5,7 @@ mod builder;
 mod core;
 mod failures;
 mod gathering;
+mod look_up;
 mod outcome;
 mod partitioner;
 mod pipeline;
@@ -334,7 +335,7 @@ impl Producer {
     }
 
     /// Like [`Producer::send`], but fails instead of waiting for buffer space. It waits only to
-    /// look up a topic that the client does not know yet.
+    /// look up a topic or a partition that the client does not know yet.
     ///
     /// ```no_run
     /// # use highwater_client::{Error, Producer, Record};
@@ -357,15 +358,6 @@ impl Producer {
                 Ok(delivery) => return Ok(delivery),
                 Err(refusal) => self.overcome(refusal, record.topic).await?,
             }
-        }
-    }
-
-    /// Removes the cause of a refusal, or returns it as an error.
-    async fn overcome(&self, refusal: NotAppended, topic: &str) -> Result<(), Error> {
-        match refusal {
-            NotAppended::UnknownTopic => self.look_up(topic).await,
-            NotAppended::Full { .. } => Err(Error::BufferFull),
-            NotAppended::Failed(error) => Err(*error),
         }
     }
 
@@ -423,19 +415,6 @@ impl Producer {
             appended.place,
             new_record.timestamp_ms,
         ))
-    }
-
-    async fn look_up(&self, name: &str) -> Result<(), Error> {
-        self.cluster.current_topic(name).await?;
-        // Metadata that is read under the core's lock is never older than the core's topic.
-        self.shared.settle(|core| {
-            let metadata = self.cluster.metadata();
-            let topic = metadata.topic(name);
-            topic.map_or_else(Resolutions::default, |topic| {
-                core.learn(name, topic.id, topic.partitions(), topic.max_message_bytes)
-            })
-        });
-        Ok(())
     }
 
     /// Sends all batches without lingering, and waits until each record sent so far is acknowledged

@@ -102,6 +102,8 @@ impl Plan {
 pub(crate) enum NotAppended {
     /// The topic must be looked up first; see [`super::core::Core::learn`].
     UnknownTopic,
+    /// The topic must be looked up again: it may have grown.
+    UnknownPartition(u32),
     /// Wait for buffer space. `completed`: there is a batch to send.
     Full {
         completed: bool,

@@ -6,7 +6,7 @@ use std::time::Instant;
 use highwater_proto::batch::{BatchBuilder, ProducerStamp};
 use highwater_proto::{Sequence, v1};
 
-use super::{Core, no_such_partition};
+use super::Core;
 use crate::Error;
 use crate::producer::accumulator::{Lane, Refused};
 use crate::producer::outcome::Outcome;
@@ -34,9 +34,7 @@ impl Core {
         let place = self.place(topic).ok_or(NotAppended::UnknownTopic)?;
         match self.topics[place].partitions {
             0 => return Err(NotAppended::UnknownTopic),
-            count if partition >= count => {
-                return Err(failed(no_such_partition(topic, partition, count)));
-            }
+            count if partition >= count => return Err(NotAppended::UnknownPartition(partition)),
             _ => {}
         }
         let lane = Lane {

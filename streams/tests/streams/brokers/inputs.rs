@@ -14,9 +14,7 @@ fn counting(input: &Topic<String, String>) -> App {
 
 async fn send_at(cluster: &Cluster, key: &str, partition: u32) {
     let record = Record::to("in").partition(partition).key(key).value("v");
-    // One that is in use hears of a new partition a moment after it was added.
-    let producer = cluster.client.producer().build().unwrap();
-    producer.send(record).await.unwrap().await.unwrap();
+    cluster.producer.send(record).await.unwrap().await.unwrap();
 }
 
 #[tokio::test]
