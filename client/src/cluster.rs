@@ -32,6 +32,7 @@ use crate::metadata::{Leader, Metadata};
 use crate::monitor::Monitor;
 use crate::retry::Backoff;
 use crate::tls::{Tls, TlsProblem};
+use crate::watch::Watches;
 
 /// Connection settings and timeouts.
 #[derive(Clone, Debug)]
@@ -96,6 +97,7 @@ pub(crate) struct Cluster {
     connections: Mutex<Connections>,
     pub(crate) heartbeat_thread: HeartbeatThread,
     pub(crate) monitor: Arc<Monitor>,
+    pub(crate) watches: Watches,
     /// Addresses where another cluster answered last.
     strangers: Mutex<HashSet<String>>,
     /// Since when only servers outside this cluster have answered.
@@ -120,6 +122,7 @@ impl Cluster {
             metadata: RwLock::default(),
             heartbeat_thread: HeartbeatThread::default(),
             monitor: Arc::default(),
+            watches: Watches::default(),
             strangers: Mutex::default(),
             replaced_since: Mutex::default(),
             turn: AtomicUsize::new(0),

@@ -2,10 +2,15 @@
 //!
 //! The watch only saves time: without it, the client notices a moved leader or a deleted topic when
 //! a request fails. So an unavailable watch is not an error.
+//!
+//! The producers and consumers of a client share the request for the same topics.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use highwater_proto::{ApiError, Reason, v1};
+use tokio::runtime::{self, Handle};
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use v1::cluster_service_client::ClusterServiceClient;
 
@@ -27,10 +32,51 @@ impl Watch {
         if topics.is_empty() {
             return None;
         }
-        let task = tokio::spawn(follow(cluster, topics, on_news));
+        let request = cluster.watches.request(&cluster, topics);
+        let task = tokio::spawn(async move {
+            let mut news = request.news.clone();
+            while news.changed().await.is_ok() {
+                on_news();
+            }
+            drop(request);
+        });
         Some(Self {
             _task: AbortOnDropHandle::new(task),
         })
+    }
+}
+
+/// The requests of a client.
+#[derive(Default)]
+pub(crate) struct Watches(Mutex<HashMap<Key, Weak<Request>>>);
+
+/// The topics of a request, and the runtime that it ends with.
+type Key = (Vec<String>, runtime::Id);
+
+/// It ends with the last watch that shares it.
+struct Request {
+    /// Has seen nothing, so each clone learns of the first answer too.
+    news: watch::Receiver<()>,
+    task: AbortOnDropHandle<()>,
+}
+
+impl Watches {
+    fn request(&self, cluster: &Arc<Cluster>, mut topics: Vec<String>) -> Arc<Request> {
+        topics.sort_unstable();
+        let key = (topics.clone(), Handle::current().id());
+        let mut requests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = requests.get(&key).and_then(Weak::upgrade);
+        known
+            .filter(|it| !it.task.is_finished())
+            .unwrap_or_else(|| {
+                let (tell, news) = watch::channel(());
+                let following = follow(Arc::clone(cluster), topics, move || tell.send_replace(()));
+                let task = AbortOnDropHandle::new(tokio::spawn(following));
+                let request = Arc::new(Request { news, task });
+                requests.retain(|_, request| request.strong_count() > 0);
+                requests.insert(key, Arc::downgrade(&request));
+                request
+            })
     }
 }
 

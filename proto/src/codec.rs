@@ -8,8 +8,14 @@ use std::marker::PhantomData;
 
 use prost::Message;
 use tonic::Status;
-use tonic::codec::{Codec, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, Codec, EncodeBuf, Encoder};
 use tonic_prost::ProstDecoder;
+
+/// The buffers of a call begin small, because each idle stream and waiting call holds two. Messages
+/// that are ready together are sent in pieces of 32 KiB, as by tonic's codec.
+pub fn buffer_settings() -> BufferSettings {
+    BufferSettings::new(512, 32 << 10)
+}
 
 /// See the module. Messages of type `E` are sent, of type `D` received.
 #[derive(Debug, Clone)]
@@ -42,7 +48,7 @@ where
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        ProstDecoder::default()
+        ProstDecoder::new(buffer_settings())
     }
 }
 
@@ -60,5 +66,9 @@ impl<E: Message> Encoder for SizedEncoder<E> {
         buffer.reserve(item.encoded_len());
         item.encode(buffer)
             .map_err(|error| Status::internal(error.to_string()))
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffer_settings()
     }
 }

@@ -48,7 +48,7 @@ pub const TLS_ONLY: &str = "connections are taken with TLS only";
 /// The request header that names a client for quotas and listings. Without it, the user agent does.
 pub const CLIENT_ID_HEADER: &str = "highwater-client-id";
 
-pub use codec::{SizedCodec, SizedEncoder};
+pub use codec::{SizedCodec, SizedEncoder, buffer_settings};
 pub use error::{ApiError, ERROR_DOMAIN, is_unsent, never_left};
 pub use finding::FindingReason;
 pub use ids::{

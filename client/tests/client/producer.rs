@@ -278,6 +278,43 @@ async fn an_unknown_topic_is_named_and_found_once_it_exists() {
 }
 
 #[tokio::test]
+async fn a_producer_in_use_finds_a_new_partition_without_a_watch() {
+    let (broker, client) = broker_and_client(1).await;
+    broker.change(|state| state.refuse_watches = true);
+    let producer = small(&client).build().unwrap();
+    let send = |partition| producer.send(Record::to("t").partition(partition).value("x"));
+    send(0).await.unwrap().await.unwrap();
+    broker.change(|state| state.add_partition("t"));
+    send(1).await.unwrap().await.unwrap();
+    let error = send(2).await.unwrap_err();
+    assert!(error.to_string().contains("partition 2"), "{error}");
+}
+
+#[tokio::test]
+async fn producers_share_a_watch_that_outlasts_the_first_of_them() {
+    let (broker, client) = broker_and_client(1).await;
+    let mut producers = Vec::from_iter((0..3).map(|_| small(&client).build().unwrap()));
+    let record = || Record::to("t").value("x");
+    for producer in &producers {
+        producer.send(record()).await.unwrap().await.unwrap();
+    }
+    producers.remove(0).close().await.unwrap();
+    // Only the watch can tell them of the deletion.
+    broker.change(|state| state.stuck = true);
+    let deliveries = [
+        producers[0].send(record()).await,
+        producers[1].send(record()).await,
+    ];
+    let other = Client::connect(&broker.address()).await.unwrap();
+    other.admin().delete_topic("t", None).await.unwrap();
+    for delivery in deliveries {
+        let error = delivery.unwrap().await.unwrap_err();
+        assert_eq!(error.reason(), Reason::UnknownTopicOrPartition, "{error}");
+    }
+    assert_eq!(broker.state().watches, 1);
+}
+
+#[tokio::test]
 async fn a_deleted_topic_is_reported_at_once_with_and_without_a_watch() {
     for refuse_watches in [false, true] {
         let (broker, client) = broker_and_client(1).await;

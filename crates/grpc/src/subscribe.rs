@@ -219,6 +219,7 @@ impl Subscription {
                 }),
             }
         }
+        reads.shrink_to_fit();
         let due = Arc::new(DuePartitions::new(reads.len(), Arc::clone(&self.changed)));
         let watch = |(at, read): (usize, &Reading)| read.reader.watch(due.clone(), at);
         self.assignment = Some(Assignment {

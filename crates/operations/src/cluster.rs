@@ -31,6 +31,8 @@ use super::{disk_stalled, partition_findings};
 /// Leader changes within this time of the last look are sent together: after a start or a failure
 /// thousands of partitions hold elections at once, and each answer lists all of them.
 const GATHER: Duration = Duration::from_millis(50);
+/// When a client asks again for a watch that was refused. It works without one meanwhile.
+const WATCH_RETRY: Duration = Duration::from_secs(30);
 
 /// Describes the cluster.
 #[derive(Clone)]
@@ -104,6 +106,7 @@ impl Cluster {
                  again later",
             )
             .with("limit", "admin.max_watches")
+            .retry_after(WATCH_RETRY)
         })?;
         Ok(MetadataWatch {
             partitions: self.partitions.clone(),

@@ -47,6 +47,9 @@ use super::named::{self, Named};
 
 /// Time reserved before a call's deadline for sending the response.
 const ANSWER_TIME: Duration = Duration::from_millis(100);
+/// Long waits for news end at multiples of this. Idle members are then answered together, ask again
+/// together, and share their wake-ups.
+const ANSWER_GRID_MS: u32 = 50;
 
 /// Consumer group operations for members and administrators.
 #[derive(Clone)]
@@ -204,16 +207,20 @@ impl Groups {
         for topic in topics {
             caller.may(Permission::Read, Resource::Topic(topic))?;
         }
-        self.require_assignor(&heartbeat).await?;
+        // The steps are boxed, so that a heartbeat does not hold their memory while it waits.
+        Box::pin(self.require_assignor(&heartbeat)).await?;
         let heartbeat_interval_ms = self.heartbeat_interval_ms(heartbeat.session_timeout_ms);
-        let wait = beat.max_wait_ms.min(heartbeat_interval_ms);
+        let wait = on_grid(
+            beat.max_wait_ms.min(heartbeat_interval_ms),
+            self.coordination.now(),
+        );
         let mut answer_by = Instant::now() + Duration::from_millis(u64::from(wait));
         if let Some(deadline) = caller.deadline() {
             answer_by = answer_by.min(deadline.checked_sub(ANSWER_TIME).unwrap_or(deadline));
         }
-        let place = coordinators.place_of(&group).await?;
+        let place = Box::pin(coordinators.place_of(&group)).await?;
         let watch = place.coordinator.view.watch(&group);
-        let mut response = self.admit(caller, &place, &heartbeat, beat.bytes).await?;
+        let mut response = Box::pin(self.admit(caller, &place, &heartbeat, beat.bytes)).await?;
         loop {
             let coordinator::Response::Member {
                 epoch,
@@ -255,7 +262,7 @@ impl Groups {
                     standbys,
                 });
             }
-            response = self.pass_on(&place, heartbeat.clone(), beat.bytes).await?;
+            response = Box::pin(self.pass_on(&place, heartbeat.clone(), beat.bytes)).await?;
         }
     }
 
@@ -476,4 +483,10 @@ fn results_of(refusals: &[Option<coordinator::Error>]) -> Vec<Result<(), ApiErro
 /// The memory that offsets take in a command.
 pub(super) fn memory_of(items: &[coordinator::CommitItem]) -> usize {
     size_of_val(items) + items.iter().map(|item| item.metadata.len()).sum::<usize>()
+}
+
+/// Shortens a wait from `now` on by 1 % at most, so that it ends on the grid.
+fn on_grid(wait_ms: u32, now: Duration) -> u32 {
+    let beyond = (now.subsec_millis() + wait_ms % ANSWER_GRID_MS) % ANSWER_GRID_MS;
+    wait_ms - beyond * u32::from(wait_ms >= 100 * ANSWER_GRID_MS)
 }

@@ -102,6 +102,8 @@ pub(crate) struct State {
     pub(crate) open_subscriptions: usize,
     /// So many subscriptions break when they next have something to do.
     pub(crate) cut_subscriptions: usize,
+    /// Metadata watches opened so far.
+    pub(crate) watches: usize,
     /// Metadata watches are refused.
     pub(crate) refuse_watches: bool,
     /// Bytes of batches pushed so far.
@@ -783,6 +785,7 @@ impl ClusterService for Service {
         if self.state().refuse_watches {
             return Err(Status::unimplemented("on purpose"));
         }
+        self.state().watches += 1;
         let wanted = request.into_inner().topics;
         let service = self.clone();
         let messages = futures::stream::unfold(None, move |sent| {
