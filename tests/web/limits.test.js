@@ -90,9 +90,9 @@ test("a flood of bodies that grow when they are read takes bounded memory", asyn
     statuses.filter((it) => ![408, 413, 429].includes(it)),
     [],
   );
-  // Twice `requests.memory_bytes`: the peak also has memory that is freed and not yet returned.
+  // `requests.memory_bytes`.
   const growth = memory("VmHWM") - idle;
-  assert.ok(growth < 512 * MIB, `${growth} bytes`);
+  assert.ok(growth < 256 * MIB, `${growth} bytes`);
   await until("free memory", async () => (await send('{"value":"still there"}')) === 200);
 });
 

@@ -13,6 +13,9 @@ use crate::memory::Paid;
 
 /// A whole body may take so many times the longest pause.
 const STALLS_IN_ALL: u32 = 10;
+/// A body is kept in pieces of this size until it is whole. Buffers that grow side by side would
+/// leave as much memory behind as they hold.
+const PIECE_BYTES: usize = 32 << 10;
 
 /// Reads at most `most` bytes. They are paid for as they arrive, so that a client cannot hold
 /// memory by only announcing them.
@@ -48,18 +51,22 @@ async fn collect(
     if announced > most {
         return Err(too_large());
     }
-    let mut bytes = Vec::new();
+    let (mut pieces, mut length) = (Vec::<Vec<u8>>::new(), 0);
     while let Some(frame) = timeout(api.patience(), body.frame())
         .await
         .map_err(stalled)?
     {
         let frame = frame.map_err(|why| Error::invalid(format!("cannot read the body: {why}")))?;
         let data = frame.into_data().unwrap_or_default();
-        if bytes.len() + data.len() > most {
+        length += data.len();
+        if length > most {
             return Err(too_large());
         }
         api.memory.pay(data.len(), paid)?;
-        bytes.extend_from_slice(&data);
+        match pieces.last_mut().filter(|last| last.len() < PIECE_BYTES) {
+            Some(last) => last.extend_from_slice(&data),
+            None => pieces.push(data.to_vec()),
+        }
     }
-    Ok(bytes)
+    Ok(pieces.concat())
 }
