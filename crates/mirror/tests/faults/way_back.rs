@@ -110,6 +110,14 @@ async fn a_topic_of_which_nothing_was_copied_takes_the_way_back() {
     assert_eq!(values, [&OFFSETS[..], &[50]].concat());
 }
 
+/// The group's position is copied as soon as all records before the last one are.
+async fn all_is_copied(pair: &Pair) {
+    let has_group = || pair.target.groups.borrow().contains_key("29") && pair.committed("29") >= 15;
+    while !has_group() || pair.target.log(TOPIC).end < COPIES {
+        tokio::task::yield_now().await;
+    }
+}
+
 #[tokio::test]
 async fn a_follower_appends_nothing_behind_the_targets_own_records() {
     let pair = Pair::new();
@@ -118,9 +126,7 @@ async fn a_follower_appends_nothing_behind_the_targets_own_records() {
         ..quick()
     };
     let switching = async {
-        while !pair.target.groups.borrow().contains_key("29") || pair.committed("29") < 15 {
-            tokio::task::yield_now().await;
-        }
+        all_is_copied(&pair).await;
         produce(&pair.target, &[50]);
         produce(&pair.source, &[40]);
     };
@@ -162,9 +168,7 @@ async fn a_follower_stops_at_a_finish_also_without_its_source() {
             ..quick()
         };
         let finishing = async {
-            while !pair.target.groups.borrow().contains_key("29") || pair.committed("29") < 15 {
-                tokio::task::yield_now().await;
-            }
+            all_is_copied(&pair).await;
             pair.source.is_down.set(is_down);
             let ending = finish(None, &pair.target).await;
             produce(&pair.source, &[40]);
