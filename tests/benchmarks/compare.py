@@ -102,13 +102,13 @@ def librdkafka(verb: str) -> Workload:
 
 
 def in_turn(pairs: int, *sides: Callable[[], str], warm_up: int = 1) -> list[list[Any]]:
-    """The JSON objects that two sides return after `warm_up` pairs. They take turns at going first.
+    """The JSON objects that the sides return after `warm_up` rounds. Each goes first in turn.
 
     An object that does not say what the host `withheld` gets that of its whole call.
     """
-    results: list[list[Any]] = [[], []]
+    results: list[list[Any]] = [[] for _ in sides]
     for pair in range(warm_up + pairs):
-        for side in (pair % 2, 1 - pair % 2):
+        for side in (place % len(sides) for place in range(pair, pair + len(sides))):
             withheld = Withheld()
             measured = json.loads(sides[side]())
             results[side].append({"withheld": withheld.cores(), **measured})

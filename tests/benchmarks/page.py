@@ -21,7 +21,7 @@ ROOT = INSTALLED.parents[1]
 PAGES = ("docs/reference/benchmarks.md", "README.md")
 RESULTS = ROOT / "target/benchmarks/page.json"
 COMMAND = "tests/benchmarks/run page"
-PROGRAMS = ("highwater", "highwater-broker", "examples/nexmark")
+PROGRAMS = ("highwater", "highwater-broker", "examples/nexmark", "examples/group_figures")
 # A block's name is that of its section, alone or before a hyphen.
 BLOCK = re.compile(r"(<!-- measured: ([\w-]+) -->\n).*?(<!-- end -->)", re.DOTALL)
 
@@ -107,7 +107,8 @@ def parse_arguments() -> argparse.Namespace:
         "--previous",
         nargs=2,
         metavar=("NAME", "PROGRAM"),
-        help="the release to compare with, and the absolute path of its `highwater`",
+        help="the release to compare with, and the absolute path of its `highwater`, with "
+        "its `highwater-broker` beside it",
     )
     parser.add_argument(
         "--scale",
@@ -136,7 +137,7 @@ def plan(arguments: argparse.Namespace, results: Results, section: str) -> Plan:
     words, previous = [COMMAND, section], None
     if arguments.scale != 1:
         words.append(f"--scale {arguments.scale:g}")
-    if section == "previous":
+    if section in ("fleet", "previous") and arguments.previous:
         previous = arguments.previous[0], Path(arguments.previous[1])
         words.append(f"--previous {previous[0]} PROGRAM")
     return Plan(" ".join(words), arguments.scale, results.commit, describe_host(), previous)

@@ -1,21 +1,23 @@
 """The tables of docs/reference/benchmarks.md and of the README, and how long each is measured."""
 
 import ctypes
+import re
 import shutil
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 from benchmarks import against, alone, compare, fleet, nexmark, security, tails, transactions
-from benchmarks.dev import scratch
+from benchmarks.dev import dev, scratch
 from benchmarks.figures import Figure, Withheld, median, spread, table, withheld_cell
 from harness.brokers import binary
 from harness.processes import INSTALLED, free_address, run
 
 # Markdown, by the name of the marked block that it fills.
 Blocks = dict[str, str]
-# Room for the logs of `flood` at scale 1, where the brokers take 400 MB/s.
-FLOOD_GB = 30
+# Room for the logs of `flood` at scale 1, where each of three sides takes 350 MB/s.
+FLOOD_GB = 44
+IDLE_GROUPS = 10_000
 
 
 @dataclass(frozen=True)
@@ -81,29 +83,47 @@ def everyday_loads(plan: Plan) -> Blocks:
     free_gb, needed_gb = shutil.disk_usage(INSTALLED).free / 1e9, FLOOD_GB * plan.scale**2
     assert free_gb > needed_gb, f"free {needed_gb - free_gb:.0f} GB more under {INSTALLED}"
     pairs, seconds, warm_up = plan.scaled(5), plan.scaled(4), plan.at_most(compare.JVM_WARM_UP_S)
-    loads = dict(fleet.compare(warm_up, seconds, pairs, ["keyed", "services", "bulk", "flood"]))
-    headline, figures = [], list[Figure]()
-    for name, of_load in loads.items():
-        load, shown = fleet.LOADS[name], dict(zip(fleet.UNITS, of_load, strict=True))
+    previous = plan.previous and plan.previous[1].with_name("highwater-broker")
+    loads = [fleet.compare(name, warm_up, seconds, pairs, previous) for name in fleet.LOADS]
+    units = [fleet.RATE, fleet.CORES, fleet.P99, fleet.DISK, fleet.MEMORY]
+    headline = []
+    for one in loads:
+        load, shown = fleet.LOADS[one.name], [one.figure(unit, "kafka") for unit in units]
+        cells = [f"{median(figure.ours)} / {median(figure.theirs)}" for figure in shown]
         if not load.records_per_second:
-            # It would only tell how long the producer's queue is.
-            del shown["p99 ms"]
-        cells = {unit: f"{median(one.ours)} / {median(one.theirs)}" for unit, one in shown.items()}
-        medians = [cells.get(unit, "") for unit in fleet.UNITS]
-        headline.append([f"`{name}`: {load}", *medians, withheld_cell(of_load[0].withheld)])
-        figures += shown.values()
+            cells[units.index(fleet.P99)] = ""
+        headline.append([f"`{one.name}`: {load}", *cells, withheld_cell(shown[0].withheld)])
+
+    def against(side: str) -> list[Figure]:
+        return [figure for one in loads for figure in one.figures(side)]
+
     kafka = f"Kafka {kafka_version()}"
     runs = f"{pairs} pairs of {seconds} s with librdkafka {librdkafka_version()}"
-    warmed = ", ".join(f"{fleet.LOADS[name].warm_up(warm_up)} s of `{name}`" for name in loads)
-    method = f"{runs}.\nBefore the pairs of each load, Kafka had {warmed}."
-    described = table(["load", ""], ([f"`{name}`", str(fleet.LOADS[name])] for name in loads))
-    return {
-        "fleet": plan.block(method, described, compared("Highwater", kafka, figures)),
+    shorter = fleet.LOADS["bulk"].warm_up(warm_up)
+    method = f"{runs}.\nEach side first had {warm_up} s of the load, {shorter} s of large batches."
+    described = table(["load", ""], ([f"`{name}`", str(it)] for name, it in fleet.LOADS.items()))
+    blocks = {
+        "fleet": plan.block(method, described, compared("Highwater", kafka, against("kafka"))),
         "fleet-headline": plan.block(
             f"medians of {runs}, as Highwater / {kafka}.\nThe host has {plan.host}.",
-            table(["load", *fleet.UNITS, "withheld"], headline),
+            table(["load", *units, "withheld"], headline),
         ),
     }
+    if plan.previous:
+        figures = compared("this build", f"`{plan.previous[0]}`", against("previous"))
+        blocks["fleet-previous"] = plan.block("the same runs.", figures)
+    return blocks
+
+
+def idle_groups(plan: Plan) -> Blocks:
+    program, groups = binary("examples/group_figures"), plan.at_most(IDLE_GROUPS)
+    assert program.exists(), f"{program} is missing: cargo build --release --example group_figures"
+    with dev(binary("highwater")) as broker:
+        count = f"GROUP_FIGURES_GROUPS={groups}"
+        output = run("env", count, program, "idle", broker.address, broker.pid, timeout_s=900)
+    rows = re.findall(r"(.*): ([\d.]+) % of a core, ([\d.]+) MiB more", output)
+    figures = table(["", "% of a core", "memory, MiB more"], rows[1:])
+    return {"groups": plan.block("one run of 30 s for each row.", figures)}
 
 
 def previous_release(plan: Plan) -> Blocks:
@@ -206,6 +226,7 @@ SECTIONS: dict[str, Callable[[Plan], Blocks]] = {
     "host": host,
     "fleet": everyday_loads,
     "previous": previous_release,
+    "groups": idle_groups,
     "alone": own_client,
     "clients": kafkas_clients,
     "tails": latency_tails,

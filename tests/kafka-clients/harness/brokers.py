@@ -155,6 +155,18 @@ def format_apache_kafka(folder: Path) -> tuple[str, Path]:
     return _format_kafka_node(folder, 1, [free_address()], {})
 
 
+def format_apache_kafka_cluster(
+    folder: Path, size: int, settings: dict[str, object]
+) -> list[tuple[str, Path]]:
+    """The same for several, each a controller too and in a folder of its own."""
+    controllers, nodes = [free_address() for _ in range(size)], []
+    for node in range(1, size + 1):
+        home = folder / f"kafka-{node}"
+        home.mkdir()
+        nodes.append(_format_kafka_node(home, node, controllers, settings))
+    return nodes
+
+
 def _format_kafka_node(
     folder: Path, node: int, controllers: list[str], settings: dict[str, object]
 ) -> tuple[str, Path]:
@@ -201,20 +213,17 @@ class ApacheKafkaCluster(ExitStack):
 
     def __init__(self, folder: Path, settings: dict[str, object]) -> None:
         super().__init__()
-        controllers, addresses = [free_address() for _ in range(3)], []
+        nodes = format_apache_kafka_cluster(folder, 3, settings)
         self._processes: dict[int, Process] = {}
         with ExitStack() as started:
-            for node in (1, 2, 3):
-                home = folder / f"kafka-{node}"
-                home.mkdir()
-                address, config = _format_kafka_node(home, node, controllers, settings)
-                kafka = Process(home / "kafka.log", *java("kafka.Kafka", log_level="info"), config)
+            for node, (_, config) in enumerate(nodes, 1):
+                command = [*java("kafka.Kafka", log_level="info"), config]
+                kafka = Process(config.parent / "kafka.log", *command)
                 self._processes[node] = started.enter_context(kafka)
-                addresses.append(address)
             for kafka in self._processes.values():
                 kafka.wait_for_output("Kafka Server started")
             self.push(started.pop_all())
-        self.bootstrap = ",".join(addresses)
+        self.bootstrap = ",".join(address for address, _ in nodes)
 
     def kill(self, broker: int) -> None:
         self._processes[broker].kill()
