@@ -27,7 +27,7 @@ pub enum SourceRefusal {
     /// The requester is not a member of the group according to the state applied here.
     #[error("the requesting replica is not a member of the group")]
     NoMember,
-    /// This replica has not applied all requested entries yet.
+    /// This replica has not applied all requested entries yet, nor has it them as the leader.
     #[error("the source has not applied that index yet")]
     NotYet,
     /// The log starts above the requested index, or was compacted by a later state.

@@ -181,7 +181,13 @@ impl<M: Machine> GroupReplica<M> {
         if self.id != replica {
             return Err(SourceRefusal::NotHere);
         }
-        if group.applied().0 < upto {
+        // An offer is committed, so a leader has it. One that does not know that yet may never
+        // learn it without the replica that asks.
+        let has_upto = match self.leads() {
+            true => group.log().last_index(),
+            false => group.applied().0,
+        };
+        if has_upto < upto {
             return Err(SourceRefusal::NotYet);
         }
         if !group.members().all().any(|member| member == to) {
