@@ -18,8 +18,6 @@ pub struct Instruments {
     pub group_turns: Histogram,
     /// Bytes that were written between the ends of two journal syncs.
     pub group_bytes: Histogram,
-    /// Bytes that were synced in their segments instead of being journaled.
-    pub referenced_bytes: IntCounter,
     /// Duration of checkpoints, in seconds.
     pub checkpoint_seconds: Histogram,
     /// Bytes of logs that one checkpoint released from the journal.
@@ -40,7 +38,6 @@ impl Default for Instruments {
             sync_seconds: histogram(),
             group_turns: histogram(),
             group_bytes: histogram(),
-            referenced_bytes: counter(),
             checkpoint_seconds: histogram(),
             checkpoint_bytes: histogram(),
             checkpoint_failures: counter(),

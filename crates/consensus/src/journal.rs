@@ -58,7 +58,6 @@ pub(super) struct Journal {
     instruments: Instruments,
     /// What the store had written when the last sync was measured.
     measured_bytes: AtomicU64,
-    measured_referenced_bytes: AtomicU64,
     measured_ticket: AtomicU64,
 }
 
@@ -110,7 +109,6 @@ impl Journal {
         Self {
             instruments,
             measured_bytes: AtomicU64::new(store.written_bytes()),
-            measured_referenced_bytes: AtomicU64::new(0),
             measured_ticket: AtomicU64::new(0),
             store,
             waiters,
@@ -312,10 +310,6 @@ impl Journal {
             let measured = self.measured_bytes.swap(written, Ordering::Relaxed);
             let bytes = written.saturating_sub(measured);
             self.instruments.synced(took, turns, bytes);
-            let referenced = self.store.referenced_bytes();
-            let measured =
-                (self.measured_referenced_bytes).fetch_max(referenced, Ordering::Relaxed);
-            (self.instruments.referenced_bytes).inc_by(referenced.saturating_sub(measured));
             let detail = || format!("{bytes} bytes");
             self.store
                 .slow_log()

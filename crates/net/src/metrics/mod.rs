@@ -111,10 +111,6 @@ fn instruments(catalog: &mut Catalog) -> Instruments {
              write.caching among them",
             BYTES,
         ),
-        referenced_bytes: catalog.counter(
-            "highwater_journal_referenced_bytes_total",
-            "Bytes that were written once: synced in their segments, and only named in the journal",
-        ),
         checkpoint_seconds: catalog.histogram(
             "highwater_checkpoint_duration_seconds",
             "Duration of a checkpoint. Writes continue meanwhile",

@@ -17,6 +17,7 @@ pub(super) struct DiskLevels {
     log_entries: IntCounter,
     log_entry_bytes: IntCounter,
     written_bytes: IntCounter,
+    referenced_bytes: IntCounter,
 }
 
 impl DiskLevels {
@@ -58,6 +59,11 @@ impl DiskLevels {
                 "Bytes written to the journal or referred to by it, and bytes that topics with \
                  write.caching wrote to memory only",
             ),
+            referenced_bytes: catalog.counter(
+                "highwater_journal_referenced_bytes_total",
+                "Bytes that were written once: synced in their segments, and only named in the \
+                 journal",
+            ),
         }
     }
 
@@ -69,6 +75,7 @@ impl DiskLevels {
         self.disk_refusing.set(i64::from(space.refusing));
         self.open_segments.set(level(store.open_segments()));
         follow(&self.written_bytes, store.written_bytes());
+        follow(&self.referenced_bytes, store.referenced_bytes());
         let (mut bytes, mut count) = (0, 0);
         for partition in partitions.iter() {
             let size = partition.log.size();
