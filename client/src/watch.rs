@@ -73,7 +73,10 @@ impl Watches {
                 let following = follow(Arc::clone(cluster), topics, move || tell.send_replace(()));
                 let task = AbortOnDropHandle::new(tokio::spawn(following));
                 let request = Arc::new(Request { news, task });
-                requests.retain(|_, request| request.strong_count() > 0);
+                // Ended requests are swept only when the map would grow.
+                if requests.len() == requests.capacity() {
+                    requests.retain(|_, request| request.strong_count() > 0);
+                }
                 requests.insert(key, Arc::downgrade(&request));
                 request
             })

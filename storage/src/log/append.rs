@@ -323,7 +323,6 @@ impl Log {
             .map_err(|error| self.shared.read_error(error))?;
         let end = active.segment.end();
         let bytes = end.position - position;
-        let frontier = Arc::clone(&active.frontier);
         // A power loss must not take the frames of heads, which were durable already.
         let is_cached = self.spec.write_caching
             && self.heads.is_empty()
@@ -339,8 +338,9 @@ impl Log {
         if may_refer && self.directory.config.may_write_once(bytes) {
             let sealed = self.sealed.iter().rev().map(|sealed| &sealed.frontier);
             let earlier = sealed.take_while(|frontier| !frontier.is_done());
+            let active = self.active.as_ref().expect("the run's segment");
             let written = Written {
-                frontier,
+                frontier: Arc::clone(&active.frontier),
                 end,
                 bytes,
                 earlier: earlier.map(Arc::clone).collect(),
