@@ -57,8 +57,12 @@ impl App {
         self
     }
 
-    /// Roughly how much decoded state each worker keeps in memory. 256 MiB unless set. The keys and
-    /// times of open windows, timers and buffered events are in memory in addition.
+    /// Roughly how much state each worker keeps decoded in memory, counted by its stored size.
+    /// 256 MiB unless set. Collections of small values take several times their stored size.
+    ///
+    /// In memory in addition are the keys and times of open windows, timers, buffered events and
+    /// entries that expire, the keys of the left rows of `join_on`, and changes on their way to the
+    /// brokers and the disk.
     pub fn cache_bytes(mut self, bytes: usize) -> Self {
         self.settings.cache_bytes = bytes;
         self

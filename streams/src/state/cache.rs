@@ -26,8 +26,9 @@ pub(crate) trait Persist {
     fn committed(&mut self, evict: bool);
     /// An estimate of the memory in use.
     fn bytes(&self) -> usize;
-    /// An estimate of what the next flush writes.
-    fn changed_bytes(&self) -> usize;
+    /// An estimate of what the next flush writes, or of what was read from the store since the last
+    /// one if that is more. Only a commit frees either.
+    fn changed_bytes(&mut self) -> usize;
 }
 
 struct Slot<E> {
@@ -52,6 +53,17 @@ pub(crate) struct Cache<K, M, V> {
     is_complete: bool,
     stored_bytes: usize,
     written: u64,
+    since_flush: Traffic,
+}
+
+/// What has come into a cache since its last flush.
+#[derive(Default)]
+struct Traffic {
+    loaded_bytes: usize,
+    /// The number of changed keys at which the next new entry is measured.
+    next_sample: usize,
+    samples: usize,
+    sampled_bytes: usize,
 }
 
 impl<P: Key, K: Key, M: Stored, V: Stored> Cache<(P, K), M, V> {
@@ -79,6 +91,7 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             deleted: Vec::new(),
             stored_bytes: 0,
             written: 0,
+            since_flush: Traffic::default(),
         }
     }
 
@@ -165,8 +178,26 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             slot.entry = Some(entry.map_err(|error| self.unreadable(error))?);
             slot.stored_bytes = stored_key.len() + bytes.len();
             self.stored_bytes += slot.stored_bytes;
+            self.since_flush.loaded_bytes += slot.stored_bytes;
         }
         Ok(slot)
+    }
+
+    /// A new entry has no size until it is written, so one is measured each time that the changed
+    /// keys have doubled.
+    fn sample(&mut self) {
+        let traffic = &mut self.since_flush;
+        if self.changed.len() >= traffic.next_sample
+            && let Some(slot) = self.changed.last().map(|key| &self.slots[key])
+            && let (Some((_, value)), 0) = (&slot.entry, slot.stored_bytes)
+        {
+            // The flush reports a value that cannot be written.
+            let mut bytes = Vec::new();
+            drop(self.format.write(value, &mut bytes));
+            traffic.next_sample = 2 * self.changed.len();
+            traffic.samples += 1;
+            traffic.sampled_bytes += bytes.len();
+        }
     }
 
     fn decode(&self, bytes: &[u8]) -> Result<(M, V), BoxError> {
@@ -241,6 +272,7 @@ impl<K: Key, M: Stored, V: Stored> Persist for Cache<K, M, V> {
     }
 
     fn flush(&mut self, log: &mut StateLog) -> Result<()> {
+        self.since_flush = Traffic::default();
         let written = self.write_changes(log);
         written.map_err(|error| {
             Error::step(
@@ -270,7 +302,11 @@ impl<K: Key, M: Stored, V: Stored> Persist for Cache<K, M, V> {
         self.stored_bytes + 2 * self.slots.len() * size_of::<(K, Slot<(M, V)>)>()
     }
 
-    fn changed_bytes(&self) -> usize {
-        self.bytes() / self.slots.len().max(1) * self.changed.len()
+    fn changed_bytes(&mut self) -> usize {
+        self.sample();
+        let traffic = &self.since_flush;
+        let each = self.bytes() / self.slots.len().max(1);
+        let each = each.max(traffic.sampled_bytes / traffic.samples.max(1));
+        traffic.loaded_bytes.max(each * self.changed.len())
     }
 }
