@@ -13,6 +13,7 @@ use super::deployment::{create_chosen, set_aside_topic};
 use super::session::Session;
 use super::{Delivery, partition_of};
 use crate::error::Result;
+use crate::state::Landmark;
 use crate::task::{Batch, Commit, TaskId};
 
 enum Lane {
@@ -25,8 +26,8 @@ enum Target<'a> {
     Producer(&'a Producer),
 }
 
-/// For each task, the offset in its state log after its records.
-pub(super) type StateOffsets = BTreeMap<TaskId, u64>;
+/// For each task, the last of its records in its state log.
+pub(super) type StateOffsets = BTreeMap<TaskId, Landmark>;
 
 pub(super) struct Committer {
     session: Arc<Session>,
@@ -179,8 +180,13 @@ async fn send(target: Target<'_>, batches: Vec<(Option<TaskId>, Batch)>) -> Resu
 async fn acknowledged(sent: Vec<Sent>) -> Result<StateOffsets> {
     let mut offsets = StateOffsets::new();
     for (task, count, delivery) in sent {
-        let first = delivery.await?.known_offset();
-        offsets.extend(task.zip(first.map(|first| first + u64::from(count))));
+        let first = delivery.await?;
+        // The records of a state log's batch have one timestamp.
+        let last = first.known_offset().map(|offset| Landmark {
+            offset: offset + u64::from(count.saturating_sub(1)),
+            timestamp_ms: first.timestamp_ms,
+        });
+        offsets.extend(task.zip(last));
     }
     Ok(offsets)
 }

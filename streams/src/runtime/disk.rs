@@ -1,16 +1,18 @@
 //! Checkpoints in fjall: one database for a copy, and one keyspace for each task.
 //!
 //! Changes are ingested as sorted tables, together with the state log's offset. That is atomic and
-//! needs neither fjall's journal nor its memtables.
+//! needs neither fjall's journal nor its memtables. It also passes by fjall's own checks before a
+//! write, so this module asks whether merging has failed or fallen behind.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::time::Duration;
 
-use fjall::{Database, Keyspace, KeyspaceCreateOptions};
+use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use highwater_client::TopicId;
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +20,7 @@ use super::deployment::DELETE_RETENTION;
 use super::{Backend, wall_clock};
 use crate::Time;
 use crate::error::{Error, Result, catch_panic};
-use crate::state::{Change, Checkpoint, Store, Visit};
+use crate::state::{Change, Checkpoint, Landmark, Store, Visit};
 
 /// This and [`REPLACEMENT`] are the only parts of the state folder that are ever deleted.
 const DATABASE: &str = "highwater-checkpoints-1";
@@ -27,6 +29,11 @@ const DATABASE: &str = "highwater-checkpoints-1";
 const REPLACEMENT: &str = "highwater-checkpoints-1.new";
 /// A write has at most 64 MiB, so one that takes this long is stuck.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Each write adds a table that reads must search until it is merged, and fjall cannot open a
+/// keyspace that has more than 255 of them.
+const MAX_UNMERGED_TABLES: usize = 32;
+/// An older checkpoint could lack a delete that its log has dropped.
+const MAX_AGE: Duration = Duration::from_secs(DELETE_RETENTION.as_secs() / 2);
 /// Sorts after the keys of entries, which begin with ASCII.
 const HEADER_KEY: &[u8] = &[0xff];
 
@@ -57,6 +64,10 @@ struct Current {
     path: PathBuf,
     /// Opened at the first use.
     database: Option<Database>,
+    /// The keyspaces that tasks have opened. An entry lives as long as the task's store.
+    opened: BTreeMap<String, Weak<()>>,
+    /// The keyspaces that no task has had since the last call of [`Disk::remove_idle`].
+    idle: BTreeSet<String>,
 }
 
 impl Disk {
@@ -101,6 +112,8 @@ impl Disk {
             current: Mutex::new(Current {
                 path: folder.join(DATABASE),
                 database: None,
+                opened: BTreeMap::new(),
+                idle: BTreeSet::new(),
             }),
         }))
     }
@@ -114,42 +127,54 @@ impl Disk {
         if self.folder.is_stuck.load(Ordering::Relaxed) {
             return Err(self.folder.stuck());
         }
-        let Current { path, database } = &mut *self.current();
+        let Current { path, database, .. } = &mut *self.current();
         guarded(&self.folder.path, || match database {
             Some(open) => call(open),
-            None => call(database.insert(Database::builder(path).worker_threads(1).open()?)),
+            None => call(database.insert(open_database(path)?)),
         })
     }
 
     pub(super) fn open(&self, log: TopicId, partition: u32) -> Result<Store> {
-        let (saved, offset) = self.checkpoint(&format!("{log}-{partition}"))?;
-        Ok(Store::new(Some(Box::new(saved)), offset))
+        let (saved, offset, last) = self.checkpoint(&format!("{log}-{partition}"))?;
+        Ok(match last {
+            Some(last) => Store::ending_in(Box::new(saved), last),
+            None => Store::new(Some(Box::new(saved)), offset),
+        })
     }
 
-    /// A task's checkpoint, and its offset in the state log.
-    fn checkpoint(&self, name: &str) -> Result<(Saved, u64)> {
+    /// A task's checkpoint, its offset in the state log, and the last record before that.
+    fn checkpoint(&self, name: &str) -> Result<(Saved, u64, Option<Landmark>)> {
+        let in_use = Arc::new(());
+        {
+            let mut current = self.current();
+            current.idle.remove(name);
+            current
+                .opened
+                .insert(name.to_owned(), Arc::downgrade(&in_use));
+        }
         self.with_database(|database| {
             let mut keyspace = database.keyspace(name, KeyspaceCreateOptions::default)?;
-            let header = keyspace
-                .get(HEADER_KEY)?
-                .and_then(|bytes| postcard::from_bytes(&bytes).ok());
-            let oldest = wall_clock() - DELETE_RETENTION / 2;
-            let header = header.filter(|header: &Header| header.written_at > oldest);
+            let header = keyspace.get(HEADER_KEY)?.and_then(|bytes| {
+                let (header, rest) = postcard::take_from_bytes::<Header>(&bytes).ok()?;
+                is_recent(header.written_at).then(|| (header, postcard::from_bytes(rest).ok()))
+            });
             if header.is_none() && !keyspace.is_empty()? {
                 database.delete_keyspace(keyspace)?;
                 keyspace = database.keyspace(name, KeyspaceCreateOptions::default)?;
             }
-            let Header { offset, written_at } = header.unwrap_or(Header {
+            let empty = Header {
                 offset: 0,
                 written_at: wall_clock(),
-            });
+            };
+            let (Header { offset, written_at }, last) = header.unwrap_or((empty, None));
             let saved = Saved {
                 folder: Arc::clone(&self.folder),
                 database: database.clone(),
                 keyspace,
                 written_at,
+                _in_use: in_use,
             };
-            Ok((saved, offset))
+            Ok((saved, offset, last))
         })
     }
 
@@ -166,6 +191,37 @@ impl Disk {
         })
     }
 
+    /// Deletes the checkpoints that no task has had since the previous call. A copy without any
+    /// task may only be waiting for the brokers, and keeps all.
+    pub(super) fn remove_idle(&self) -> Result<()> {
+        let Current {
+            database,
+            opened,
+            idle,
+            ..
+        } = &mut *self.current();
+        let were_idle = std::mem::take(idle);
+        opened.retain(|_, in_use| in_use.strong_count() > 0);
+        let Some(database) = database.as_ref().filter(|_| !opened.is_empty()) else {
+            return Ok(());
+        };
+        let names = database.list_keyspace_names().into_iter();
+        idle.extend(
+            names
+                .map(|name| name.to_string())
+                .filter(|name| !opened.contains_key(name)),
+        );
+        guarded(&self.folder.path, || {
+            for name in idle.intersection(&were_idle) {
+                let keyspace = database.keyspace(name, KeyspaceCreateOptions::default)?;
+                if keyspace.disk_space() > 0 {
+                    database.delete_keyspace(keyspace)?;
+                }
+            }
+            Ok(())
+        })
+    }
+
     pub(super) fn discard(&self) -> Result<()> {
         let mut current = self.current();
         current.database = None;
@@ -175,8 +231,26 @@ impl Disk {
             current.path = self.folder.path.join(REPLACEMENT);
             return Ok(());
         }
-        removed.map_err(|error| unusable(&self.folder.path, &error))
+        match removed {
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                Err(unusable(&self.folder.path, &error))
+            }
+            _ => Ok(()),
+        }
     }
+}
+
+fn open_database(path: &Path) -> fjall::Result<Database> {
+    // Without its journal, although that is empty, fjall numbers new writes from zero, and a merge
+    // then prefers the old values.
+    if path.join("keyspaces").try_exists()? && !path.join("0.jnl").try_exists()? {
+        return Err(io::Error::other("the file 0.jnl is missing").into());
+    }
+    Database::builder(path).worker_threads(1).open()
+}
+
+fn is_recent(written_at: Time) -> bool {
+    written_at > wall_clock() - MAX_AGE
 }
 
 /// Puts the replacement that an earlier copy made, if any, in place of the database.
@@ -191,6 +265,7 @@ fn adopt_replacement(folder: &Path) -> io::Result<()> {
     fs::rename(replacement, database)
 }
 
+/// In postcard. A [`Landmark`] follows it, unless the store knows of none.
 #[derive(Serialize, Deserialize)]
 struct Header {
     offset: u64,
@@ -202,6 +277,7 @@ struct Saved {
     database: Database,
     keyspace: Keyspace,
     written_at: Time,
+    _in_use: Arc<()>,
 }
 
 impl Saved {
@@ -216,7 +292,11 @@ impl Saved {
         let database = self.database.clone();
         let (report, ended) = mpsc::channel();
         let writer = move || {
-            let written = guarded(&folder.path, || write(&keyspace));
+            let written = guarded(&folder.path, || {
+                // This fails once fjall's thread has ended with an error.
+                database.persist(PersistMode::Buffer)?;
+                write(&keyspace)
+            });
             drop((keyspace, database, folder));
             drop(report.send(written));
         };
@@ -249,8 +329,11 @@ impl Checkpoint for Saved {
         Ok(())
     }
 
-    fn write(&mut self, changes: Vec<Change>, offset: u64) -> Result<()> {
-        self.written_at = wall_clock();
+    fn write(&mut self, changes: Vec<Change>, offset: u64, last: Option<Landmark>) -> Result<()> {
+        // A process that stood still for that long has not followed the log.
+        if is_recent(self.written_at) {
+            self.written_at = wall_clock();
+        }
         let header = Header {
             offset,
             written_at: self.written_at,
@@ -263,16 +346,35 @@ impl Checkpoint for Saved {
                     None => ingestion.write_tombstone(&*key)?,
                 }
             }
-            ingestion.write(
-                HEADER_KEY,
-                postcard::to_stdvec(&header).map_err(io::Error::other)?,
-            )?;
+            let header = match last {
+                Some(last) => postcard::to_stdvec(&(header, last)),
+                None => postcard::to_stdvec(&header),
+            };
+            ingestion.write(HEADER_KEY, header.map_err(io::Error::other)?)?;
             ingestion.finish()
         })
     }
 
+    fn clear(&mut self) -> Result<()> {
+        let name = self.keyspace.name().clone();
+        self.keyspace = guarded(&self.folder.path, || {
+            self.database.delete_keyspace(self.keyspace.clone())?;
+            self.database
+                .keyspace(&name, KeyspaceCreateOptions::default)
+        })?;
+        self.written_at = wall_clock();
+        Ok(())
+    }
+
+    fn is_congested(&self) -> bool {
+        // The next write reports what a panic means.
+        catch_panic(|| self.keyspace.l0_table_count() >= MAX_UNMERGED_TABLES).unwrap_or(false)
+    }
+
     fn needs_renewal(&self) -> bool {
-        wall_clock() > self.written_at + DELETE_RETENTION / 24
+        let is_due = wall_clock() > self.written_at + DELETE_RETENTION / 24;
+        // Only a write starts a merge, or finds that merging has failed.
+        (is_due && is_recent(self.written_at)) || self.is_congested()
     }
 
     fn bytes(&self) -> u64 {
@@ -293,6 +395,11 @@ fn guarded<T>(folder: &Path, call: impl FnOnce() -> fjall::Result<T>) -> Result<
         {
             return Err(unusable(folder, &error));
         }
+        Ok(Err(fjall::Error::Poisoned)) => {
+            "its files could not be merged. Check the disk, and that it has room for five times \
+             the state"
+                .to_owned()
+        }
         Ok(Err(error)) => error.to_string(),
         Err(panic) => panic,
     };
@@ -305,8 +412,9 @@ fn guarded<T>(folder: &Path, call: impl FnOnce() -> fjall::Result<T>) -> Result<
 
 fn unusable(folder: &Path, error: &io::Error) -> Error {
     let problem = format!(
-        "{error}. It holds {} MiB, and must be writable with room for twice the state. Repair \
-         that, or choose another place with `App::state`",
+        "{error}. It holds {} MiB, and must be writable with room for five times the state. \
+         Repair that, or choose another place with `App::state`. While no copy uses the folder \
+         it can be deleted, and is rebuilt from the state log",
         bytes_in(folder) >> 20
     );
     Error::Store {
@@ -325,50 +433,4 @@ fn bytes_in(folder: &Path) -> u64 {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_stuck_write_is_abandoned_and_cannot_reach_the_new_database() {
-        let folder = tempfile::tempdir().unwrap();
-        let start = || Disk::lock(folder.path()).unwrap();
-        let (resume, stuck) = mpsc::channel::<()>();
-
-        let disk = start().unwrap();
-        let (saved, _) = disk.checkpoint("task").unwrap();
-        let abandoned = saved.write_within(Duration::ZERO, move |keyspace| {
-            stuck.recv().unwrap_err();
-            let mut ingestion = keyspace.start_ingestion()?;
-            ingestion.write("key", "stale")?;
-            ingestion.finish()
-        });
-        drop(saved);
-        for refused in [abandoned, disk.checkpoint("task").map(drop)] {
-            assert!(matches!(refused, Err(Error::Store { is_damaged, .. }) if is_damaged));
-        }
-        disk.discard().unwrap();
-
-        let (mut saved, offset) = disk.checkpoint("task").unwrap();
-        assert_eq!(offset, 0);
-        let change = (b"key"[..].into(), Some(b"rebuilt"[..].into()));
-        saved.write(vec![change], 7).unwrap();
-        drop((saved, disk));
-        assert!(start().is_none(), "the stuck write holds the folder");
-
-        drop(resume);
-        let disk = std::iter::repeat_with(start).flatten().next().unwrap();
-        let (saved, offset) = disk.checkpoint("task").unwrap();
-        assert_eq!(saved.get(b"key").unwrap().unwrap(), b"rebuilt");
-        assert_eq!(offset, 7);
-        assert!(!folder.path().join(REPLACEMENT).exists());
-    }
-
-    #[test]
-    fn a_full_disk_is_no_damage_and_the_error_says_what_to_do() {
-        let folder = tempfile::tempdir().unwrap();
-        let full = || Err(fjall::Error::Io(ErrorKind::StorageFull.into()));
-        let error = guarded::<()>(folder.path(), full).unwrap_err();
-        assert!(error.to_string().contains("`App::state`"), "{error}");
-        assert!(matches!(error, Error::Store { is_damaged, .. } if !is_damaged));
-    }
-}
+mod tests;

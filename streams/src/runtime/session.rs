@@ -116,6 +116,7 @@ pub(super) async fn run(
         end = follow_group(&session, &mut member, &mut assignment) => end,
         changed = housekeeping.run_until_topics_change() => changed.map(|()| End::TopicsChanged),
         Err(error) = everywhere.follow() => Err(error),
+        Err(error) = stores.remove_idle() => Err(error),
         Err(error) = follow_writers(&session) => Err(error),
         Some(Err(error)) = workers.next() => Err(error),
         error = watchdog.until_stuck() => Err(error),

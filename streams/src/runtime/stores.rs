@@ -1,6 +1,8 @@
 //! Gives tasks their stores, in memory or over a checkpoint on disk.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_client::TopicId;
 use tokio::task::spawn_blocking;
@@ -10,6 +12,9 @@ use super::disk::Disk;
 use super::{Backend, Instance, joined};
 use crate::error::Result;
 use crate::state::Store;
+
+/// The checkpoint of a task that has moved away stays for one to two of these, in case it returns.
+const IDLE_INTERVAL: Duration = Duration::from_mins(30);
 
 #[derive(Clone)]
 pub(super) struct Stores(Option<Arc<Disk>>);
@@ -39,6 +44,14 @@ impl Stores {
     pub(super) async fn remove_unused(&self, deployment: &Deployment) -> Result<()> {
         let logs: Vec<_> = deployment.topics.values().map(|(id, _)| *id).collect();
         self.blocking(move |disk| disk.retain(&logs)).await
+    }
+
+    /// Keeps deleting the checkpoints of tasks that other copies have taken.
+    pub(super) async fn remove_idle(&self) -> Result<Infallible> {
+        loop {
+            tokio::time::sleep(IDLE_INTERVAL).await;
+            self.blocking(Disk::remove_idle).await?;
+        }
     }
 
     /// Deletes all checkpoints. No store may be open.

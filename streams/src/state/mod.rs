@@ -14,6 +14,6 @@ mod store;
 pub(crate) use self::cache::{Cache, Persist};
 pub use self::format::Stored;
 pub(crate) use self::format::{Format, Upgrade};
-pub(crate) use self::store::{Change, Checkpoint, Store, Visit};
+pub(crate) use self::store::{Change, Checkpoint, Landmark, Store, Visit};
 
 pub(crate) type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;

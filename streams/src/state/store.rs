@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::HashMap;
 use crate::error::Result;
@@ -16,13 +17,27 @@ pub(crate) type Change = (Box<[u8]>, Option<Box<[u8]>>);
 
 pub(crate) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'a;
 
+/// The last record that a store has applied.
+///
+/// An offset alone does not say that a checkpoint belongs to a log: one that was restored from a
+/// backup has other records there. A log that has this record also has the history before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Landmark {
+    pub(crate) offset: u64,
+    pub(crate) timestamp_ms: i64,
+}
+
 /// The state up to some offset of the state log, kept outside of memory.
 pub(crate) trait Checkpoint: Send {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>>;
     fn may_have_prefix(&self, prefix: &[u8]) -> bool;
     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> Result<()>;
     /// Atomically adds changes, sorted by key, that bring it up to `offset`.
-    fn write(&mut self, changes: Vec<Change>, offset: u64) -> Result<()>;
+    fn write(&mut self, changes: Vec<Change>, offset: u64, last: Option<Landmark>) -> Result<()>;
+    /// Removes all entries.
+    fn clear(&mut self) -> Result<()>;
+    /// Whether writes come faster than it merges them.
+    fn is_congested(&self) -> bool;
     /// Whether it must be written even without changes, to show that it is still current.
     fn needs_renewal(&self) -> bool;
     fn bytes(&self) -> u64;
@@ -33,6 +48,9 @@ pub(crate) trait Checkpoint: Send {
 pub(crate) struct Store {
     /// The offset in the state log up to which records are applied.
     pub(crate) offset: u64,
+    last: Option<Landmark>,
+    /// The checkpoint's landmark, until the log has shown it. `offset` is the landmark's meanwhile.
+    sought: Option<Landmark>,
     checkpoint: Option<Box<dyn Checkpoint>>,
     /// `None` hides an entry of the checkpoint.
     recent: HashMap<Box<[u8]>, Option<Box<[u8]>>>,
@@ -46,6 +64,34 @@ impl Store {
             checkpoint,
             ..Self::default()
         }
+    }
+
+    /// A store that can be used once the log has shown that it has `last`.
+    pub(crate) fn ending_in(checkpoint: Box<dyn Checkpoint>, last: Landmark) -> Self {
+        Self {
+            sought: Some(last),
+            ..Self::new(Some(checkpoint), last.offset)
+        }
+    }
+
+    /// Whether it has what the log holds below `end`.
+    pub(crate) fn has_reached(&self, end: u64) -> bool {
+        self.sought.is_none() && self.offset >= end
+    }
+
+    /// Whether the log was read past the checkpoint's landmark and lacks it. Only
+    /// [`Store::clear`] makes such a store usable.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.sought
+            .is_some_and(|sought| self.offset > sought.offset)
+    }
+
+    /// Leaves an empty store, which needs the log from its start.
+    pub(crate) fn clear(&mut self) -> Result<()> {
+        *self = Self::new(self.checkpoint.take(), 0);
+        self.checkpoint
+            .as_mut()
+            .map_or(Ok(()), |saved| saved.clear())
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>> {
@@ -89,6 +135,14 @@ impl Store {
     pub(crate) fn restore(&mut self, topic: &str, batch: Bytes) -> Result<u64> {
         let mut count = 0;
         let next = read_records(topic, batch, |record| {
+            let landmark = Landmark {
+                offset: record.offset.0,
+                timestamp_ms: record.timestamp_ms,
+            };
+            if self.sought.is_some() {
+                self.last = self.sought.take_if(|sought| *sought == landmark);
+                return Ok(());
+            }
             count += 1;
             // The app's own keys begin with ASCII.
             if let Some(key) = record
@@ -96,11 +150,29 @@ impl Store {
                 .filter(|key| key.first().is_some_and(u8::is_ascii))
             {
                 self.apply((key[..].into(), record.value.as_deref().map(Box::from)));
+                self.passed(landmark);
             }
             Ok(())
         })?;
         self.offset = self.offset.max(next);
         Ok(count)
+    }
+
+    /// The log has no further committed record below `offset`. One may follow there at once only if
+    /// a transaction is open.
+    pub(crate) fn reached_end(&mut self, offset: u64, has_open_transaction: bool) {
+        self.offset = self.offset.max(offset);
+        if let Some(sought) = self.sought.filter(|_| !has_open_transaction) {
+            self.offset = self.offset.max(sought.offset + 1);
+        }
+    }
+
+    /// The log's records up to this one are applied.
+    pub(crate) fn passed(&mut self, record: Landmark) {
+        self.offset = self.offset.max(record.offset + 1);
+        if self.last.is_none_or(|last| last.offset < record.offset) {
+            self.last = Some(record);
+        }
     }
 
     pub(crate) fn apply(&mut self, (key, value): Change) {
@@ -120,6 +192,11 @@ impl Store {
         self.checkpoint.as_ref().map_or(0, |_| self.recent_bytes)
     }
 
+    /// Whether its checkpoint should get no further changes for the moment.
+    pub(crate) fn is_congested(&self) -> bool {
+        (self.checkpoint.as_ref()).is_some_and(|saved| saved.is_congested())
+    }
+
     pub(crate) fn bytes(&self) -> u64 {
         self.recent_bytes as u64 + self.checkpoint.as_ref().map_or(0, |saved| saved.bytes())
     }
@@ -127,12 +204,13 @@ impl Store {
     /// After an error the store lacks changes, and must be dropped.
     pub(crate) fn write_checkpoint(&mut self) -> Result<()> {
         if let Some(checkpoint) = &mut self.checkpoint
+            && self.sought.is_none()
             && (!self.recent.is_empty() || checkpoint.needs_renewal())
         {
             let mut changes = Vec::from_iter(std::mem::take(&mut self.recent));
             self.recent_bytes = 0;
             changes.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-            checkpoint.write(changes, self.offset)?;
+            checkpoint.write(changes, self.offset, self.last)?;
         }
         Ok(())
     }

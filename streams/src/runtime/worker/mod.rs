@@ -28,6 +28,7 @@ use super::session::Session;
 use super::stores::Stores;
 use crate::error::{Error, Result, catch_panic};
 use crate::host::Host;
+use crate::state::Store;
 use crate::task::{Task, TaskId, Worked};
 use crate::time::Now;
 
@@ -269,7 +270,7 @@ impl Worker {
             }) = &event;
             let id = self.slots.task_of(topic, *partition);
             if let Some(slot) = self.slots.by_task.get_mut(&id) {
-                slot.receive(&Arc::clone(topic), event, now)?;
+                slot.receive(&Arc::clone(topic), event, &mut self.consumer, now)?;
             }
             let next = self
                 .consumer
@@ -316,13 +317,16 @@ impl Worker {
         for (_, slot) in slots.extract_if(.., |_, slot| slot.has_expired(now)) {
             slot.close(&mut self.consumer)?;
         }
-        let unsaved: usize = slots.values().map(|slot| slot.store.unsaved_bytes()).sum();
-        if unsaved >= CHECKPOINT_BYTES.min(self.session.instance.settings.cache_bytes)
-            || now.elapsed >= self.next_checkpoint
-        {
-            slots
-                .values_mut()
-                .try_for_each(|slot| slot.store.write_checkpoint())?;
+        let is_due = now.elapsed >= self.next_checkpoint;
+        let writable = slots
+            .values_mut()
+            .filter(|slot| is_due || !slot.is_congested);
+        let stores = Vec::from_iter(writable.map(|slot| &mut slot.store));
+        let unsaved: usize = stores.iter().map(|store| store.unsaved_bytes()).sum();
+        if is_due || unsaved >= CHECKPOINT_BYTES.min(self.session.instance.settings.cache_bytes) {
+            stores.into_iter().try_for_each(Store::write_checkpoint)?;
+        }
+        if is_due {
             self.next_checkpoint = now.elapsed + CHECKPOINT_INTERVAL;
         }
         let measured = now.elapsed - self.measured_at;

@@ -15,7 +15,7 @@ use crate::host::Host;
 use crate::runtime::session::Session;
 use crate::runtime::stores::Stores;
 use crate::runtime::{Until, partition_of};
-use crate::state::Store;
+use crate::state::{Landmark, Store};
 use crate::task::{Commit, Input, Opening, Progress, Quarantine, Task, TaskId, Worked};
 use crate::time::{Now, TopicTime};
 
@@ -43,6 +43,8 @@ pub(super) struct Slot {
     id: TaskId,
     state_topic: Option<Arc<str>>,
     pub(super) store: Store,
+    /// The store takes no more changes for the moment, so the task waits.
+    pub(super) is_congested: bool,
     pub(super) is_wanted_as_standby: bool,
     phase: Phase,
     committed: Vec<Progress>,
@@ -76,6 +78,7 @@ impl Slot {
             id,
             state_topic,
             store,
+            is_congested: false,
             is_wanted_as_standby: false,
             phase: Phase::Standby,
             committed: Vec::new(),
@@ -101,7 +104,7 @@ impl Slot {
 
     /// Lets a running task process one chunk.
     pub(super) fn work(&mut self, now: Now) -> Result<Worked> {
-        let Phase::Running(task) = &mut self.phase else {
+        let (Phase::Running(task), false) = (&mut self.phase, self.is_congested) else {
             return Ok(Worked::Nothing);
         };
         let began = Instant::now();
@@ -204,14 +207,20 @@ impl Slot {
 
     pub(super) fn wants(&self, topic: &str) -> bool {
         let Phase::Running(task) = &self.phase else {
-            return true;
+            return !self.is_congested;
         };
         task.inputs
             .iter()
             .any(|input| *input.topic == *topic && input.wants_more())
     }
 
-    pub(super) fn receive(&mut self, topic: &str, event: BatchEvent, now: Now) -> Result<()> {
+    pub(super) fn receive(
+        &mut self,
+        topic: &str,
+        event: BatchEvent,
+        consumer: &mut BatchConsumer,
+        now: Now,
+    ) -> Result<()> {
         if let Phase::Running(task) = &mut self.phase {
             match (
                 task.inputs.iter_mut().find(|input| *input.topic == *topic),
@@ -227,9 +236,24 @@ impl Slot {
                     let records = self.store.restore(topic, bytes)?;
                     self.session.instance.board().totals.restored_records += records;
                 }
-                BatchEvent::AtEnd { offset, .. } => {
-                    self.store.offset = self.store.offset.max(offset.0)
-                }
+                BatchEvent::AtEnd {
+                    offset,
+                    has_open_transaction,
+                    ..
+                } => self.store.reached_end(offset.0, has_open_transaction),
+            }
+            if self.store.is_stale() {
+                let partition = self.id.partition;
+                self.session.instance.warn(
+                    "stale",
+                    format_args!(
+                        "the checkpoint of {topic}/{partition} ends in a record that is no longer \
+                         there, as after compaction or the restore of a backup. It is rebuilt from \
+                         the state log"
+                    ),
+                );
+                self.store.clear()?;
+                consumer.seek(topic, partition, StartOffset::Earliest)?;
             }
         }
         Ok(())
@@ -250,7 +274,7 @@ impl Slot {
         }
         let is_committed = |epoch| self.committed.iter().all(|input| input.epoch >= epoch);
         if match &self.phase {
-            Phase::Restoring { end } => self.store.offset >= *end,
+            Phase::Restoring { end } => self.store.has_reached(*end),
             Phase::Running(task) => task.fill().is_some_and(is_committed),
             _ => false,
         } {
@@ -258,6 +282,12 @@ impl Slot {
         }
         if self.is_wanted_as_standby || !matches!(self.phase, Phase::Standby) {
             self.needed_at = now.elapsed;
+        }
+        self.is_congested = self.store.is_congested();
+        if self.is_congested {
+            let note = "state changes faster than the disk of the state folder merges it, so tasks \
+                        wait. A larger `App::cache_bytes` makes fewer writes";
+            self.session.instance.warn("congested", note);
         }
         self.read_board();
         self.probe(now);
@@ -382,14 +412,16 @@ impl Slot {
     }
 
     /// The task's last commit is durable.
-    pub(super) fn committed(&mut self, commit: Commit, state_offset: Option<u64>) {
+    pub(super) fn committed(&mut self, commit: Commit, last_of_state: Option<Landmark>) {
         self.notes.take(&self.session, self.id, &commit.counts);
         let instance = &self.session.instance;
         commit
             .changes
             .into_iter()
             .for_each(|change| self.store.apply(change));
-        self.store.offset = state_offset.unwrap_or(self.store.offset);
+        if let Some(record) = last_of_state {
+            self.store.passed(record);
+        }
         for ((topic, progress), committed) in commit.progress.iter().zip(&mut self.committed) {
             if progress.offset > committed.offset && self.session.plan().is_moved(topic) {
                 instance

@@ -3,9 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-use highwater_streams::{App, Backend};
+use highwater_broker::Broker;
+use highwater_streams::{App, Backend, Topic};
 
-use super::{Cluster, app, bare_word_count, until};
+use super::{Cluster, app, bare_word_count, runs, until};
+use crate::fixture::{minutes, text};
 
 fn in_folder(folder: &Path) -> App {
     bare_word_count(app().state(Backend::Disk(folder.into())).cache_bytes(0))
@@ -18,6 +20,19 @@ fn overwrite_files(folder: &Path) {
             overwrite_files(&path)
         } else {
             fs::write(path, "damage").unwrap()
+        }
+    }
+}
+
+fn copy_files(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap() {
+        let entry = entry.unwrap();
+        let (path, copy) = (entry.path(), to.join(entry.file_name()));
+        if path.is_dir() {
+            copy_files(&path, &copy);
+        } else {
+            fs::copy(path, copy).unwrap();
         }
     }
 }
@@ -74,4 +89,71 @@ async fn a_checkpoint_that_cannot_be_written_is_rebuilt_while_the_app_runs() {
     copy.stop().await.unwrap();
     assert!(keyspaces.exists());
     assert_eq!(cluster.shown("out").await, "a=2 b=2");
+}
+
+#[tokio::test]
+async fn a_checkpoint_from_after_a_backup_is_not_used_with_the_restored_brokers() {
+    let folder = tempfile::tempdir().unwrap();
+    let [data, backup, state] = ["data", "backup", "state"].map(|name| folder.path().join(name));
+    let start = async |data: &Path| Broker::builder().data_dir(data).start().await.unwrap();
+    let mut cluster = Cluster::of(vec![start(&data).await], 1).await;
+    cluster.send(&["a b"]).await;
+    cluster.run(in_folder(&state)).await;
+    cluster.brokers.remove(0).shutdown().await;
+    copy_files(&data, &backup);
+
+    let mut cluster = Cluster::joining(start(&data).await).await;
+    cluster.send(&["a"]).await;
+    cluster.run(in_folder(&state)).await;
+    cluster.brokers.remove(0).shutdown().await;
+
+    // Another copy writes other records at the offsets that the checkpoint has.
+    let cluster = Cluster::joining(start(&backup).await).await;
+    cluster.send(&["b c d"]).await;
+    cluster.run(bare_word_count(app())).await;
+    cluster.send(&["a b"]).await;
+    cluster.run(in_folder(&state)).await;
+    assert_eq!(cluster.shown("out").await, "a=2 b=3 c=1 d=1");
+}
+
+#[tokio::test]
+async fn a_checkpoint_that_has_lost_its_empty_journal_is_rebuilt() {
+    let (cluster, folder) = (Cluster::new(1).await, tempfile::tempdir().unwrap());
+    cluster.send(&["a b"]).await;
+    cluster.run(in_folder(folder.path())).await;
+    fs::remove_file(folder.path().join("app/highwater-checkpoints-1/0.jnl")).unwrap();
+    let mut copy = cluster.start(in_folder(folder.path())).await;
+    until(&mut copy, runs(2)).await;
+    assert_eq!(copy.status().restored_records, 2);
+    copy.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_folder_that_is_deleted_while_the_app_runs_is_rebuilt() {
+    let (cluster, folder) = (Cluster::new(1).await, tempfile::tempdir().unwrap());
+    let mut copy = cluster.start(in_folder(folder.path())).await;
+    until(&mut copy, runs(2)).await;
+    fs::rename(folder.path().join("app"), folder.path().join("gone")).unwrap();
+    cluster.send(&["a"]).await;
+    until(&mut copy, |status| status.restored_records > 0).await;
+    cluster.send(&["a"]).await;
+    cluster.await_output("a=2").await;
+    copy.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn new_entries_that_are_large_bring_the_commit_forward() {
+    let cluster = Cluster::new(1).await;
+    let keys = Vec::from_iter((0..40).map(|key| key.to_string()));
+    cluster
+        .send(&Vec::from_iter(keys.iter().map(|key| &**key)))
+        .await;
+    let app = app().commit_every(minutes(60));
+    app.stream(&text("in"))
+        .fold(String::new(), |state, _| *state = "x".repeat(1 << 20))
+        .map(|_, state| state.len())
+        .to(&Topic::json("out"));
+    let mut copy = cluster.start(app).await;
+    until(&mut copy, |status| status.summary.records >= 16).await;
+    copy.stop().await.unwrap();
 }

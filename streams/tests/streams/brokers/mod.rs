@@ -123,14 +123,24 @@ impl Cluster {
     }
 
     async fn at(addresses: &str, brokers: Vec<Broker>, partitions: u32) -> Self {
+        let cluster = Self::connected(addresses, brokers).await;
+        cluster.create("in", partitions).await;
+        cluster
+    }
+
+    /// For a broker that has the topic already.
+    async fn joining(broker: Broker) -> Self {
+        let address = broker.address().to_owned();
+        Self::connected(&address, vec![broker]).await
+    }
+
+    async fn connected(addresses: &str, brokers: Vec<Broker>) -> Self {
         let client = Client::connect(addresses).await.unwrap();
-        let cluster = Self {
+        Self {
             producer: client.producer().build().unwrap(),
             brokers,
             client,
-        };
-        cluster.create("in", partitions).await;
-        cluster
+        }
     }
 
     async fn create(&self, topic: &str, partitions: u32) {

@@ -1,0 +1,144 @@
+use super::*;
+
+#[test]
+fn a_stuck_write_is_abandoned_and_cannot_reach_the_new_database() {
+    let folder = tempfile::tempdir().unwrap();
+    let start = || Disk::lock(folder.path()).unwrap();
+    let (resume, stuck) = mpsc::channel::<()>();
+
+    let disk = start().unwrap();
+    let (saved, ..) = disk.checkpoint("task").unwrap();
+    let abandoned = saved.write_within(Duration::ZERO, move |keyspace| {
+        stuck.recv().unwrap_err();
+        let mut ingestion = keyspace.start_ingestion()?;
+        ingestion.write("key", "stale")?;
+        ingestion.finish()
+    });
+    drop(saved);
+    for refused in [abandoned, disk.checkpoint("task").map(drop)] {
+        assert!(matches!(refused, Err(Error::Store { is_damaged, .. }) if is_damaged));
+    }
+    disk.discard().unwrap();
+
+    let (mut saved, offset, _) = disk.checkpoint("task").unwrap();
+    assert_eq!(offset, 0);
+    let change = (b"key"[..].into(), Some(b"rebuilt"[..].into()));
+    saved.write(vec![change], 7, None).unwrap();
+    drop((saved, disk));
+    assert!(start().is_none(), "the stuck write holds the folder");
+
+    drop(resume);
+    let disk = std::iter::repeat_with(start).flatten().next().unwrap();
+    let (saved, offset, _) = disk.checkpoint("task").unwrap();
+    assert_eq!(saved.get(b"key").unwrap().unwrap(), b"rebuilt");
+    assert_eq!(offset, 7);
+    assert!(!folder.path().join(REPLACEMENT).exists());
+}
+
+#[test]
+fn a_full_disk_is_no_damage_and_the_error_says_what_to_do() {
+    let folder = tempfile::tempdir().unwrap();
+    let full = || Err(fjall::Error::Io(ErrorKind::StorageFull.into()));
+    let error = guarded::<()>(folder.path(), full).unwrap_err();
+    assert!(error.to_string().contains("`App::state`"), "{error}");
+    assert!(matches!(error, Error::Store { is_damaged, .. } if !is_damaged));
+}
+
+fn put(saved: &mut Saved, key: &str) -> Result<()> {
+    let change = (key.as_bytes().into(), Some([b'v'; 1 << 16][..].into()));
+    saved.write(vec![change], 7, None)
+}
+
+#[test]
+fn a_merge_that_has_failed_is_damage_at_the_next_write() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::lock(folder.path()).unwrap().unwrap();
+    let (mut saved, ..) = disk.checkpoint("task").unwrap();
+    put(&mut saved, "cold").unwrap();
+    let table = saved.keyspace.path().join("tables/0");
+    let mut bytes = fs::read(&table).unwrap();
+    bytes[1000] ^= 1;
+    fs::write(table, bytes).unwrap();
+
+    let error = (0..250)
+        .find_map(|_| put(&mut saved, "busy").err())
+        .unwrap();
+    assert!(error.to_string().contains("could not be merged"), "{error}");
+    assert!(matches!(error, Error::Store { is_damaged, .. } if is_damaged));
+}
+
+#[test]
+fn a_checkpoint_is_congested_until_its_tables_are_merged() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::lock(folder.path()).unwrap().unwrap();
+    let without_merges =
+        Database::builder(folder.path().join(DATABASE)).worker_threads_unchecked(0);
+    disk.current().database = Some(without_merges.open().unwrap());
+    let (mut saved, ..) = disk.checkpoint("task").unwrap();
+    for _ in 0..MAX_UNMERGED_TABLES {
+        assert!(!saved.is_congested());
+        put(&mut saved, "key").unwrap();
+    }
+    assert!(saved.is_congested() && saved.needs_renewal());
+    saved.keyspace.major_compact().unwrap();
+    assert!(!saved.is_congested() && !saved.needs_renewal());
+}
+
+#[test]
+fn a_checkpoint_is_removed_when_it_stays_idle_while_the_copy_has_other_tasks() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::lock(folder.path()).unwrap().unwrap();
+    let open = |name| disk.checkpoint(name).unwrap();
+    let sweep = || disk.remove_idle().unwrap();
+    for name in ["stays", "returns", "leaves"] {
+        put(&mut open(name).0, "key").unwrap();
+    }
+    sweep();
+    sweep();
+    let stays = open("stays");
+    sweep();
+    drop(open("returns"));
+    sweep();
+    drop(stays);
+    assert_eq!(
+        ["stays", "returns", "leaves"].map(|name| open(name).1),
+        [7, 7, 0]
+    );
+}
+
+#[test]
+fn a_write_after_a_long_standstill_does_not_make_a_checkpoint_recent() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::lock(folder.path()).unwrap().unwrap();
+    let (mut saved, ..) = disk.checkpoint("task").unwrap();
+    saved.written_at = wall_clock() - DELETE_RETENTION;
+    put(&mut saved, "key").unwrap();
+    drop(saved);
+    let (saved, offset, _) = disk.checkpoint("task").unwrap();
+    assert_eq!((offset, saved.get(b"key").unwrap()), (0, None));
+}
+
+#[test]
+fn a_landmark_is_sought_until_no_transaction_can_hide_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::lock(folder.path()).unwrap().unwrap();
+    let last = Landmark {
+        offset: 5,
+        timestamp_ms: 1,
+    };
+    disk.checkpoint("task")
+        .unwrap()
+        .0
+        .write(Vec::new(), 7, Some(last))
+        .unwrap();
+    let (saved, offset, stored) = disk.checkpoint("task").unwrap();
+    assert_eq!((offset, stored), (7, Some(last)));
+
+    let mut store = Store::ending_in(Box::new(saved), last);
+    store.reached_end(5, true);
+    assert!(!store.has_reached(0) && !store.is_stale());
+    store.reached_end(5, false);
+    assert!(!store.has_reached(0) && store.is_stale());
+    store.clear().unwrap();
+    assert!(store.has_reached(0) && !store.has_reached(1));
+}
