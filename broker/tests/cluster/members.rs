@@ -7,7 +7,10 @@ use tonic::transport::Endpoint;
 
 use crate::cluster::brokers::{Client, Clients as _, running};
 
-async fn decommission(client: &Client, broker_id: u32) -> Result<Vec<v1::PlannedMove>, ApiError> {
+pub(super) async fn decommission(
+    client: &Client,
+    broker_id: u32,
+) -> Result<Vec<v1::PlannedMove>, ApiError> {
     let request = v1::DecommissionBrokerRequest {
         broker_id,
         validate_only: false,
@@ -21,7 +24,7 @@ async fn brokers(client: &Client) -> Vec<u32> {
     brokers.iter().map(|broker| broker.broker_id).collect()
 }
 
-async fn until_gone(client: &Client, broker: u32) {
+pub(super) async fn until_gone(client: &Client, broker: u32) {
     until("the broker to be gone", async || {
         !brokers(client).await.contains(&broker)
     })

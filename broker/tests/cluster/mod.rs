@@ -1,5 +1,6 @@
 //! Several brokers as one cluster, in one process, over real connections.
 
+mod balancing;
 mod brokers;
 mod compaction;
 mod founding;

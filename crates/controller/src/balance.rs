@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 pub use balancer::Balancer;
 pub use disks::Disks;
-use disks::Usage;
+pub(crate) use disks::Usage;
 use highwater_proto::{BrokerId, PartitionIndex};
 use planner::{Load, Placed, Planner, count};
 
@@ -51,6 +51,8 @@ pub enum Obstacle {
 pub enum Cause {
     /// Replicas are on a dead broker. Such a plan does nothing else.
     DeadBroker,
+    /// A partition has fewer replicas than its topic, because a move that added some was undone.
+    MissingReplicas,
     /// Replicas of a partition share a rack without need.
     Racks,
     /// A disk is beyond its limit.
@@ -66,12 +68,14 @@ pub struct BalancePlan {
     pub moves: Vec<PartitionMove>,
     /// `None` if the cluster is balanced, or nearly so.
     pub cause: Option<Cause>,
+    /// The brokers that were down when it was made.
+    down: BTreeSet<BrokerId>,
 }
 
 impl BalancePlan {
     /// The command that begins as many moves as may be under way, and the number of the others.
     pub fn begin(mut self, image: &ClusterImage) -> (Command, usize) {
-        let room = MOVES_UNDER_WAY.saturating_sub(image.reassigned().len());
+        let room = MOVES_UNDER_WAY.saturating_sub(image.moves_in_progress(&self.down));
         let postponed = self.moves.len().saturating_sub(room);
         self.moves.truncate(room);
         let command = Command::MoveReplicas(MoveReplicas {
@@ -130,6 +134,7 @@ impl ClusterImage {
         BalancePlan {
             moves: moves.into_iter().map(|(_, planned)| planned).collect(),
             cause,
+            down: absence.down.clone(),
         }
     }
 }
@@ -156,14 +161,16 @@ impl<'a> Pool<'a> {
             let among =
                 |brokers: &BTreeSet<BrokerId>| on.iter().filter(|id| brokers.contains(id)).count();
             let live = among(&planner.brokers);
+            let is_regrowing =
+                partition.recovery.is_some() && on.len() != topic.replication_factor as usize;
             // Without a majority it has no leader that could move it.
             let is_movable = !partition.is_changing()
                 && partition.lost.is_empty()
-                && on.len() == topic.replication_factor as usize
+                && !is_regrowing
                 && live + among(dead) == on.len()
                 && 2 * live > on.len();
             let bytes = disks.size_of(partition.group);
-            on.iter().for_each(|id| planner.usage.add(*id, bytes));
+            planner.usage.count(partition, bytes);
             names.push((topic, index));
             before.push(Placed {
                 brokers: on,
@@ -183,6 +190,15 @@ impl<'a> Pool<'a> {
             let mut on = partition.brokers.iter();
             partition.is_fixed |= on.any(|id| !planner.brokers.contains(id));
         }
+        // Coordinators grow whether the cluster balances itself or not.
+        let wanted = self
+            .names
+            .iter()
+            .map(|(topic, _)| match topic.is_internal() {
+                true => 0,
+                false => topic.replication_factor as usize,
+            });
+        let has_grown = planner.fill_up(&mut self.after, &Vec::from_iter(wanted));
         let (for_racks, for_disks) = planner.balance(&mut self.after);
         let is_uneven = [Load::Replicas, Load::Leaders].into_iter().any(|load| {
             let [before, after] = [&self.before, &self.after];
@@ -190,6 +206,7 @@ impl<'a> Pool<'a> {
             (after.iter()).any(|(id, then)| then.abs_diff(before[id]) * TOLERANCE > *then)
         });
         let causes = [
+            has_grown.then_some(Cause::MissingReplicas),
             for_racks.then_some(Cause::Racks),
             for_disks.then_some(Cause::Disk),
             is_uneven.then_some(Cause::Counts),

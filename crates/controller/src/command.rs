@@ -10,6 +10,7 @@ use highwater_proto::{BrokerId, PartitionIndex, ProducerId, TopicId};
 use highwater_topic::config_keys::Overrides;
 use uuid::Uuid;
 
+use super::balance::{Absence, Disks};
 use super::image::{Broker, BrokerState, Listener, Start};
 
 /// A request to the active controller.
@@ -153,6 +154,14 @@ pub enum Command {
         /// Those of them that have been down for so long that they get nothing. Moves to them are
         /// undone. Callers leave this empty.
         dead: BTreeSet<BrokerId>,
+    },
+    /// The same, where replicas may have to go to other brokers. Only the controller's own broker
+    /// sends it.
+    ContinueMovesWithin {
+        /// The brokers that were not asked for their disks.
+        absence: Absence,
+        /// The disks of the others.
+        disks: Box<Disks>,
     },
     /// Remove a broker that is being decommissioned and holds nothing any more.
     RemoveBroker {

@@ -3,6 +3,7 @@
 mod assignment;
 mod brokers;
 mod cancelling;
+mod draining;
 mod features;
 mod limits;
 mod moves;
@@ -22,6 +23,7 @@ use highwater_storage::{LazySnapshot, RaftIndex};
 use highwater_topic::TopicConfig;
 use uuid::Uuid;
 
+use super::balance::{Absence, Disks};
 use super::command::{Command, Registration, Response};
 use super::error::Error;
 use super::event::{self, Event};
@@ -132,7 +134,12 @@ impl ControllerMachine {
                 avoid,
                 validate_only,
             } => self.allow_replacement(broker, &avoid, validate_only),
-            Command::ContinueMoves { avoid, dead } => Ok(self.continue_moves(&avoid, &dead)),
+            Command::ContinueMoves { avoid: down, dead } => {
+                Ok(self.continue_moves(&Absence { down, dead }, &Disks::default()))
+            }
+            Command::ContinueMovesWithin { absence, disks } => {
+                Ok(self.continue_moves(&absence, &disks))
+            }
             Command::AlterPolicy {
                 change,
                 by,

@@ -122,12 +122,6 @@ impl Partition {
         new.filter(|new| brokers.contains(&new.broker))
     }
 
-    /// Whether it [leads to](Self::leads_to) one of these brokers that holds no replica yet.
-    pub fn leads_elsewhere(&self, brokers: &BTreeSet<BrokerId>) -> bool {
-        let is_held = |broker| self.replicas.iter().any(|old| old.broker == broker);
-        self.leads_to(brokers).any(|new| !is_held(new.broker))
-    }
-
     /// Whether a reassignment that is not cancelled leads to a replica whose data directory is
     /// lost: such a one never ends.
     pub fn leads_to_lost(&self) -> bool {

@@ -22,6 +22,14 @@ struct BrokerLoad {
     preferred_leaders: usize,
 }
 
+/// How well a replica fits on a disk, the better first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fit {
+    Easy,
+    /// It takes the disk beyond the limit of balancing.
+    Tight,
+}
+
 /// Gives brokers to new replicas, one partition after the other.
 #[derive(Clone, Debug)]
 pub(super) struct Placement {
@@ -52,7 +60,8 @@ impl Placement {
     /// most the number of brokers.
     pub(super) fn place(&mut self, replicas: usize) -> Vec<BrokerId> {
         let mut chosen: Vec<BrokerId> = Vec::new();
-        while let Some(id) = self.best(&chosen).filter(|_| chosen.len() < replicas) {
+        let best = |chosen: &[BrokerId]| self.best(chosen, |_| Some(Fit::Easy));
+        while let Some(id) = best(&chosen).filter(|_| chosen.len() < replicas) {
             chosen.push(id);
         }
         let leader = chosen.iter().enumerate().min_by_key(|(_, id)| {
@@ -74,7 +83,16 @@ impl Placement {
 
     /// One more broker for a partition that is on those of `held`, as a follower.
     pub(super) fn extend(&mut self, held: &[BrokerId]) -> Option<BrokerId> {
-        let id = self.best(held)?;
+        self.extend_within(held, |_| Some(Fit::Easy))
+    }
+
+    /// The same, among the brokers whose disks the replica fits on. A tight fit counts after racks.
+    pub(super) fn extend_within(
+        &mut self,
+        held: &[BrokerId],
+        fit: impl Fn(BrokerId) -> Option<Fit>,
+    ) -> Option<BrokerId> {
+        let id = self.best(held, fit)?;
         if let Some(place) = self.places.get_mut(&id) {
             place.replicas += 1;
         }
@@ -110,18 +128,19 @@ impl Placement {
     }
 
     /// The best broker beside those that were chosen for the same partition.
-    fn best(&self, chosen: &[BrokerId]) -> Option<BrokerId> {
+    fn best(&self, chosen: &[BrokerId], fit: impl Fn(BrokerId) -> Option<Fit>) -> Option<BrokerId> {
         let candidates = self.places.iter().filter(|(id, _)| !chosen.contains(id));
-        let best = candidates.min_by_key(|(id, place)| {
+        let candidates = candidates.filter_map(|(id, place)| Some((*id, place, fit(*id)?)));
+        let best = candidates.min_by_key(|(id, place, fit)| {
             let leaders = if chosen.is_empty() {
                 place.preferred_leaders
             } else {
                 usize::MAX - place.preferred_leaders
             };
             let others = self.on_rack_of(place, chosen);
-            (place.is_down, others, place.replicas, leaders, **id)
+            (place.is_down, others, *fit, place.replicas, leaders, *id)
         });
-        best.map(|(id, _)| *id)
+        best.map(|(id, ..)| id)
     }
 }
 

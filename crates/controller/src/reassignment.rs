@@ -41,21 +41,27 @@ pub struct Next {
 
 /// The next step for each of the partitions that one broker leads. At most `at_once` of them copy
 /// their records. The brokers in `away` have been silent for [`AWAY_AFTER`](crate::AWAY_AFTER).
+/// Moves to them are counted apart, so that they hold up no others.
 pub fn steps(
     led: &[(&Partition, &ReplicaStatus)],
     at_once: usize,
     away: &BTreeSet<BrokerId>,
 ) -> Vec<Next> {
-    let has_begun = |(partition, status): &&(&Partition, &ReplicaStatus)| {
-        ReassignmentView::of(partition, status, away).has_begun()
+    let queue = |partition: &Partition| {
+        usize::from(partition.adding().any(|new| away.contains(&new.broker)))
     };
-    let mut begun = led.iter().filter(has_begun).count();
+    let mut begun = [0; 2];
+    for (partition, status) in led {
+        let has_begun = ReassignmentView::of(partition, status, away).has_begun();
+        begun[queue(partition)] += usize::from(has_begun);
+    }
     let next = |(partition, status): &(&Partition, &ReplicaStatus)| {
         let mut view = ReassignmentView::of(partition, status, away);
-        view.may_begin = begun < at_once;
+        let begun = &mut begun[queue(partition)];
+        view.may_begin = *begun < at_once;
         let step = decide(&view);
         if matches!(&step, Step::Change(changes) if joins(changes)) && !view.has_begun() {
-            begun += 1;
+            *begun += 1;
         }
         let heirs = view.heirs(&step);
         Next { step, heirs }

@@ -143,6 +143,7 @@ variants! {
         !Found;
         !ChangeClusterId;
         !Fork;
+        !ContinueMovesWithin;
     }
 }
 

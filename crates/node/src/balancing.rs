@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use highwater_cluster::{ControllerClient, DiskSurvey};
 use highwater_consensus::machine::Role;
-use highwater_controller::{Absence, Balancer, Cause, Command, Response};
+use highwater_controller::{Balancer, Cause, Response};
 use highwater_proto::ApiError;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -39,11 +39,6 @@ async fn look(
     began: Instant,
 ) -> Result<(), ApiError> {
     let (image, absence) = (survey.cluster.image(), controller.absence());
-    if Balancer::must_undo(&image, &absence) {
-        let Absence { down: avoid, dead } = absence.clone();
-        (controller.execute_here(Command::ContinueMoves { avoid, dead })).await?;
-        info!("moves to dead brokers are undone");
-    }
     let config = controller.config();
     let calm = Duration::from_millis(config.cluster.balance_after_ms);
     if !balancer.is_due(&image, &absence, calm, began.elapsed()) {
@@ -58,6 +53,7 @@ async fn look(
     }
     let cause = match plan.cause {
         Some(Cause::DeadBroker) => "replicas are on a dead broker",
+        Some(Cause::MissingReplicas) => "partitions have fewer replicas than their topic",
         Some(Cause::Racks) => "replicas share a rack",
         Some(Cause::Disk) => "a disk is fuller than cluster.balance_disk_percent",
         Some(Cause::Counts) | None => "replicas or preferred leaders are uneven",

@@ -1,7 +1,5 @@
-//! Runs on the controller's leader. It maintains the group's members as [`Membership`] decides, and
-//! requests the reassignments that draining brokers and lost replicas need.
+//! Runs on the controller's leader. It maintains the group's members as [`Membership`] decides.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,10 +56,6 @@ impl ControllerMembership {
         self.cluster.set_voters(status.members.voters.clone());
         let image = self.cluster.image();
         let step = membership.next(&image, &status, self.wanted_voters, began.elapsed());
-        if image.wants_moves() {
-            let (avoid, dead) = (BTreeSet::new(), BTreeSet::new());
-            self.ask(Command::ContinueMoves { avoid, dead }).await;
-        }
         match step {
             Some(Step::Change(changes)) => self.change(status.term, changes).await,
             Some(Step::RemoveBroker(broker)) => {
@@ -100,7 +94,7 @@ impl ControllerMembership {
     /// Executes a command on this broker, which leads the controller.
     async fn ask(&self, command: Command) {
         if let Err(error) = self.controller.execute_here(command).await {
-            warn!(%error, "cannot advance the removal or replacement of a broker");
+            warn!(%error, "cannot advance the removal of a broker");
         }
     }
 }

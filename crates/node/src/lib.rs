@@ -14,6 +14,7 @@ mod controller_service;
 mod controller_start;
 mod copies;
 mod data_directory;
+mod due_moves;
 mod engine;
 mod error;
 mod founding;

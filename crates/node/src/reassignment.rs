@@ -91,12 +91,17 @@ impl Reassigner {
                 moving.push((led, partition, status));
             }
         }
-        let states = Vec::from_iter(moving.iter().map(|(_, at, status)| (*at, status)));
+        // Moves to a full disk are counted apart: they may wait for the room that others make.
+        let (blocked, free) = moving.into_iter().partition::<Vec<_>, _>(|(_, at, _)| {
+            at.adding().any(|new| self.peers.is_full(new.broker))
+        });
         let at_once = self.controller.config().cluster.moves_at_once;
-        let next = steps(&states, at_once, &self.controller.brokers_away());
-        let mut making = Vec::new();
-        for ((led, partition, _), next) in moving.iter().zip(next) {
-            making.push(self.clone().make_or_hold(*led, partition.epoch, next));
+        let (away, mut making) = (self.controller.brokers_away(), Vec::new());
+        for moving in [blocked, free] {
+            let states = Vec::from_iter(moving.iter().map(|(_, at, status)| (*at, status)));
+            for ((led, partition, _), next) in moving.iter().zip(steps(&states, at_once, &away)) {
+                making.push(self.clone().make_or_hold(*led, partition.epoch, next));
+            }
         }
         let mut steps = futures::stream::iter(making).buffer_unordered(STEPS_AT_ONCE);
         let mut waiting = BTreeSet::new();

@@ -50,8 +50,8 @@ use super::tasks::Tasks;
 use super::timekeeping::Timekeeping;
 use super::transaction_upkeep::TransactionUpkeep;
 use super::{
-    Error, Node, auth_comparison, balancing, controller_service, group_upkeep, live_config,
-    note_displacement, note_removal, removal, strangers, upkeep,
+    Error, Node, auth_comparison, balancing, controller_service, due_moves, group_upkeep,
+    live_config, note_displacement, note_removal, removal, strangers, upkeep,
 };
 
 /// Bytes of one step of a transaction, which may carry all offsets of a commit.
@@ -217,6 +217,8 @@ impl Running {
             wanted_voters: self.config.cluster.controller_voters,
         };
         self.tasks.spawn(controller_membership.run());
+        let moves = due_moves::run(self.controller.clone(), self.disk_survey());
+        self.tasks.spawn(moves);
         if let Some(new) = recovered
             .new_cluster_id
             .filter(|new| new.part == Part::Stays)

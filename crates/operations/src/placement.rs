@@ -2,6 +2,7 @@
 
 mod audit;
 mod balance;
+mod decommission;
 mod maintenance;
 mod partition;
 
@@ -16,8 +17,8 @@ use highwater_config::Config;
 use highwater_consensus::ReplicaId;
 use highwater_consensus::machine::{Refusal, Role};
 use highwater_controller::{
-    self as controller, CancelMoves, Command, Decommission, MoveReplicas, Partition, PartitionMove,
-    PlannedMove, SetReplicationFactor,
+    self as controller, CancelMoves, Command, MoveReplicas, Partition, PartitionMove, PlannedMove,
+    SetReplicationFactor,
 };
 use highwater_machines::{HostedPartition, PartitionName, unknown_topic};
 use highwater_net::access::{Caller, Permission, Resource};
@@ -116,28 +117,6 @@ impl Placement {
                 topic,
                 partition,
                 down: BTreeSet::new(),
-            }),
-        )
-        .await
-    }
-
-    /// Moves everything off a broker, so that it can be removed.
-    ///
-    /// # Errors
-    /// What the controller refuses.
-    pub async fn decommission(
-        &self,
-        caller: &Caller,
-        broker: BrokerId,
-        validate_only: bool,
-    ) -> Result<Vec<PlannedMove>, ApiError> {
-        may_alter(caller)?;
-        self.change(
-            caller,
-            Command::Decommission(Decommission {
-                broker,
-                avoid: BTreeSet::new(),
-                validate_only,
             }),
         )
         .await

@@ -45,17 +45,31 @@ impl DiskSurvey {
         absence: Absence,
         percent: u32,
     ) -> Result<BalancePlan, ApiError> {
+        let disks = self.survey(image, &absence, percent).await?;
+        let image = Arc::clone(image);
+        blocking(move || image.plan_balance(&absence, &disks)).await
+    }
+
+    /// Asks the brokers that are up for their disks.
+    ///
+    /// # Errors
+    /// As [`plan`](Self::plan).
+    pub async fn survey(
+        &self,
+        image: &ClusterImage,
+        absence: &Absence,
+        percent: u32,
+    ) -> Result<Disks, ApiError> {
         let up = image.brokers().filter(|it| !absence.down.contains(&it.id));
         let asking = Vec::from_iter(up.map(|broker| self.ask(broker.id)));
         let answers = try_join_all(asking).await?;
-        let image = Arc::clone(image);
         blocking(move || {
             let mut disks = Disks::default();
             for (broker, disk) in answers.into_iter().flatten() {
                 let logs = disk.group_ids.into_iter().map(GroupId).zip(disk.log_bytes);
                 disks.add(broker, disk.free_bytes, logs, percent);
             }
-            image.plan_balance(&absence, &disks)
+            disks
         })
         .await
     }

@@ -34,10 +34,10 @@ impl Balancer {
     /// Whether a move leads to a dead broker. It would never end, so `ContinueMoves` must undo it.
     pub fn must_undo(image: &ClusterImage, absence: &Absence) -> bool {
         let mut moving = image.reassigned();
-        moving.any(|(.., partition)| partition.leads_elsewhere(&absence.dead))
+        moving.any(|(.., partition)| partition.leads_to(&absence.dead).next().is_some())
     }
 
-    /// Whether it is time for a plan. Call it about once a second. It visits no partition.
+    /// Whether it is time for a plan. Call it about once a second. It visits only the moves.
     pub fn is_due(
         &mut self,
         image: &ClusterImage,
@@ -60,7 +60,7 @@ impl Balancer {
         let has_dead = absence.dead.iter().any(|id| image.holds_replicas(*id));
         let pause = if self.is_running { ROUND } else { calm };
         (self.is_calm || has_dead)
-            && under_way <= MOVES_UNDER_WAY / 2
+            && image.moves_in_progress(&absence.down) <= MOVES_UNDER_WAY / 2
             && self.planned_at.is_none_or(|at| now >= at + pause)
     }
 

@@ -5,11 +5,15 @@ use std::collections::{BTreeMap, HashMap};
 use highwater_consensus::GroupId;
 use highwater_proto::BrokerId;
 
+use crate::partition::Partition;
+
 /// What the brokers report of their disks. One that reports nothing has room for anything.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Disks {
     /// The bytes of logs that each broker should hold at most.
-    pub(super) limits: BTreeMap<BrokerId, u64>,
+    pub(crate) limits: BTreeMap<BrokerId, u64>,
+    /// The bytes that it may hold for a broker that leaves: halfway from its limit to a full disk.
+    pub(crate) brims: BTreeMap<BrokerId, u64>,
     /// The bytes of each partition's largest replica.
     sizes: HashMap<GroupId, u64>,
 }
@@ -32,35 +36,49 @@ impl Disks {
         }
         let limit = (space / 100).saturating_mul(percent.into());
         self.limits.insert(broker, limit);
+        self.brims.insert(broker, limit.midpoint(space));
     }
 
-    pub(super) fn size_of(&self, group: GroupId) -> u64 {
+    pub(crate) fn size_of(&self, group: GroupId) -> u64 {
         self.sizes.get(&group).copied().unwrap_or(0)
     }
 }
 
 /// The bytes on each broker while moves are planned.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Usage {
+pub(crate) struct Usage {
     limits: BTreeMap<BrokerId, u64>,
+    /// Once all moves are over.
     used: BTreeMap<BrokerId, u64>,
+    /// Of replicas that go away. They make no room yet, because moves end in any order.
+    leaving: BTreeMap<BrokerId, u64>,
 }
 
 impl Usage {
-    pub(super) fn within(limits: BTreeMap<BrokerId, u64>) -> Self {
+    pub(crate) fn within(limits: BTreeMap<BrokerId, u64>) -> Self {
         Self {
             limits,
-            used: BTreeMap::new(),
+            ..Self::default()
         }
     }
 
-    pub(super) fn add(&mut self, broker: BrokerId, bytes: u64) {
-        let used = self.used.entry(broker).or_default();
-        *used = used.saturating_add(bytes);
+    /// Counts a partition whose replicas have so many bytes each.
+    pub(crate) fn count(&mut self, partition: &Partition, bytes: u64) {
+        for replica in partition.everybody() {
+            match partition.coming().contains(replica) {
+                true => self.add(replica.broker, bytes),
+                false => raise(&mut self.leaving, replica.broker, bytes),
+            }
+        }
+    }
+
+    pub(crate) fn add(&mut self, broker: BrokerId, bytes: u64) {
+        raise(&mut self.used, broker, bytes);
     }
 
     pub(super) fn shift(&mut self, from: BrokerId, to: BrokerId, bytes: u64) {
         self.used.insert(from, self.of(from).saturating_sub(bytes));
+        raise(&mut self.leaving, from, bytes);
         self.add(to, bytes);
     }
 
@@ -68,10 +86,19 @@ impl Usage {
         self.used.get(&broker).copied().unwrap_or(0)
     }
 
-    /// Whether a broker stays within its limit with so many more bytes.
-    pub(super) fn holds(&self, broker: BrokerId, bytes: u64) -> bool {
+    /// Whether a broker is beyond its limit once all moves are over.
+    pub(super) fn is_overfull(&self, broker: BrokerId) -> bool {
         let limit = self.limits.get(&broker);
-        limit.is_none_or(|limit| self.of(broker).saturating_add(bytes) <= *limit)
+        limit.is_some_and(|limit| self.of(broker) > *limit)
+    }
+
+    /// Whether a broker stays within its limit at all times if it takes a replica of so many bytes.
+    pub(crate) fn holds(&self, broker: BrokerId, bytes: u64) -> bool {
+        let leaving = self.leaving.get(&broker).copied().unwrap_or(0);
+        let most = self.of(broker).saturating_add(leaving);
+        // Even an empty log needs some room.
+        let most = most.saturating_add(bytes.max(1));
+        self.limits.get(&broker).is_none_or(|limit| most <= *limit)
     }
 
     /// The same with an eighth of the limit to spare, so that a replica which grows a little does
@@ -80,4 +107,9 @@ impl Usage {
         let margin = self.limits.get(&broker).map_or(0, |limit| limit / 8);
         self.holds(broker, bytes.saturating_add(margin))
     }
+}
+
+fn raise(sums: &mut BTreeMap<BrokerId, u64>, broker: BrokerId, bytes: u64) {
+    let sum = sums.entry(broker).or_default();
+    *sum = sum.saturating_add(bytes);
 }

@@ -1,8 +1,9 @@
 //! The steps of a plan, on lists of brokers.
 //!
 //! No step puts more of a partition into one rack, unless it replaces a dead broker, and none fills
-//! a disk beyond its limit. Each lowers the first of these that it changes: replicas that share a
-//! rack, bytes beyond the limits, differences in counts. So planning ends.
+//! a disk beyond its limit, in whatever order the moves end: the room that one makes is left to the
+//! next plan. Each lowers the first of these that it changes: replicas that share a rack, bytes
+//! beyond the limits, differences in counts. So planning ends.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,6 +68,30 @@ impl Planner {
         }
     }
 
+    /// Gives each partition the number of replicas beside it, if it has fewer and all of them find
+    /// a place. Returns whether any has grown.
+    pub(super) fn fill_up(&mut self, partitions: &mut [Placed], wanted: &[usize]) -> bool {
+        let mut loads = count(partitions, &self.brokers, Load::Replicas);
+        let mut has_grown = false;
+        for (partition, wanted) in partitions.iter_mut().zip(wanted) {
+            let missing = wanted.saturating_sub(partition.brokers.len());
+            if partition.is_fixed || missing == 0 || self.takers(partition).count() < missing {
+                continue;
+            }
+            for _ in 0..missing {
+                let on = &partition.brokers;
+                let weight = |id: &BrokerId| (self.racks.neighbours(*id, on), loads[id]);
+                let to = self.takers(partition).min_by_key(weight);
+                let to = to.expect("the takers were counted");
+                partition.brokers.push(to);
+                self.usage.add(to, partition.bytes);
+                loads.entry(to).and_modify(|count| *count += 1);
+            }
+            has_grown = true;
+        }
+        has_grown
+    }
+
     /// Spreads each partition over the racks, relieves disks that are beyond their limits, and
     /// evens out the counts. Returns whether racks or disks called for a move.
     pub(super) fn balance(&mut self, partitions: &mut [Placed]) -> (bool, bool) {
@@ -128,7 +153,7 @@ impl Planner {
     /// Moves replicas off the disks that are beyond their limits, the largest first, to the
     /// emptiest that fit.
     fn relieve(&mut self, partitions: &mut [Placed], loads: &mut Loads) -> bool {
-        if self.brokers.iter().all(|id| self.usage.holds(*id, 0)) {
+        if !self.brokers.iter().any(|id| self.usage.is_overfull(*id)) {
             return false;
         }
         let movable = partitions
@@ -140,7 +165,7 @@ impl Planner {
         for partition in largest_first {
             for rank in 0..partition.brokers.len() {
                 let from = partition.brokers[rank];
-                if self.usage.holds(from, 0) {
+                if !self.usage.is_overfull(from) {
                     continue;
                 }
                 let fit = |to: &BrokerId| fits(&self.racks, &self.usage, partition, from, *to);

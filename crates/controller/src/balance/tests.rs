@@ -101,16 +101,24 @@ proptest! {
         let (mut planning, mut after) = (planner(&all, &racks, &limits, &before), before.clone());
         let at_first = planning.usage.clone();
         planning.balance(&mut after);
-        let mut again = planner(&all, &racks, &limits, &after);
-        for id in all {
-            prop_assert!(again.usage.holds(id, 0) || again.usage.of(id) <= at_first.of(id));
+        // At worst, everything arrives before anything leaves.
+        let both = before.iter().zip(&after).map(|(before, after)| {
+            let brokers = BTreeSet::from_iter(before.brokers.iter().chain(&after.brokers));
+            Placed { brokers: brokers.into_iter().copied().collect(), ..before.clone() }
+        });
+        let at_most = planner(&all, &racks, &limits, &Vec::from_iter(both)).usage;
+        for id in all.iter().copied() {
+            prop_assert!(!at_most.is_overfull(id) || at_most.of(id) == at_first.of(id));
         }
         for (before, after) in before.iter().zip(&after) {
             prop_assert!(racks.is_exposed(&before.brokers) || !racks.is_exposed(&after.brokers));
         }
-        let mut last = after.clone();
-        again.balance(&mut last);
-        prop_assert_eq!(last, after);
+        let is_final = |_| {
+            let last = after.clone();
+            planner(&all, &racks, &limits, &last).balance(&mut after);
+            last == after
+        };
+        prop_assert!((0..before.len() + 2).any(is_final));
     }
 
     #[test]
@@ -170,15 +178,17 @@ fn a_broker_that_leads_everything_gives_up_leaderships_without_a_copy() {
 }
 
 #[test]
-fn a_full_disk_trades_its_largest_replicas_for_small_ones() {
+fn a_full_disk_gives_up_its_largest_replicas_and_then_takes_small_ones() {
     let sized = |broker, bytes| Placed {
         bytes,
         ..placed([broker])
     };
     let mut partitions = vec![sized(1, 10), sized(1, 60), sized(2, 1), sized(2, 1)];
-    let mut planner = planner(&brokers(2), &Racks::default(), &[50, 500], &partitions);
-    assert_eq!(planner.balance(&mut partitions), (false, true));
-    assert_eq!([1, 2].map(|id| planner.usage.of(BrokerId(id))), [11, 61]);
+    for (for_disks, used) in [(true, [10, 62]), (false, [11, 61])] {
+        let mut planner = planner(&brokers(2), &Racks::default(), &[50, 500], &partitions);
+        assert_eq!(planner.balance(&mut partitions), (false, for_disks));
+        assert_eq!([1, 2].map(|id| planner.usage.of(BrokerId(id))), used);
+    }
 }
 
 #[test]

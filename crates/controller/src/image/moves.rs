@@ -21,6 +21,16 @@ impl ClusterImage {
         })
     }
 
+    /// The number of moves that can go on while these brokers are down. Only those count towards
+    /// [`MOVES_UNDER_WAY`](crate::MOVES_UNDER_WAY): the others may wait for ever.
+    pub fn moves_in_progress(&self, down: &BTreeSet<BrokerId>) -> usize {
+        let goes_on = |(.., partition): &(_, _, &Partition)| {
+            partition.keeps_majority(&partition.replicas, down)
+                && partition.leads_to(down).next().is_none()
+        };
+        self.reassigned().filter(goes_on).count()
+    }
+
     /// Replicas that are members of no group any more and that their brokers may still hold, by id.
     pub fn removed_replicas(&self) -> impl ExactSizeIterator<Item = (ReplicaId, &RemovedReplica)> {
         self.removed.iter().map(|(id, removed)| (*id, removed))

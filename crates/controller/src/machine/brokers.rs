@@ -6,12 +6,12 @@ use highwater_consensus::machine::Decision;
 use highwater_proto::BrokerId;
 use uuid::Uuid;
 
-use super::{ControllerMachine, Decided, propose, staying};
+use super::{ControllerMachine, Decided, propose};
+use crate::balance::{Absence, Disks};
 use crate::command::{Decommission, Registration, Response};
 use crate::error::Error;
 use crate::event::Event;
 use crate::image::{Broker, BrokerState};
-use crate::placement::Placement;
 
 impl ControllerMachine {
     pub(super) fn register_broker(&self, registration: Registration) -> Decided {
@@ -104,14 +104,11 @@ impl ControllerMachine {
     pub(super) fn decommission(&self, command: &Decommission) -> Decided {
         let (view, id) = (self.view(), command.broker);
         let broker = view.broker(id).ok_or(Error::UnknownBroker { id })?;
-        self.check_drain(id)?;
-        let drained = BTreeSet::from([id]);
-        let moves = self.due_moves(Placement::new(view, &command.avoid), &drained, usize::MAX);
-        let planned = moves.into_iter().map(|due| due.planned);
-        let planned = planned
-            .filter(|planned| planned.from.contains(&id))
-            .collect();
-        let response = Response::Moves(planned);
+        let absence = Absence {
+            down: command.avoid.clone(),
+            dead: BTreeSet::new(),
+        };
+        let response = Response::Moves(view.plan_decommission(id, &absence, &Disks::default())?);
         if command.validate_only || broker.state == BrokerState::Draining {
             return Ok(self.unchanged(response));
         }
@@ -120,34 +117,6 @@ impl ControllerMachine {
             state: BrokerState::Draining,
         };
         Ok(propose(&[draining], response))
-    }
-
-    /// Whether the other brokers that stay are enough for everything that is on `broker`.
-    fn check_drain(&self, id: BrokerId) -> Result<(), Error> {
-        let view = self.view();
-        let left = staying(view).filter(|other| other.id != id).count();
-        let cannot = |problem| Err(Error::CannotDrain { id, problem });
-        if left == 0 {
-            return cannot("it is the only one".to_owned());
-        }
-        // Internal topics have fewer replicas if there are fewer brokers.
-        for topic in view.client_topics() {
-            for partition in &topic.partitions {
-                let replicas = partition.coming();
-                let is_on_it = replicas.iter().any(|replica| replica.broker == id);
-                if is_on_it && replicas.len() > left {
-                    return cannot(format!(
-                        "partitions of topic `{}` have {} replicas, and {left} other brokers would \
-                         be left. Add brokers, or lower its number of replicas: highwater topic \
-                         alter {} -r {left}",
-                        topic.name,
-                        replicas.len(),
-                        topic.name,
-                    ));
-                }
-            }
-        }
-        Ok(())
     }
 
     pub(super) fn cancel_decommission(&self, id: BrokerId) -> Decided {

@@ -15,26 +15,19 @@ use super::assignment::check_brokers;
 use super::cancelling::{cancellation, factor_set, settled_factor};
 use super::{
     ControllerMachine, Decided, check_min_insync_replicas, check_replication_factor, propose,
-    staying,
 };
+use crate::balance::{Absence, Disks};
 use crate::command::{MoveReplicas, PartitionMove, PlannedMove, Response, SetReplicationFactor};
 use crate::coordinators;
 use crate::error::Error;
 use crate::event::Event;
-use crate::image::{Broker, ClusterImage, Topic, is_to_begin_anew};
+use crate::image::{ClusterImage, Topic, is_to_begin_anew};
 use crate::partition::{Partition, ReplicaAssignment};
 use crate::placement::Placement;
 
 /// Maximum concurrent reassignments for draining brokers, lost replicas and balancing. More start
 /// as these finish, based on which brokers are up then.
 pub const MOVES_UNDER_WAY: usize = 256;
-
-/// A reassignment that is needed.
-pub(super) struct Due {
-    pub(super) planned: PlannedMove,
-    topic_id: TopicId,
-    brokers: Vec<BrokerId>,
-}
 
 /// Gives ids to new replicas.
 pub(super) struct NewIds(ReplicaId);
@@ -178,21 +171,17 @@ impl ControllerMachine {
         Ok(self.begin(&events, planned, false))
     }
 
-    pub(super) fn continue_moves(
-        &self,
-        avoid: &BTreeSet<BrokerId>,
-        dead: &BTreeSet<BrokerId>,
-    ) -> Decision<Response> {
-        let view = self.view();
+    pub(super) fn continue_moves(&self, absence: &Absence, disks: &Disks) -> Decision<Response> {
+        let (view, avoid) = (self.view(), &absence.down);
         let draining = view.draining();
-        let room = MOVES_UNDER_WAY.saturating_sub(view.reassigned().len());
+        let room = MOVES_UNDER_WAY.saturating_sub(view.moves_in_progress(avoid));
         let mut ids = NewIds::of(view);
         let mut events = Vec::new();
         let mut planned = Vec::new();
         for (topic, index, partition) in view.reassigned() {
             let is_hopeless = |new: &ReplicaAssignment| avoid.contains(&new.broker);
             if partition.leads_to(&draining).any(is_hopeless)
-                || partition.leads_elsewhere(dead)
+                || partition.leads_to(&absence.dead).next().is_some()
                 || is_to_begin_anew(topic, partition)
             {
                 let (event, undone) = cancellation(topic, index, partition);
@@ -200,12 +189,10 @@ impl ControllerMachine {
                 planned.push(undone);
             }
         }
-        let mut placement = Placement::new(view, avoid);
-        placement.exclude(dead);
-        for due in self.due_moves(placement, &draining, room) {
+        for due in view.due_moves(absence, disks, room) {
             let index = due.planned.partition;
             if let Some(partition) = view.partition(due.topic_id, index) {
-                let target = ids.target(partition, &due.brokers, None);
+                let target = ids.target(partition, &due.planned.to, None);
                 start(&mut events, due.topic_id, index, partition, target);
                 planned.push(due.planned);
             }
@@ -246,50 +233,6 @@ impl ControllerMachine {
             planned.push(plan(topic, index, partition, &brokers));
             start(events, topic.id, index, partition, target);
         }
-    }
-
-    /// The changes that the `draining` brokers and lost replicas call for, at most so many.
-    pub(super) fn due_moves(
-        &self,
-        mut placement: Placement,
-        draining: &BTreeSet<BrokerId>,
-        most: usize,
-    ) -> Vec<Due> {
-        let view = self.view();
-        placement.exclude(draining);
-        let mut due = Vec::new();
-        for topic in view.topics() {
-            for (index, partition) in topic.numbered() {
-                if due.len() >= most {
-                    return due;
-                }
-                if partition.is_changing() {
-                    continue;
-                }
-                let mut brokers = relocate(&mut placement, partition, draining);
-                // A coordinator gets fewer replicas only in a cluster that has fewer brokers. One
-                // that is dead still counts, so its place is waited for.
-                let is_on =
-                    |it: &Arc<Broker>| brokers.contains(&it.id) || draining.contains(&it.id);
-                if topic.is_internal()
-                    && brokers.iter().any(|id| !draining.contains(id))
-                    && staying(view).all(is_on)
-                {
-                    brokers.retain(|id| !draining.contains(id));
-                }
-                // Without a majority, only an unclean recovery can change the replicas.
-                let lost = partition.lost.len();
-                let is_repairable = lost > 0 && lost * 2 < partition.replicas.len();
-                if brokers != brokers_of(&partition.replicas) || is_repairable {
-                    due.push(Due {
-                        planned: plan(topic, index, partition, &brokers),
-                        topic_id: topic.id,
-                        brokers,
-                    });
-                }
-            }
-        }
-        due
     }
 
     /// Starts or cancels reassignments, except in a dry run.
@@ -337,7 +280,9 @@ fn check_move(
         let count = u32::try_from(brokers.len()).unwrap_or(u32::MAX);
         return check_min_insync_replicas(&topic.config, count);
     }
-    if usize::try_from(topic.replication_factor).is_ok_and(|factor| factor != brokers.len()) {
+    // A change of the topic's number that was cancelled halfway leaves partitions with another.
+    let keeps_number = brokers.len() == partition.replicas.len() && partition.recovery.is_none();
+    if !keeps_number && brokers.len() != topic.replication_factor as usize {
         return Err(invalid(
             wanted,
             format!(
@@ -435,24 +380,6 @@ fn resize(placement: &mut Placement, mut brokers: Vec<BrokerId>, wanted: usize) 
         match placement.shrink(&brokers) {
             Some(broker) => brokers.retain(|other| *other != broker),
             None => break,
-        }
-    }
-    brokers
-}
-
-/// The brokers of a partition that leaves the `draining` ones, as far as there are others.
-fn relocate(
-    placement: &mut Placement,
-    partition: &Partition,
-    draining: &BTreeSet<BrokerId>,
-) -> Vec<BrokerId> {
-    let mut brokers = brokers_of(&partition.replicas);
-    for rank in 0..brokers.len() {
-        if !draining.contains(&brokers[rank]) {
-            continue;
-        }
-        if let Some(broker) = placement.extend(&brokers) {
-            brokers[rank] = broker;
         }
     }
     brokers

@@ -5,15 +5,18 @@ use std::time::Duration;
 use clap::Args;
 use highwater_client::{Admin, Reassignment};
 use highwater_terminal::{Progress, counted};
+use tokio::time::Instant;
 
 use super::moves::{Planned, note_rack_risks, planned_table, summary};
 use crate::confirm::Consent;
-use crate::context::CommandContext;
+use crate::context::{CommandContext, tell};
 use crate::explain::explain;
 use crate::failure::Failure;
 
 /// The polling interval while waiting for the broker's removal.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// The time without a move after which the wait is explained.
+const STANDSTILL: Duration = Duration::from_secs(10);
 
 /// Options of `highwater cluster decommission`.
 #[derive(Debug, Args)]
@@ -70,7 +73,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 
 /// Waits until the broker is removed.
 async fn wait(admin: &Admin, what: &str, broker: u32) -> Result<(), Failure> {
-    let progress = Progress::open_ended();
+    let (progress, mut still_since) = (Progress::open_ended(), Some(Instant::now()));
     loop {
         let topology = admin.topology(&[]).await;
         let topology = topology.map_err(|error| explain(what, &error))?;
@@ -82,6 +85,18 @@ async fn wait(admin: &Admin, what: &str, broker: u32) -> Result<(), Failure> {
         let moves = admin.reassignments(None).await;
         let mut moves = moves.map_err(|error| explain(what, &error))?;
         moves.retain(|moving| moving.removing.contains(&broker));
+        if !moves.is_empty() {
+            still_since = Some(Instant::now());
+        } else if still_since
+            .take_if(|at| at.elapsed() >= STANDSTILL)
+            .is_some()
+        {
+            tell(&format!(
+                "waiting: nothing moves off broker {broker}. A replica needs a leader, and another \
+                 broker that is up and has room; the removal needs all voters of the controller. \
+                 See: highwater cluster health\n"
+            ));
+        }
         progress.draw(summary(&moves));
         tokio::time::sleep(LOOK_INTERVAL).await;
     }

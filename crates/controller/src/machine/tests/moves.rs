@@ -1,6 +1,7 @@
 //! How replicas and brokers come and go.
 
 mod cancelling;
+mod leaving;
 mod losing;
 mod resizing;
 

@@ -1,0 +1,270 @@
+//! Where the replicas of draining and dead brokers go, and that moves which wait hold up no others.
+
+use std::time::Duration;
+
+use super::*;
+use crate::balance::{Balancer, Cause};
+
+const MANY: u32 = 300;
+
+fn absent(down: &[u32], dead: &[u32]) -> Absence {
+    let set = |ids: &[u32]| BTreeSet::from_iter(ids.iter().copied().map(BrokerId));
+    Absence {
+        down: &set(down) | &set(dead),
+        dead: set(dead),
+    }
+}
+
+fn placed(name: &str, id: u128, lists: &[&[u32]]) -> Command {
+    let list = |ids: &&[u32]| Vec::from_iter(ids.iter().copied().map(BrokerId));
+    Command::CreateTopic(CreateTopic {
+        partitions: u32::try_from(lists.len()).ok(),
+        replication_factor: u32::try_from(lists[0].len()).ok(),
+        assignments: lists.iter().map(list).collect(),
+        ..new_topic(name, id)
+    })
+}
+
+/// A broker for each letter, which names its rack, and a topic `a` on these brokers.
+fn with_racks(letters: &str, lists: &[&[u32]]) -> Controller {
+    let limits = Limits {
+        max_partitions_per_topic: MANY,
+        max_partitions: 2 * MANY as usize,
+        ..LIMITS
+    };
+    let mut controller = Controller {
+        machine: ControllerMachine::new(&[], limits).unwrap(),
+        ..Controller::empty()
+    };
+    controller.done(found());
+    for (id, letter) in (1..).zip(letters.chars()) {
+        controller.done(Command::RegisterBroker(Registration {
+            rack: Some(letter.to_string()),
+            ..broker(id)
+        }));
+    }
+    controller.done(placed("a", 1, lists));
+    controller
+}
+
+impl Controller {
+    /// Disks with so much space for logs and a limit of 80 %. Each replica has 100 bytes.
+    fn disks(&self, spaces: &[u64]) -> Disks {
+        let mut disks = Disks::default();
+        for (id, space) in (1..).map(BrokerId).zip(spaces) {
+            let all = self.image().topics().flat_map(|topic| &topic.partitions);
+            let here = all.filter(|it| it.replicas.iter().any(|at| at.broker == id));
+            let logs = Vec::from_iter(here.map(|it| (it.group, 100)));
+            disks.add(id, space - 100 * logs.len() as u64, logs, 80);
+        }
+        disks
+    }
+
+    /// The moves that begin or are undone.
+    fn go_on(&mut self, absence: &Absence, spaces: &[u64]) -> Vec<PlannedMove> {
+        let (absence, disks) = (absence.clone(), Box::new(self.disks(spaces)));
+        let decision = self.handle(Command::ContinueMovesWithin { absence, disks });
+        self.commit_all();
+        let (Decision::Propose { response, .. } | Decision::Answer { response, .. }) =
+            decision.unwrap();
+        match response {
+            Response::Moves(planned) => planned,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Gives a broker an empty disk.
+    fn wipe(&mut self, id: u32) {
+        self.done(Command::AllowReplacement {
+            broker: BrokerId(id),
+            avoid: [BrokerId(id)].into(),
+            validate_only: false,
+        });
+        self.done(Command::RegisterBroker(Registration {
+            incarnation_id: Uuid::from_u128(77),
+            ..broker(id)
+        }));
+    }
+
+    /// The leader of the first partition reports that its move is undone.
+    fn undo(&mut self) {
+        let report = self.report(0, &self.partition(0).replicas);
+        self.done(Command::ReportMembers(report));
+    }
+}
+
+fn taken_by(moves: &[PlannedMove], id: u32) -> usize {
+    let takes = |it: &&PlannedMove| it.to.contains(&BrokerId(id));
+    moves.iter().filter(takes).count()
+}
+
+#[test]
+fn a_drain_takes_a_disk_beyond_its_limit_only_for_a_rack_and_fills_none() {
+    for (racks, spaces, on_fourth) in [
+        ("abcde", [2_000, 2_000, 2_000, 500, 2_000], 4),
+        ("abcde", [2_000, 2_000, 2_000, 0, 2_000], 0),
+        ("abcab", [2_000, 2_000, 2_000, 1_000, 2_000], 9),
+    ] {
+        let mut controller = with_racks(racks, &[&[1, 2, 3][..]; 12]);
+        let disks = controller.disks(&spaces);
+        let foreseen =
+            (controller.image()).plan_decommission(BrokerId(1), &absent(&[], &[]), &disks);
+        controller.done(decommission(1));
+        let moves = controller.go_on(&absent(&[], &[]), &spaces);
+        assert_eq!(
+            (moves.len(), taken_by(&moves, 4)),
+            (12, on_fourth),
+            "{racks}"
+        );
+        assert_eq!(foreseen.unwrap(), moves);
+    }
+}
+
+#[test]
+fn a_drain_without_room_is_refused_or_waits_for_room() {
+    let (mut controller, all_up) = (with_racks("abcd", &[&[1, 2, 3][..]; 6]), absent(&[], &[]));
+    let mut spaces = [1_000, 1_000, 1_000, 500];
+    let disks = controller.disks(&spaces);
+    let refused = (controller.image()).plan_decommission(BrokerId(1), &all_up, &disks);
+    let refused = refused.unwrap_err().to_string();
+    assert!(
+        refused.contains("room for partition 4 of topic `a`"),
+        "{refused}"
+    );
+
+    controller.done(decommission(1));
+    assert_eq!(controller.go_on(&all_up, &spaces).len(), 4);
+    assert_eq!(
+        controller.go_on(&all_up, &spaces),
+        [],
+        "moves under way count"
+    );
+    spaces[3] = 1_000;
+    assert_eq!(controller.go_on(&all_up, &spaces).len(), 2);
+}
+
+#[test]
+fn a_broker_that_a_drain_needs_is_neither_dead_nor_decommissioned() {
+    let mut controller = with_racks("abcd", &[&[1, 2, 3]]);
+    let (absence, disks) = (absent(&[], &[4]), Disks::default());
+    let refused = (controller.image()).plan_decommission(BrokerId(3), &absence, &disks);
+    assert!(matches!(refused, Err(Error::CannotDrain { .. })));
+    controller.done(decommission(3));
+    let refused = controller.refusal_of(decommission(4));
+    assert!(matches!(refused, Error::CannotDrain { .. }));
+}
+
+#[test]
+fn a_drain_does_not_commit_itself_to_a_broker_that_is_down() {
+    let mut controller = with_racks("abcd", &[&[1, 2, 3]]);
+    controller.done(decommission(3));
+    assert_eq!(controller.go_on(&absent(&[4], &[]), &[]), []);
+    controller.done(Command::RegisterBroker(broker(5)));
+    assert_eq!(taken_by(&controller.go_on(&absent(&[4], &[]), &[]), 5), 1);
+}
+
+#[test]
+fn partitions_without_a_leader_hold_up_no_drain() {
+    let mut controller = with_racks("abcd", &[&[1][..]; MANY as usize]);
+    controller.done(placed("b", 2, &[&[1, 2, 3]]));
+    controller.done(decommission(1));
+    let moves = controller.go_on(&absent(&[1], &[]), &[]);
+    assert_eq!(Vec::from_iter(moves.iter().map(|it| &it.topic)), ["b"]);
+}
+
+#[test]
+fn moves_that_wait_for_a_broker_hold_up_no_replacement() {
+    let mut controller = with_racks("abcd", &[&[1][..]; MANY as usize]);
+    controller.done(placed("b", 2, &[&[1, 2, 3]]));
+    for partition in 0..MANY {
+        controller.done(move_to("a", partition, &[2]));
+    }
+    let (image, absence) = (controller.image(), absent(&[], &[1]));
+    assert!(Balancer::default().is_due(image, &absence, Duration::ZERO, Duration::ZERO));
+    let plan = image.plan_balance(&absence, &Disks::default());
+    assert_eq!((plan.moves.len(), plan.begin(image).1), (1, 0));
+}
+
+#[test]
+fn rebuilds_that_wait_for_their_broker_are_limited() {
+    let mut controller = with_racks("abc", &[&[1, 2, 3][..]; MANY as usize]);
+    controller.wipe(3);
+    let begun = [(); 2].map(|()| controller.go_on(&absent(&[3], &[]), &[]).len());
+    assert_eq!(begun, [MOVES_UNDER_WAY, 0]);
+}
+
+#[test]
+fn a_damaged_replica_is_replaced_if_its_broker_dies_during_the_rebuild() {
+    let (mut controller, absence) = (with_racks("abcd", &[&[1, 2, 3]]), absent(&[], &[3]));
+    controller.done(replacement(controller.partition(0).replicas[2].id));
+    assert!(Balancer::must_undo(controller.image(), &absence));
+    controller.go_on(&absence, &[]);
+    controller.undo();
+    let plan = controller.image().plan_balance(&absence, &Disks::default());
+    assert_eq!(plan.moves[0].brokers, [1, 2, 4].map(BrokerId));
+}
+
+#[test]
+fn a_lost_replica_is_rebuilt_elsewhere_while_its_broker_is_dead() {
+    for (racks, elsewhere) in [("abcd", 1), ("abc", 0)] {
+        let (mut controller, absence) = (with_racks(racks, &[&[1, 2, 3]]), absent(&[], &[3]));
+        controller.wipe(3);
+        controller.done(continue_moves());
+        controller.go_on(&absence, &[]);
+        controller.undo();
+        let moves = controller.go_on(&absence, &[]);
+        assert_eq!((moves.len(), taken_by(&moves, 4)), (elsewhere, elsewhere));
+        assert_eq!(controller.go_on(&absence, &[]), []);
+        let when_back = controller.go_on(&absent(&[], &[]), &[]);
+        assert_eq!(taken_by(&when_back, 3), 1 - elsewhere);
+    }
+}
+
+#[test]
+fn a_partition_with_another_number_of_replicas_than_its_topic_is_looked_after() {
+    let mut controller = with_racks("abcde", &[&[1, 2, 3], &[1, 2, 3]]);
+    controller.done(factor("a", 4));
+    controller.done(cancel(Some("a"), Some(0)));
+    end_all(&mut controller);
+    controller.commit_all();
+    assert_eq!([0, 1].map(|it| controller.brokers(it).len()), [3, 4]);
+    let plan = (controller.image()).plan_balance(&absent(&[], &[3]), &Disks::default());
+    assert_eq!((plan.cause, plan.moves.len()), (Some(Cause::DeadBroker), 2));
+    let (command, _) = plan.begin(controller.image());
+    controller.done(command);
+}
+
+#[test]
+fn replicas_that_a_dead_broker_was_to_add_are_added_elsewhere() {
+    let mut controller = with_racks("abcde", &[&[1], &[2]]);
+    controller.done(factor("a", 3));
+    let on_both = |id| [0, 1].map(|it| controller.target(it).iter().any(|at| at.broker.0 == id));
+    let dead = (3..=5).find(|id| on_both(*id) == [true, false]);
+    let absence = absent(&[], &[dead.unwrap()]);
+    controller.go_on(&absence, &[]);
+    end_all(&mut controller);
+    controller.commit_all();
+    assert_eq!([0, 1].map(|it| controller.brokers(it).len()), [1, 3]);
+    let plan = controller.image().plan_balance(&absence, &Disks::default());
+    assert_eq!(plan.cause, Some(Cause::MissingReplicas));
+    let (command, _) = plan.begin(controller.image());
+    controller.done(command);
+    assert_eq!(controller.target(0).len(), 3);
+}
+
+#[test]
+fn a_replica_that_is_on_its_way_out_makes_no_room_yet() {
+    let mut controller = with_racks("ab", &[&[1][..]; 4]);
+    controller.done(placed("b", 2, &[&[2], &[2]]));
+    for partition in 0..4 {
+        controller.done(move_to("a", partition, &[2]));
+    }
+    let planned = |controller: &Controller| {
+        let disks = controller.disks(&[400, 2_000]);
+        (controller.image().plan_balance(&absent(&[], &[]), &disks)).moves
+    };
+    assert_eq!(planned(&controller), []);
+    end_all(&mut controller);
+    controller.commit_all();
+    assert_eq!(planned(&controller).len(), 2);
+}
