@@ -203,6 +203,20 @@ fn a_standby_gets_later_topics_and_changed_configs() {
 }
 
 #[test]
+fn a_finish_counts_a_partition_that_the_copy_never_saw() {
+    let (source, target) = (DevBroker::ephemeral(), DevBroker::ephemeral());
+    run(&source, "topic create orders -p 1");
+    produce(&source, "", 0..5);
+    documents(import(&source, &target, "orders --finish"));
+    run(&source, "topic add-partitions orders -p 3");
+    produce(&source, "-p 2", 0..4);
+    let again = import(&source, &target, "orders --finish");
+    assert_fails(again, 1, "the source has 4 offsets more");
+    documents(import(&source, &target, "orders --finish --resume"));
+    assert_same(&source, &target, 9);
+}
+
+#[test]
 fn a_standby_writes_its_lag_to_a_file() {
     let (source, target) = (DevBroker::ephemeral(), DevBroker::ephemeral());
     run(&source, "topic create orders");

@@ -26,6 +26,8 @@ pub enum ErrorKind {
     UnknownProducer,
     /// The cluster does not accept a topic config.
     InvalidConfig,
+    /// A batch exceeds the topic's `max.message.bytes`.
+    TooLarge,
     /// The group has members, so its offsets cannot be set from outside.
     GroupActive,
     /// The copy was [finished](crate::Finish), so the target has its own producers.

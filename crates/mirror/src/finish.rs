@@ -101,7 +101,43 @@ impl<'a> Finish<'a> {
             let measure = async || self.measure(copied, index, at).await;
             self.retry.run(measure).await
         };
-        try_join_all(partitions.map(end)).await
+        let mut endings = try_join_all(partitions.clone().map(end)).await?;
+        let others = async || self.never_copied(copied, partitions.end).await;
+        endings.extend(self.retry.run(others).await?);
+        Ok(endings)
+    }
+
+    /// The source and its topic, if it was given and still has the one that was copied.
+    async fn original(&self, copied: &Copied<'_>) -> Result<Option<(&dyn Cluster, Topic)>> {
+        let Some(source) = self.source else {
+            return Ok(None);
+        };
+        let topic = source.topic(copied.name).await?;
+        let topic = topic.filter(|topic| topic.id == copied.source_topic);
+        Ok(topic.map(|topic| (source, topic)))
+    }
+
+    /// The source's partitions from `first` on that have records. The copy never saw them.
+    async fn never_copied(&self, copied: &Copied<'_>, first: u32) -> Result<Vec<Ending>> {
+        let mut endings = Vec::new();
+        let Some((source, topic)) = self.original(copied).await? else {
+            return Ok(endings);
+        };
+        for index in first..topic.partitions {
+            let rest = source.rest(&topic.partition(index), 0).await?;
+            if !rest.is_empty() {
+                endings.push(Ending {
+                    topic: copied.name.to_owned(),
+                    partition: index,
+                    source_offset: rest.start,
+                    target_offset: 0,
+                    last_timestamp_ms: None,
+                    missing: Some(rest.end - rest.start),
+                    was_finished: copied.was_finished,
+                });
+            }
+        }
+        Ok(endings)
     }
 
     async fn find<'b>(&self, name: &'b str) -> Result<Copied<'b>> {
@@ -213,10 +249,7 @@ impl<'a> Finish<'a> {
         };
         let last = last.filter(|last| last.base_offset.0 < at.target);
         let mut missing = None;
-        if let Some(source) = self.source
-            && let Some(topic) = source.topic(copied.name).await?
-            && topic.id == copied.source_topic
-        {
+        if let Some((source, topic)) = self.original(copied).await? {
             let rest = source.rest(&topic.partition(index), at.source).await?;
             missing = Some(rest.end - rest.start);
         }

@@ -12,7 +12,7 @@ use highwater_proto::TopicPartition;
 use crate::context::Context;
 use crate::offset_map::Anchor;
 use crate::partition::PartitionCopy;
-use crate::{Commit, Commits, ErrorKind, Groups, Result};
+use crate::{Commit, Commits, Error, ErrorKind, Groups, Partition, Result};
 
 /// When following, a group that fails for this long is left to the next round, so that it does not
 /// hold up the others.
@@ -34,6 +34,25 @@ struct Group {
     copied: BTreeMap<TopicPartition, u64>,
     /// What was last reported about the group, so that it is not repeated in each round.
     reported: Option<String>,
+}
+
+/// The source topics that a round has looked at, and whether each is still the one that is copied.
+/// Commits name a topic without its id, so they may belong to its successor.
+#[derive(Default)]
+struct Identities(RefCell<BTreeMap<Arc<str>, bool>>);
+
+impl Identities {
+    async fn is_same(&self, context: &Context<'_>, source: &Partition) -> Result<bool> {
+        let name = &source.topic;
+        if let Some(is_same) = self.0.borrow().get(name) {
+            return Ok(*is_same);
+        }
+        // A broker that has just started may not know it yet.
+        let unknown = || Error::transient(format!("the source has no topic \"{name}\""));
+        let is_same = context.source.topic(name).await?.ok_or_else(unknown)?.id == source.topic_id;
+        self.0.borrow_mut().insert(Arc::clone(name), is_same);
+        Ok(is_same)
+    }
 }
 
 impl GroupCopies {
@@ -60,9 +79,10 @@ impl GroupCopies {
             Err(error) => return context.fail("the consumer groups".into(), error),
         };
         self.groups.borrow_mut().retain(|id, _| ids.contains(id));
+        let identities = Identities::default();
         let syncs = ids.into_iter().map(async |id| {
             let mut group = self.groups.borrow().get(&id).cloned().unwrap_or_default();
-            let sync = async || group.sync(&id, context, partitions).await;
+            let sync = async || group.sync(&id, context, partitions, &identities).await;
             let outcome = match context.options.follow {
                 false => context.retry.run(sync).await,
                 true => match context.retry.run_within(Some(ROUND_TIMEOUT), sync).await {
@@ -84,6 +104,7 @@ impl Group {
         id: &str,
         context: &Context<'_>,
         partitions: &Partitions<'_>,
+        identities: &Identities,
     ) -> Result<Option<&'static str>> {
         let mut originals = context.source.commits(id).await?;
         originals.retain(|name, _| partitions.contains_key(name));
@@ -107,6 +128,9 @@ impl Group {
                 continue;
             }
             if current != Some(&wanted) {
+                if !identities.is_same(context, &partition.source).await? {
+                    continue;
+                }
                 changes.insert(partition.target.name(), wanted);
             }
             copied.insert(name, offset);

@@ -229,6 +229,7 @@ impl From<highwater_client::Error> for Error {
             Reason::OffsetOutOfRange => ErrorKind::OffsetOutOfRange,
             Reason::UnknownProducerId => ErrorKind::UnknownProducer,
             Reason::InvalidConfig | Reason::Unsupported => ErrorKind::InvalidConfig,
+            Reason::MessageTooLarge => ErrorKind::TooLarge,
             Reason::NonEmptyGroup | Reason::UnknownMemberId => ErrorKind::GroupActive,
             Reason::TopicAlreadyExists
             | Reason::DuplicateResource

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use futures::future::LocalBoxFuture;
+use futures::lock::Mutex;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
 use tokio::time::sleep;
@@ -23,6 +24,9 @@ use crate::way_back::finished;
 use crate::{Cluster, Error, ErrorKind, Event, Options, Result, Topic, TopicStatus};
 
 const PARALLEL_LOOKS: usize = 16;
+
+/// The configs of a source topic as they were copied last. `None` if they are not followed.
+type KnownConfigs = Mutex<Option<BTreeMap<String, String>>>;
 
 /// One run of a copy between two clusters. It runs on the caller's task; only the encoding of
 /// records goes to other threads.
@@ -46,11 +50,14 @@ impl<'a> Mirror<'a> {
         options: Options,
         report: &'a dyn Fn(Event),
     ) -> Self {
+        let started_at = Instant::now();
         Self {
             context: Rc::new(Context {
                 source,
                 target,
                 keeps_offsets: options.keep_offsets.into(),
+                answered_at: started_at.into(),
+                returned_at: started_at.into(),
                 retry: Retry::new(&options, report),
                 options,
                 report,
@@ -60,7 +67,7 @@ impl<'a> Mirror<'a> {
             failed: RefCell::default(),
             has_finished: Cell::new(false),
             verdict: RefCell::default(),
-            started_at: Instant::now(),
+            started_at,
         }
     }
 
@@ -192,8 +199,17 @@ impl<'a> Mirror<'a> {
         loop {
             sleep(context.options.interval).await;
             // The copies of the other topics report a source that is away.
-            let mut names = context.source.topic_names().await.unwrap_or_default();
-            names.retain(|name| !known.contains(name) && is_wanted(name));
+            let all = BTreeSet::from_iter(context.source.topic_names().await.unwrap_or_default());
+            // A copy within one cluster, or in both directions, must not copy its own copies.
+            let is_copy = |name: &str| {
+                let original = name.strip_prefix(&context.options.prefix);
+                original.filter(|it| *it != name).is_some_and(|original| {
+                    known.contains(original) || all.contains(&topic::checkpoint_topic(name))
+                })
+            };
+            let is_new =
+                |name: &&String| !known.contains(*name) && is_wanted(name) && !is_copy(name);
+            let names = Vec::from_iter(all.iter().filter(is_new).cloned());
             if !names.is_empty() && self.confirm_source().await.is_ok() {
                 context.note(format!("new in the source: {}", names.join(", ")));
                 return names;
@@ -242,6 +258,7 @@ impl<'a> Mirror<'a> {
             // A user who may not read them can still continue a copy.
             configs = context.retry.run(look).await.ok();
         }
+        let configs = &KnownConfigs::new(configs);
         let mut copies = FuturesUnordered::new();
         let mut started = 0;
         loop {
@@ -250,7 +267,7 @@ impl<'a> Mirror<'a> {
                 let mut partitions = self.partitions.borrow_mut();
                 partitions.insert(copy.source.name(), Rc::clone(&copy));
                 copies.push(async move {
-                    match copy.run().await {
+                    match self.copy_partition(&copy, configs).await {
                         Err(error) if error.kind == ErrorKind::Finished => return Err(error),
                         Err(error) => context.fail(copy.source.to_string(), error),
                         Ok(()) => {}
@@ -264,8 +281,44 @@ impl<'a> Mirror<'a> {
                 () = self.wait_for_finish(&route), if context.options.follow => {
                     return Err(finished());
                 }
-                extended = self.wait_for_new_partitions(&route, &mut configs) => extended?,
+                extended = self.wait_for_new_partitions(&route, configs) => extended?,
             };
+        }
+    }
+
+    /// The limit for batches changes with the source's, whose records may come before that is seen.
+    async fn copy_partition(&self, copy: &PartitionCopy<'_>, configs: &KnownConfigs) -> Result<()> {
+        let update = async || {
+            self.copy_configs(&copy.source.topic, configs).await?;
+            copy.update_limit().await
+        };
+        loop {
+            match copy.run().await {
+                Err(error) if error.kind == ErrorKind::TooLarge => {
+                    if !self.context.retry.run(&update).await.unwrap_or(false) {
+                        return Err(error);
+                    }
+                }
+                ended => return ended,
+            }
+        }
+    }
+
+    /// Fails only if trying again can help.
+    async fn copy_configs(&self, topic: &str, configs: &KnownConfigs) -> Result<()> {
+        let mut configs = configs.lock().await;
+        let Some(known) = &mut *configs else {
+            return Ok(());
+        };
+        match topic::copy_changes(&self.context, topic, known).await {
+            Err(error) if error.kind != ErrorKind::Transient => {
+                self.context.note(format!(
+                    "topic \"{topic}\": changes of configs are not copied: {error}"
+                ));
+                *configs = None;
+                Ok(())
+            }
+            outcome => outcome,
         }
     }
 
@@ -287,7 +340,7 @@ impl<'a> Mirror<'a> {
     async fn wait_for_new_partitions(
         &self,
         route: &Route,
-        configs: &mut Option<BTreeMap<String, String>>,
+        configs: &KnownConfigs,
     ) -> Result<Route> {
         let context = &*self.context;
         if context.options.dry_run {
@@ -306,15 +359,8 @@ impl<'a> Mirror<'a> {
             if let Some(extended) = context.retry.run(&check).await? {
                 return Ok(extended);
             }
-            if let Some(known) = configs
-                && let Err(error) = topic::copy_changes(context, route, known).await
-                && error.kind != ErrorKind::Transient
-            {
-                let topic = &route.source.name;
-                context.note(format!(
-                    "topic \"{topic}\": changes of configs are not copied: {error}"
-                ));
-                *configs = None;
+            if let Err(error) = self.copy_configs(&route.source.name, configs).await {
+                tracing::debug!(%error, "changes of configs are left to the next round");
             }
         }
     }

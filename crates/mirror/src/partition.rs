@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::repack::{Batch, repack};
 use crate::retry::Backoff;
-use crate::topic::{Route, conflict, foreign_records};
+use crate::topic::{Route, batch_limit, conflict, foreign_records};
 use crate::way_back::Origin;
 use crate::{Bounds, Error, ErrorKind, Partition, Result};
 
@@ -32,7 +32,7 @@ pub(crate) struct PartitionCopy<'a> {
     /// False in a dry run that would have created these partitions in the target.
     has_target: bool,
     has_checkpoints: bool,
-    max_message_bytes: usize,
+    max_message_bytes: Cell<usize>,
     /// The last position that the target confirmed.
     position: RefCell<Option<Position>>,
     /// The source's last stable offset, as last seen.
@@ -51,6 +51,10 @@ struct Position {
     next_checkpoint_offset: u64,
     /// Whether a batch of an earlier attempt may still arrive at `next.target`.
     is_contested: bool,
+    /// When the last copy was compared with its original.
+    verified_at: Instant,
+    /// The leader epoch of the last batch that was fetched since.
+    source_epoch: Option<i32>,
     /// The first run decides this for all later ones.
     keeps_offsets: bool,
     /// Set on the way back.
@@ -84,7 +88,7 @@ impl<'a> PartitionCopy<'a> {
                 .map(|origins| origins.partition(index)),
             has_target: index < route.target.partitions,
             has_checkpoints: index < route.checkpoints.partitions,
-            max_message_bytes: route.max_message_bytes,
+            max_message_bytes: route.max_message_bytes.into(),
             position: RefCell::default(),
             source_end: Cell::default(),
             copied_records: Cell::default(),
@@ -137,6 +141,12 @@ impl<'a> PartitionCopy<'a> {
             && log.last().await?.0.is_some_and(|last| last.is_final))
     }
 
+    /// Reads the target's limit for batches again. Returns whether it has changed.
+    pub(crate) async fn update_limit(&self) -> Result<bool> {
+        let limit = batch_limit(self.context.target, &self.target.topic).await?;
+        Ok(self.max_message_bytes.replace(limit) != limit)
+    }
+
     /// Copies up to the source's current end or, when following, until an error.
     pub(crate) async fn run(&self) -> Result<()> {
         let Context { retry, options, .. } = &*self.context;
@@ -148,6 +158,12 @@ impl<'a> PartitionCopy<'a> {
                 self.source, source.stable_end
             ));
         }
+        // Only offsets that never held a record are trimmed: the target may have the last copies.
+        let is_blank = async || Ok(self.context.target.rest(&self.target, 0).await?.is_empty());
+        let trims = position.keeps_offsets
+            && position.next.target < source.start
+            && !options.dry_run
+            && retry.run(is_blank).await?;
         let mut idle = Backoff::default();
         let mut trim_at = Instant::now();
         while !options.dry_run
@@ -165,7 +181,7 @@ impl<'a> PartitionCopy<'a> {
                 None => self.copy_next(self.resume().await?.0).await,
             };
             position = retry.run(attempt).await?;
-            if position.keeps_offsets && before.target < source.start {
+            if trims && before.target < source.start {
                 self.trim_target(source.start.min(position.next.target))
                     .await;
             }
@@ -192,8 +208,8 @@ impl<'a> PartitionCopy<'a> {
 
     /// Copies what one fetch returns.
     async fn copy_next(&self, mut position: Position) -> Result<Position> {
-        let (asked_at, next, limit) = (Instant::now(), position.next, self.max_message_bytes);
-        let source = self.context.source;
+        let (asked_at, next) = (Instant::now(), position.next);
+        let (source, limit) = (self.context.source, self.max_message_bytes.get());
         let mut fetched = match source
             .fetch_some(&self.source, next.source, FETCH_BYTES)
             .await
@@ -206,6 +222,7 @@ impl<'a> PartitionCopy<'a> {
             fetched => fetched?,
         };
         self.source_end.set(fetched.stable_end);
+        self.check_source_is_same(&mut position, &fetched).await?;
         if let Some(origin) = &position.origin {
             fetched.batches.retain(|batch| !origin.has_copied(batch));
         }
@@ -320,10 +337,10 @@ impl<'a> PartitionCopy<'a> {
         match self.context.target.append(&self.target, bytes.into()).await {
             Ok(offset) if offset == first.target => Ok(()),
             Ok(_) => Err(foreign_records()),
-            Err(error) if error.kind == ErrorKind::Permanent => {
+            Err(error) if matches!(error.kind, ErrorKind::Permanent | ErrorKind::TooLarge) => {
                 let (first, last) = (first.source, batch.end.source - 1);
                 let problem = format!("the target refuses offsets {first} to {last}: {error}");
-                Err(Error::permanent(problem).remedy(
+                Err(Error::new(error.kind, problem).remedy(
                     "change the topic config, broker setting or right that refuses them in the \
                      target, then run the command again",
                 ))

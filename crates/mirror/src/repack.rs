@@ -3,6 +3,8 @@
 //! Stored batches can be tiny, have gaps, and belong to transactions. Their records are encoded
 //! again into batches that are as large as the target allows, and dense unless offsets are kept.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use highwater_proto::Offset;
 use highwater_proto::batch::{
@@ -78,9 +80,14 @@ pub(crate) fn repack(
 
 /// The record at `offset`, if the batch holds it.
 pub(crate) fn find_record(batch: Bytes, offset: u64) -> Result<Option<Record>> {
+    find_record_in(batch, offset..offset.saturating_add(1))
+}
+
+/// The first record of the batch that has one of these `offsets`.
+pub(crate) fn find_record_in(batch: Bytes, offsets: Range<u64>) -> Result<Option<Record>> {
     for record in Records::open(batch, MAX_DECOMPRESSED_BYTES)? {
         let record = record?;
-        if record.offset.0 == offset {
+        if offsets.contains(&record.offset.0) {
             return Ok(Some(record));
         }
     }

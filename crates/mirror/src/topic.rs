@@ -6,15 +6,16 @@ use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
 use crate::context::Context;
 use crate::way_back::{Origin, finished, unless_refused};
-use crate::{Cluster, Config, Error, ErrorKind, NewTopic, Result, Topic};
+use crate::{Cluster, Config, Error, ErrorKind, NewTopic, Partition, Result, Topic};
 
+const CLEANUP_POLICY: &str = "cleanup.policy";
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 const CREATE_TIME: &str = "CreateTime";
 
 /// Copied even where the source inherits them: other defaults would delete or refuse records.
 const ESSENTIAL_CONFIGS: &[&str] = &[
-    "cleanup.policy",
+    CLEANUP_POLICY,
     MAX_MESSAGE_BYTES,
     "retention.bytes",
     "retention.ms",
@@ -37,7 +38,7 @@ pub(crate) const OF_ANOTHER_TOPIC: &str = "the target is a copy of another topic
 
 const CHECKPOINT_PREFIX: &str = "_mirror.";
 const CHECKPOINT_CONFIGS: [(&str, &str); 5] = [
-    ("cleanup.policy", "delete"),
+    (CLEANUP_POLICY, "delete"),
     (MAX_MESSAGE_BYTES, "1048576"),
     ("retention.bytes", "-1"),
     ("retention.ms", "-1"),
@@ -95,16 +96,16 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
         copy.configs = target_configs(context, source, &copy).await?;
     }
     let target = ensure(cluster, &copy).await?;
-    let limit = match target.partitions {
-        0 => None,
-        _ => max_message_bytes(&cluster.configs(&copy.name).await?),
+    let max_message_bytes = match target.partitions {
+        0 => LARGEST_MESSAGE_BYTES,
+        _ => batch_limit(cluster, &copy.name).await?,
     };
     Ok(Route {
         source: source.clone(),
         target,
         checkpoints: ensure(cluster, &companion).await?,
         origins,
-        max_message_bytes: limit.unwrap_or(LARGEST_MESSAGE_BYTES),
+        max_message_bytes,
     })
 }
 
@@ -145,6 +146,13 @@ pub(crate) fn foreign_records() -> Error {
     Error::permanent("another producer has written to the target").remedy(
         "if clients have switched over to the target, end the copy: import --finish without \
          --from. Otherwise copy under another name with --prefix",
+    )
+}
+
+/// The error for a target partition in which another producer's transaction has yet to end.
+pub(crate) fn open_transaction(target: &Partition) -> Error {
+    Error::transient(format!("{target} has an open transaction in the target")).remedy(
+        "stop the target's producers, and run the command again when the transaction has timed out",
     )
 }
 
@@ -322,20 +330,19 @@ pub(crate) async fn note_differences(
 /// Copies the configs that have changed in the source since they were `known`.
 pub(crate) async fn copy_changes(
     context: &Context<'_>,
-    route: &Route,
+    topic: &str,
     known: &mut BTreeMap<String, String>,
 ) -> Result<()> {
-    let topic = &route.source.name;
+    let copy = format!("{}{topic}", context.options.prefix);
     let now = followed_configs(context, topic).await?;
     for name in ESSENTIAL_CONFIGS.iter().chain(OPTIONAL_CONFIGS) {
         let value = now.get(*name);
         if value == known.get(*name) {
             continue;
         }
-        let setting =
-            context
-                .target
-                .set_config(&route.target.name, name, value.map(String::as_str));
+        let setting = context
+            .target
+            .set_config(&copy, name, value.map(String::as_str));
         let shown = value.map_or("its default", String::as_str);
         context.note(match setting.await {
             Ok(()) => format!("topic \"{topic}\": {name} is {shown} in the copy too"),
@@ -349,8 +356,16 @@ pub(crate) async fn copy_changes(
     Ok(())
 }
 
-fn max_message_bytes(configs: &BTreeMap<String, Config>) -> Option<usize> {
-    configs.get(MAX_MESSAGE_BYTES)?.value.parse().ok()
+/// The largest batch that a topic takes.
+pub(crate) async fn batch_limit(cluster: &dyn Cluster, topic: &str) -> Result<usize> {
+    let config = cluster.configs(topic).await?.remove(MAX_MESSAGE_BYTES);
+    let limit = config.and_then(|config| config.value.parse().ok());
+    Ok(limit.unwrap_or(LARGEST_MESSAGE_BYTES))
+}
+
+pub(crate) async fn is_compacted(cluster: &dyn Cluster, topic: &str) -> Result<bool> {
+    let policy = cluster.configs(topic).await?.remove(CLEANUP_POLICY);
+    Ok(policy.is_some_and(|policy| policy.value.contains("compact")))
 }
 
 async fn accepts(cluster: &dyn Cluster, topic: &NewTopic, name: &str, value: &str) -> Result<bool> {

@@ -11,6 +11,7 @@ pub(super) fn check(code: ErrorCode, detail: Option<&str>) -> Result<()> {
         ErrorCode::OffsetOutOfRange => ErrorKind::OffsetOutOfRange,
         ErrorCode::UnknownProducerId => ErrorKind::UnknownProducer,
         ErrorCode::InvalidConfig | ErrorCode::PolicyViolation => ErrorKind::InvalidConfig,
+        ErrorCode::MessageTooLarge => ErrorKind::TooLarge,
         ErrorCode::UnknownMemberId
         | ErrorCode::IllegalGeneration
         | ErrorCode::RebalanceInProgress => ErrorKind::GroupActive,

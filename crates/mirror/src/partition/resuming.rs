@@ -1,17 +1,19 @@
 //! Finds where the copy of a partition stands, and checks that it can go on from there.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Instant;
 
+use bytes::Bytes;
 use highwater_proto::batch::BatchHeader;
 
 use super::{PartitionCopy, Position};
 use crate::checkpoint::Checkpoint;
 use crate::offset_map::Anchor;
-use crate::repack::find_record;
-use crate::topic::{OF_ANOTHER_TOPIC, foreign_records};
+use crate::repack::{find_record, find_record_in};
+use crate::topic::{OF_ANOTHER_TOPIC, foreign_records, is_compacted, open_transaction};
 use crate::way_back::{Origin, finished};
-use crate::{Bounds, Result};
+use crate::{Bounds, ErrorKind, Fetched, Result};
 
 impl PartitionCopy<'_> {
     /// Finds the position from what the target holds. Also returns the source's bounds.
@@ -23,7 +25,7 @@ impl PartitionCopy<'_> {
         let origins = self.origins.as_ref();
         let origin = Origin::find(&self.context, origins, &self.source, &self.target).await?;
         let (last, at) = (checkpoint.as_ref(), next_checkpoint_offset);
-        if let Some(opening) = self.opening(last, origin.as_ref(), target.end, at).await? {
+        if let Some(opening) = self.opening(last, origin.as_ref(), target, at).await? {
             if !self.context.options.dry_run {
                 self.log().append(&opening).await?;
             }
@@ -55,6 +57,8 @@ impl PartitionCopy<'_> {
                 target: target.end,
             },
             is_contested: checkpoint.is_some(),
+            verified_at: asked_at,
+            source_epoch: None,
             keeps_offsets,
             checkpoint: checkpoint.map(Rc::new),
             next_checkpoint_offset,
@@ -65,17 +69,22 @@ impl PartitionCopy<'_> {
     }
 
     /// The checkpoint at `offset` that begins the way back or resumes a finished copy, if this run
-    /// does either. The target ends at `end`.
+    /// does either.
     async fn opening(
         &self,
         last: Option<&Checkpoint>,
         origin: Option<&Origin>,
-        end: u64,
+        target: Bounds,
         offset: u64,
     ) -> Result<Option<Checkpoint>> {
+        let end = target.end;
         if let Some(origin) = origin
             && origin.is_after(last)?
         {
+            // Its marker would take an offset among the copies.
+            if target.stable_end < end {
+                return Err(open_transaction(&self.target));
+            }
             let opening = origin.opening(&self.context, [&self.source, &self.target], end, offset);
             return opening.await.map(Some);
         }
@@ -114,6 +123,32 @@ impl PartitionCopy<'_> {
         Ok((last, next_offset, target))
     }
 
+    /// Checks that what was `fetched` follows on the copies. With a new leader or after an outage,
+    /// the source may have lost records and given their offsets to others.
+    pub(super) async fn check_source_is_same(
+        &self,
+        position: &mut Position,
+        fetched: &Fetched,
+    ) -> Result<()> {
+        self.context.source_has_answered();
+        if fetched.next_offset <= position.next.source {
+            return Ok(());
+        }
+        let mut is_in_doubt = position.verified_at < self.context.returned_at.get();
+        for batch in &fetched.batches {
+            let epoch = BatchHeader::parse(batch)?.leader_epoch;
+            is_in_doubt |= position.source_epoch.replace(epoch) != Some(epoch);
+        }
+        if is_in_doubt && let Some(checkpoint) = &position.checkpoint {
+            let now = Instant::now();
+            // If the target has grown meanwhile, compaction may have taken that copy.
+            self.check_unchanged(position).await?;
+            self.verify(checkpoint, position.next.target).await?;
+            position.verified_at = now;
+        }
+        Ok(())
+    }
+
     /// Checks that the target's record before `end` is the one that `checkpoint` says, as far as
     /// both sides still hold it.
     pub(super) async fn verify(&self, checkpoint: &Checkpoint, end: u64) -> Result<()> {
@@ -127,22 +162,97 @@ impl PartitionCopy<'_> {
         if end == first {
             return Ok(());
         }
-        let copies = self.context.target.batch_at(&self.target, end - 1).await?;
-        let Some(copies) = copies else {
-            return Ok(());
+        let fetched = match self
+            .context
+            .target
+            .fetch_some(&self.target, end - 1, 1)
+            .await
+        {
+            Err(error) if error.kind == ErrorKind::OffsetOutOfRange => return Ok(()),
+            fetched => fetched?,
         };
-        let header = BatchHeader::parse(&copies)?;
-        if header.producer != Some(checkpoint.stamp(header.base_offset.0)) {
+        if fetched.stable_end < end {
+            return Err(open_transaction(&self.target));
+        }
+        let copies = fetched.batches.into_iter().next();
+        let is_own = match &copies {
+            Some(batch) => {
+                let header = BatchHeader::parse(batch)?;
+                header.producer == Some(checkpoint.stamp(header.base_offset.0))
+            }
+            // Readers get nothing for markers, aborted records and gaps alike.
+            None if is_compacted(self.context.target, &self.target.topic).await? => true,
+            None if checkpoint.keeps_offsets => {
+                let gap = self.gap_before(first, end).await?;
+                self.check_source_has_gap(gap..end).await?;
+                return Box::pin(self.verify(checkpoint, gap)).await;
+            }
+            None => false,
+        };
+        if !is_own {
             return Err(foreign_records());
         }
         let offset = checkpoint.map.to_source(end - 1);
-        if let Some(originals) = self.context.source.batch_at(&self.source, offset).await?
-            && let Some(original) = find_record(originals, offset)?
-            && let Some(copy) = find_record(copies, end - 1)?
-            && (original.key, original.value) != (copy.key, copy.value)
-        {
-            let problem = format!("the source's record at offset {offset} differs from its copy");
-            return Err(self.conflict(&problem));
+        let originals = self.context.source.batch_at(&self.source, offset).await?;
+        let find = |batch: Option<Bytes>, at| batch.map_or(Ok(None), |it| find_record(it, at));
+        let Some(original) = find(originals, offset)? else {
+            return Ok(());
+        };
+        let has_batch = copies.is_some();
+        match find(copies, end - 1)? {
+            Some(copy) if (&original.key, &original.value) == (&copy.key, &copy.value) => Ok(()),
+            // Compaction takes nothing but a tombstone from the end of a log.
+            None if original.value.is_none() => Ok(()),
+            None if !has_batch => Err(foreign_records()),
+            _ => {
+                let problem =
+                    format!("the source's record at offset {offset} differs from its copy");
+                Err(self.conflict(&problem))
+            }
+        }
+    }
+
+    /// The offset after the target's last record in `first..end`, whose last offset has none.
+    async fn gap_before(&self, first: u64, end: u64) -> Result<u64> {
+        let target = self.context.target;
+        let start = target.bounds(&self.target).await?.start;
+        let mut unknown = first.max(start).min(end - 1)..end - 1;
+        // Most gaps are short, so the search begins at the end.
+        let mut reach = 1_u64;
+        while !unknown.is_empty() {
+            let middle = unknown.start.midpoint(unknown.end);
+            let probe = middle.max(unknown.end.saturating_sub(reach));
+            reach = reach.saturating_mul(2);
+            match target.header_from(&self.target, probe).await? {
+                Some(header) if header.next_offset().0 < end => {
+                    unknown.start = header.next_offset().0;
+                }
+                _ => unknown.end = probe,
+            }
+        }
+        Ok(unknown.start)
+    }
+
+    /// Checks that the source has no record in a `gap` of a target that keeps offsets.
+    async fn check_source_has_gap(&self, gap: Range<u64>) -> Result<()> {
+        let source = self.context.source;
+        let bounds = source.bounds(&self.source).await?;
+        let mut offset = gap.start.max(bounds.start);
+        while offset < gap.end.min(bounds.stable_end) {
+            let fetched = match source.fetch_some(&self.source, offset, 1).await {
+                Err(error) if error.kind == ErrorKind::OffsetOutOfRange => break,
+                fetched => fetched?,
+            };
+            for batch in fetched.batches {
+                if let Some(record) = find_record_in(batch, gap.clone())? {
+                    return Err(self.conflict(&format!(
+                        "the source's record at offset {} differs from its copy, which is a gap \
+                         or an aborted transaction",
+                        record.offset
+                    )));
+                }
+            }
+            offset = fetched.next_offset.max(offset + 1);
         }
         Ok(())
     }

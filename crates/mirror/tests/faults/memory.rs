@@ -50,9 +50,14 @@ pub(crate) struct Log {
     pub(crate) id: TopicId,
     pub(crate) start: u64,
     pub(crate) end: u64,
+    /// Where an open transaction begins.
+    pub(crate) open_from: Option<u64>,
+    /// The leader epoch of the next batches.
+    pub(crate) epoch: i32,
+    pub(crate) configs: BTreeMap<String, String>,
     /// By last offset.
     pub(crate) batches: BTreeMap<u64, Bytes>,
-    /// The last batch of each producer: sequence, record count and base offset.
+    /// The last batch of each producer: sequence, offset count and base offset.
     pub(crate) producers: BTreeMap<ProducerId, (Sequence, u32, u64)>,
     delayed: Option<(Fate, Bytes)>,
 }
@@ -81,7 +86,11 @@ impl Log {
 
     fn append(&mut self, batch: &[u8]) -> Result<u64> {
         let header = BatchHeader::parse(batch).unwrap();
-        let (base, count) = (self.end, header.record_count);
+        let (base, count) = (self.end, header.offset_count);
+        let limit = self.configs.get("max.message.bytes");
+        if limit.is_some_and(|limit| batch.len() > limit.parse().unwrap()) {
+            return Err(Error::new(ErrorKind::TooLarge, "too large"));
+        }
         if let Some(stamp) = header.producer {
             let sequence = stamp.sequence;
             match self.producers.get(&stamp.id) {
@@ -96,7 +105,7 @@ impl Log {
             self.producers.insert(stamp.id, (sequence, count, base));
         }
         let mut batch = batch.to_vec();
-        set_position(&mut batch, Offset(base), 0).unwrap();
+        set_position(&mut batch, Offset(base), self.epoch).unwrap();
         self.end += u64::from(count);
         self.batches.insert(self.end - 1, batch.into());
         Ok(base)
@@ -156,17 +165,22 @@ impl Cluster for Memory {
         }))
     }
 
-    async fn configs(&self, _: &str) -> Result<BTreeMap<String, Config>> {
-        Ok(BTreeMap::new())
+    async fn configs(&self, topic: &str) -> Result<BTreeMap<String, Config>> {
+        let configs = self.log(topic).configs.clone().into_iter();
+        let is_override = true;
+        let configs = configs.map(|(name, value)| (name, Config { value, is_override }));
+        Ok(configs.collect())
     }
 
     async fn create_topic(&self, topic: &NewTopic) -> Result<()> {
-        self.log(&topic.name);
+        self.log(&topic.name).configs = topic.configs.clone();
         Ok(())
     }
 
-    async fn set_config(&self, _: &str, _: &str, _: Option<&str>) -> Result<()> {
-        unreachable!("no config changes")
+    async fn set_config(&self, topic: &str, name: &str, value: Option<&str>) -> Result<()> {
+        let value = value.unwrap().into();
+        self.log(topic).configs.insert(name.into(), value);
+        Ok(())
     }
 
     async fn add_partitions(&self, _: &str, _: u32) -> Result<()> {
@@ -178,7 +192,7 @@ impl Cluster for Memory {
         let log = self.log(&partition.topic);
         Ok(Bounds {
             start: log.start,
-            stable_end: log.end,
+            stable_end: log.open_from.unwrap_or(log.end),
             end: log.end,
         })
     }
@@ -190,11 +204,19 @@ impl Cluster for Memory {
             return Err(Error::new(ErrorKind::OffsetOutOfRange, "out of range"));
         }
         let most = self.batches_per_fetch.get().max(1);
-        let batches = log.batches.range(offset..).take(most);
+        let has_records = |batch: &Bytes| BatchHeader::parse(batch).unwrap().record_count > 0;
+        let stable_end = log.open_from.unwrap_or(log.end);
+        let batches = log.batches.range(offset..stable_end.max(offset)).take(most);
         Ok(Fetched {
-            next_offset: batches.clone().last().map_or(log.end, |(last, _)| last + 1),
-            batches: batches.map(|(_, batch)| batch.clone()).collect(),
-            stable_end: log.end,
+            next_offset: batches
+                .clone()
+                .last()
+                .map_or(stable_end.max(offset), |(last, _)| last + 1),
+            batches: batches
+                .map(|(_, batch)| batch.clone())
+                .filter(has_records)
+                .collect(),
+            stable_end,
         })
     }
 

@@ -9,7 +9,7 @@ use crate::{END, OFFSETS, Pair, TOPIC, commit, copy, options, partition};
 
 const COPIES: u64 = OFFSETS.len() as u64;
 
-fn quick() -> Options {
+pub(crate) fn quick() -> Options {
     Options {
         interval: Duration::from_millis(1),
         ..options()
@@ -22,7 +22,7 @@ async fn finish(source: Option<&Memory>, target: &Memory) -> Ending {
     finish.topic(TOPIC).await.unwrap().remove(0)
 }
 
-fn produce(cluster: &Memory, values: &[u64]) {
+pub(crate) fn produce(cluster: &Memory, values: &[u64]) {
     let mut log = cluster.log(TOPIC);
     for value in values {
         let end = log.end;
@@ -239,6 +239,23 @@ async fn the_direction_changes_again_and_again() {
         sides.reverse();
     }
     assert_eq!(pair.source.log(TOPIC).values()[18..], new);
+}
+
+#[tokio::test]
+async fn the_way_back_waits_for_a_transaction_that_the_failover_left_open() {
+    let Pair { source, target } = failed_over().await;
+    source.log(TOPIC).open_from = Some(END + 1);
+    let impatient = Options {
+        timeout: Some(Duration::ZERO),
+        ..options()
+    };
+    let said = copy(&target, &source, impatient).await;
+    assert!(said.contains("has an open transaction"), "{said}");
+    source.log(TOPIC).open_from = None;
+    source.log(TOPIC).end += 1;
+    assert!(!copy(&target, &source, options()).await.contains("error"));
+    let values = source.log(TOPIC).values();
+    assert_eq!(values[OFFSETS.len()..], [40, 41, 50, 51, 52]);
 }
 
 #[tokio::test]

@@ -270,14 +270,7 @@ impl CopyOptions {
         let mut interrupts = Interrupts::listen()?;
         let selection = self.selection();
         let is_selected = selection.matcher()?;
-        // A copy within one cluster must not copy its own copies.
-        let is_copy = |name: &str| {
-            self.prefix
-                .as_ref()
-                .is_some_and(|it| !it.is_empty() && name.starts_with(it))
-        };
-        let is_wanted =
-            |name: &str| !is_internal_topic(name) && !is_copy(name) && is_selected(name);
+        let is_wanted = |name: &str| !is_internal_topic(name) && is_selected(name);
         let records = match self.regex {
             true => mirror.run_matching(topics, &is_wanted),
             false => mirror.run(topics),

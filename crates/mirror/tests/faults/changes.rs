@@ -1,0 +1,196 @@
+//! Sources and targets that change under a copy.
+
+use std::cell::RefCell;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::future::{Either, select};
+use highwater_mirror::{Event, Mirror, Options};
+
+use crate::memory::Memory;
+use crate::way_back::{produce, quick};
+use crate::{END, OFFSETS, Pair, TOPIC, commit, copy, options};
+
+const LIMIT: &str = "max.message.bytes";
+
+fn configure(cluster: &Memory, name: &str, value: &str) {
+    let mut log = cluster.log(TOPIC);
+    log.configs.insert(name.into(), value.into());
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    while !condition() {
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Follows until the copy ends or the target has `count` records, with a `change` when it has
+/// caught up. Returns the errors.
+async fn follow(pair: &Pair, interval: Duration, count: usize, change: impl Fn()) -> String {
+    let errors = RefCell::new(String::new());
+    let report = |event| {
+        if let Event::Failed { error, .. } = event {
+            *errors.borrow_mut() += &error.message;
+        }
+    };
+    let following = Options {
+        follow: true,
+        interval,
+        ..options()
+    };
+    let mirror = Mirror::new(&pair.source, &pair.target, following, &report);
+    let changing = pin!(async {
+        until(|| mirror.status().iter().any(|it| it.lag == Some(0))).await;
+        change();
+        until(|| pair.target.log(TOPIC).values().len() >= count).await;
+    });
+    select(mirror.run(&[TOPIC.into()]), changing).await;
+    errors.take()
+}
+
+#[tokio::test]
+async fn kept_offsets_stay_when_retention_overtakes_the_copy() {
+    let keeping = Options {
+        keep_offsets: true,
+        ..options()
+    };
+    let pair = Pair::new();
+    assert_eq!(copy(&pair.source, &pair.target, keeping).await, "");
+    assert_eq!(pair.target.log(TOPIC).start, 3);
+    produce(&pair.source, &[40, 41]);
+    pair.source.log(TOPIC).start = END + 1;
+    assert!(pair.run().await.contains("the source deleted offsets"));
+    assert_eq!(pair.target.log(TOPIC).start, 3);
+    let values = pair.target.log(TOPIC).values();
+    assert_eq!(values, [&OFFSETS[..], &[41]].concat());
+}
+
+#[tokio::test]
+async fn the_offsets_of_a_transaction_in_the_target_are_not_taken_for_copies() {
+    for policy in ["delete", "compact"] {
+        let pair = Pair::copied().await;
+        configure(&pair.target, "cleanup.policy", policy);
+        pair.source.log(TOPIC).put(END - 1, 40);
+        pair.target.log(TOPIC).end += 1;
+        let said = pair.run().await;
+        assert!(said.contains("another producer"), "{policy}: {said}");
+    }
+}
+
+#[tokio::test]
+async fn a_gap_at_the_end_of_kept_offsets_hides_no_difference() {
+    async fn said_after(change: impl Fn(&Memory, &Memory)) -> String {
+        let keeping = Options {
+            keep_offsets: true,
+            ..options()
+        };
+        let pair = Pair::new();
+        pair.source.log(TOPIC).end = END + 100;
+        assert_eq!(copy(&pair.source, &pair.target, keeping).await, "");
+        change(&pair.source, &pair.target);
+        pair.run().await
+    }
+    assert_eq!(said_after(|from, _| produce(from, &[40])).await, "");
+    let aborted = said_after(|from, to| {
+        produce(from, &[40]);
+        from.log(TOPIC).end += 1;
+        to.log(TOPIC).end += 2;
+    });
+    assert!(aborted.await.contains("offset 131 differs"));
+    let restored = said_after(|from, _| {
+        from.log(TOPIC).put(29, 0);
+        from.log(TOPIC).end = END + 100;
+    });
+    assert!(restored.await.contains("offset 29 differs"));
+}
+
+#[tokio::test]
+async fn a_target_whose_last_offsets_were_compacted_away_is_continued() {
+    let pair = Pair::new();
+    configure(&pair.source, "cleanup.policy", "compact");
+    let keeping = Options {
+        keep_offsets: true,
+        ..options()
+    };
+    assert_eq!(copy(&pair.source, &pair.target, keeping).await, "");
+    pair.target.log(TOPIC).batches.remove(&(END - 1)).unwrap();
+    produce(&pair.source, &[40]);
+    assert_eq!(pair.run().await, "");
+    assert_eq!(pair.target.log(TOPIC).values().last(), Some(&40));
+}
+
+#[tokio::test]
+async fn a_follower_notices_that_the_source_has_reused_offsets() {
+    // With the short interval, each pause between two fetches counts as an outage.
+    for (interval, epoch) in [(Duration::from_secs(60), 1), (Duration::from_nanos(1), 0)] {
+        let pair = Pair::new();
+        let errors = follow(&pair, interval, OFFSETS.len() + 1, || {
+            pair.source.log(TOPIC).epoch = epoch;
+            pair.source.log(TOPIC).end = 29;
+            produce(&pair.source, &[40, 41, 42]);
+        })
+        .await;
+        assert!(errors.contains("differs from its copy"), "{errors}");
+        assert_eq!(pair.target.log(TOPIC).values(), OFFSETS);
+    }
+}
+
+#[tokio::test]
+async fn a_follower_goes_on_when_the_limit_for_batches_changes() {
+    // The mirror's batches are larger than the source's, and one record is too large for 70 bytes.
+    for (before, after) in [("1000", "80"), ("70", "1000")] {
+        let pair = Pair::default();
+        configure(&pair.source, LIMIT, before);
+        pair.source.batches_per_fetch.set(3);
+        let errors = follow(&pair, Duration::from_secs(60), 3, || {
+            configure(&pair.source, LIMIT, after);
+            if after == "80" {
+                configure(&pair.target, LIMIT, after);
+            }
+            produce(&pair.source, &[40, 41, 42]);
+        })
+        .await;
+        assert_eq!(errors, "");
+        assert_eq!(pair.target.log(TOPIC).values(), [40, 41, 42]);
+    }
+}
+
+#[tokio::test]
+async fn a_record_above_a_limit_that_stays_is_reported() {
+    let pair = Pair::new();
+    configure(&pair.source, LIMIT, "70");
+    let said = pair.run().await;
+    assert!(said.contains("the target refuses offsets 5 to 5"), "{said}");
+}
+
+#[tokio::test]
+async fn commits_in_a_topics_successor_are_not_copied() {
+    let pair = Pair::new();
+    follow(&pair, Duration::from_secs(60), usize::MAX, || {
+        pair.source.logs.borrow_mut().remove(TOPIC);
+        produce(&pair.source, &[40; 10]);
+        commit(&pair.source, "new", 9);
+    })
+    .await;
+    assert!(!pair.target.groups.borrow().contains_key("new"));
+}
+
+#[tokio::test]
+async fn a_later_topic_that_begins_with_the_prefix_is_copied_unless_it_is_a_copy() {
+    let cluster = Pair::new().source;
+    let following = Options {
+        follow: true,
+        prefix: "o".into(),
+        ..quick()
+    };
+    let mirror = Mirror::new(&cluster, &cluster, following, &drop);
+    let has = |name: &str| cluster.logs.borrow().contains_key(name);
+    let creating = pin!(async {
+        until(|| has("oorders")).await;
+        cluster.log("offers");
+        until(|| has("ooffers")).await;
+    });
+    let (topics, is_wanted) = ([TOPIC.into()], |name: &str| name.starts_with('o'));
+    let ended = select(mirror.run_matching(&topics, &is_wanted), creating).await;
+    assert!(matches!(ended, Either::Right(_)) && !has("ooorders"));
+}
