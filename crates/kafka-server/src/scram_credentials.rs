@@ -93,10 +93,12 @@ pub(super) async fn alter(
             .set
             .push(upsertion);
     }
+    let confirmed = &access.confirm_login(&call.caller).await;
     let alter = |name, edits| async move {
+        confirmed.clone()?;
         match action(&edits) {
             Ok(action) => access
-                .alter(&call.caller, Change::User(name, action), false)
+                .alter_confirmed(&call.caller, Change::User(name, action), false)
                 .await
                 .map(Ok),
             Err(refusal) => Ok(Err(refusal)),

@@ -19,6 +19,7 @@ use highwater_consensus::Clock;
 use highwater_controller::{Command, Feature, Response};
 use highwater_net::access::{Authorizer, Caller, Permission, Resource};
 use highwater_net::audit::{Audit, Event};
+use highwater_net::login::session_expired;
 use highwater_proto::{ApiError, BrokerId, Reason};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -36,6 +37,21 @@ const NO_ADMINISTRATOR: &str = "this leaves the cluster without an administrator
 fn named<'a>(policy: &'a Policy, name: Option<&'a str>) -> impl Iterator<Item = &'a User> {
     let is_named = move |user: &&User| name.is_none_or(|name| user.name == name);
     policy.users().filter(is_named)
+}
+
+fn has_shown_password(login: &Login) -> bool {
+    matches!(login.method, Method::Scram | Method::Plain)
+}
+
+/// Whether the `later` policy removes a password of the user, or changes when it ends.
+fn loses_password(earlier: &Policy, later: &Policy, name: &str) -> bool {
+    let [earlier, later] =
+        [earlier, later].map(|policy| policy.user(name).map_or(&[][..], |it| &it.verifiers[..]));
+    let is_kept = |old: &Verifier| {
+        let mut kept = later.iter().filter(|new| new.stored_key == old.stored_key);
+        kept.any(|new| new.valid_until_ms == old.valid_until_ms)
+    };
+    !earlier.iter().all(is_kept)
 }
 
 /// The administration of users, access rules and quotas.
@@ -128,7 +144,8 @@ impl AccessControl {
         Ok(self.authorizer.explain(&subject, permission, resource))
     }
 
-    /// Makes a change, and waits until the brokers that are up apply it.
+    /// Makes a change, and waits until the brokers that are up apply it. The cluster's newest
+    /// policy decides, or a broker that is behind would let a user undo its own revocation.
     ///
     /// # Errors
     /// The caller lacks permission, the change is invalid, or the controller fails.
@@ -138,7 +155,41 @@ impl AccessControl {
         change: Change,
         validate_only: bool,
     ) -> Result<Outcome, ApiError> {
-        self.authorize(caller, &change)?;
+        // A refusal needs no controller.
+        let needed = self.needed(caller.login(), &change);
+        if let Some(lacking) = needed.filter(|it| !caller.can(*it, Resource::Cluster)) {
+            caller.may(lacking, Resource::Cluster)?;
+        }
+        self.confirm_login(caller).await?;
+        self.alter_confirmed(caller, change, validate_only).await
+    }
+
+    /// Waits until this broker has the cluster's newest policy.
+    ///
+    /// # Errors
+    /// `SESSION_EXPIRED` if that ends a password of a caller who has logged in with one, and
+    /// those of the controller.
+    pub async fn confirm_login(&self, caller: &Caller) -> Result<(), ApiError> {
+        let (login, known) = (caller.login(), self.authorizer.policy());
+        let newest = self.controller.newest_image(caller.deadline()).await?;
+        let name = login.principal.name();
+        match has_shown_password(login) && loses_password(&known, newest.policy(), name) {
+            true => Err(session_expired()),
+            false => Ok(()),
+        }
+    }
+
+    /// As [`alter`](Self::alter), for each change of a request that has passed
+    /// [`confirm_login`](Self::confirm_login). One of them may replace the caller's own password.
+    pub async fn alter_confirmed(
+        &self,
+        caller: &Caller,
+        change: Change,
+        validate_only: bool,
+    ) -> Result<Outcome, ApiError> {
+        if let Some(permission) = self.needed(caller.login(), &change) {
+            caller.may(permission, Resource::Cluster)?;
+        }
         let login = caller.login();
         let by = Actor {
             principal: login.principal.to_string(),
@@ -276,16 +327,16 @@ impl AccessControl {
         Ok(self.authorizer.policy())
     }
 
-    fn authorize(&self, caller: &Caller, change: &Change) -> Result<(), ApiError> {
-        let login = caller.login();
+    /// The permission on the cluster that a change takes.
+    fn needed(&self, login: &Login, change: &Change) -> Option<Permission> {
         match change {
             Change::User(name, UserAction::SetPassword { .. })
                 if self.knows_password(login, name) =>
             {
-                Ok(())
+                None
             }
-            Change::User(..) | Change::Rules(_) => caller.may(Permission::Alter, Resource::Cluster),
-            Change::Quota(_) => caller.may(Permission::AlterConfigs, Resource::Cluster),
+            Change::User(..) | Change::Rules(_) => Some(Permission::Alter),
+            Change::Quota(_) => Some(Permission::AlterConfigs),
         }
     }
 
@@ -297,7 +348,7 @@ impl AccessControl {
         let is_settled =
             |user: &Arc<User>| !user.is_blocked && !user.verifiers.iter().any(is_rotating);
         name == login.principal.name()
-            && matches!(login.method, Method::Scram | Method::Plain)
+            && has_shown_password(login)
             && self.authorizer.policy().user(name).is_some_and(is_settled)
     }
 

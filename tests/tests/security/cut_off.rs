@@ -1,15 +1,17 @@
 //! A revocation while a broker reaches its clients but not the other brokers.
 
 use highwater_client::access::{
-    Mechanism, Operation, Principal, Resource, Rule, UserAction, Verifier,
+    Mechanism, Operation, Outcome, Principal, Resource, Rule, UserAction, Verifier,
 };
 use highwater_client::{Admin, Client, NewTopic};
 use highwater_kit::cluster::Cluster;
 use highwater_kit::eventually;
 use highwater_kit::process::Setup;
-use highwater_proto::v1;
+use highwater_proto::v1::access_service_client::AccessServiceClient;
+use highwater_proto::v1::alter_user_request::Action;
 use highwater_proto::v1::fetch_service_client::FetchServiceClient;
 use highwater_proto::v1::produce_service_client::ProduceServiceClient;
+use highwater_proto::{ApiError, Reason, v1};
 use tonic::transport::Endpoint;
 
 use crate::security::stage::WithHeader;
@@ -93,12 +95,15 @@ async fn admin_at(cluster: &Cluster, broker: u32) -> Admin {
 async fn populate(admin: &Admin) {
     let topic = || NewTopic::new("t").partitions(1).replication_factor(3);
     eventually(async || admin.ensure_topic(topic()).await.ok()).await;
-    let verifier = Verifier::from_password(Mechanism::Sha256, &"old".into(), b"salt", 4096);
-    let action = UserAction::EditVerifiers {
+    eventually(async || admin.alter_user("ada", password("old")).await.ok()).await;
+}
+
+fn password(text: &str) -> UserAction {
+    let verifier = Verifier::from_password(Mechanism::Sha256, &text.into(), b"salt", 4096);
+    UserAction::EditVerifiers {
         set: vec![verifier],
         remove: Vec::new(),
-    };
-    eventually(async || admin.alter_user("ada", action.clone()).await.ok()).await;
+    }
 }
 
 /// Cuts off the leader of the partition, and revokes the rights of `ada` at another broker.
@@ -167,12 +172,46 @@ async fn assert_never_served(ada: &Ada) {
     .await;
 }
 
-fn run(max_rule_age_ms: u32) {
+/// Makes `ada` an administrator, and has her ask broker 3 for the same when it has missed `taking`.
+async fn promote_after_missing(cluster: &Cluster, taking: UserAction) -> Reason {
+    let (admin, ada) = (admin_at(cluster, 1).await, Ada::at(cluster, 3));
+    let alter = async |action: &UserAction, brokers: usize| {
+        let is_done = |outcome: &Outcome| outcome.in_force_on.len() == brokers;
+        let altering = async || admin.alter_user("ada", action.clone()).await.ok();
+        eventually(async || altering().await.filter(is_done)).await;
+    };
+    alter(&password("old"), 3).await;
+    alter(&UserAction::SetAdmin(true), 3).await;
+    ada.0.principal().await.unwrap();
+    cluster.network().isolate(3);
+    alter(&taking, 2).await;
+
+    let promoting = async || {
+        let mut request = ada.0.request::<v1::AlterUserRequest>();
+        request.get_mut().name = "ada".to_owned();
+        request.get_mut().action = Some(Action::SetAdmin(true));
+        let mut service = AccessServiceClient::new(ada.0.0.clone());
+        ApiError::from(service.alter_user(request).await.unwrap_err())
+    };
+    let healing = async {
+        // The answer to a later call on its connection shows that the change has arrived.
+        ada.0.principal().await.unwrap();
+        cluster.network().heal();
+    };
+    let refused = eventually(async || Some(promoting().await).filter(|it| !it.is_retriable()));
+    tokio::join!(biased; refused, healing).0.reason
+}
+
+fn start(max_rule_age_ms: u32) -> Cluster {
     let setup = Setup::new(env!("CARGO_BIN_EXE_broker-under-test"))
         .set("storage.journal_file_bytes", 1 << 20)
         .set("auth.methods", "\"plain\"")
         .set("auth.max_rule_age_ms", max_rule_age_ms);
-    let cluster = Cluster::started(&setup, 3).unwrap();
+    Cluster::started(&setup, 3).unwrap()
+}
+
+fn run(max_rule_age_ms: u32) {
+    let cluster = start(max_rule_age_ms);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(revoke_without_the_leader(&cluster, max_rule_age_ms > 0));
 }
@@ -185,4 +224,19 @@ fn a_broker_that_is_cut_off_is_named_acknowledges_nothing_and_catches_up() {
 #[test]
 fn with_a_limit_on_the_age_of_rules_it_serves_no_reads_until_it_has_caught_up() {
     run(4000);
+}
+
+#[test]
+fn a_broker_that_has_missed_a_revocation_lets_nobody_undo_it() {
+    let (cluster, runtime) = (start(0), tokio::runtime::Runtime::new().unwrap());
+    for (taking, reason) in [
+        (
+            UserAction::SetAdmin(false),
+            Reason::ClusterAuthorizationFailed,
+        ),
+        (password("new"), Reason::AuthenticationFailed),
+    ] {
+        let refusal = runtime.block_on(promote_after_missing(&cluster, taking));
+        assert_eq!(refusal, reason);
+    }
 }
