@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import { connect } from "node:http2";
 import { get } from "node:https";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
@@ -225,6 +226,27 @@ test("other brokers judge and audit the user and its address, not the broker tha
   assert.ok((await read()).json.records.length > 0);
 });
 
+test("a session has the rights of the address that each request comes from", async (t) => {
+  await createUser("traveller");
+  await cluster.cli("grant traveller read topic secret --host 127.0.0.2");
+  const opened = await cluster.askFrom("127.0.0.2", "POST /session", basic("traveller"));
+  const authorization = `Bearer ${opened.json.token}`;
+  const read = async (from) =>
+    (await cluster.askFrom(from, "GET /topics/secret/records", authorization)).status;
+  assert.deepEqual([await read("127.0.0.2"), await read("127.0.0.3")], [OK, REFUSED]);
+
+  const grpc = connect(`http://127.0.0.1:${cluster.brokers.get(1).client}`);
+  t.after(() => grpc.destroy());
+  const call = grpc.request({
+    ":method": "POST",
+    ":path": "/highwater.v1.AuthService/WhoAmI",
+    "content-type": "application/grpc",
+    authorization,
+  });
+  const answer = Buffer.concat(await call.end(Buffer.alloc(5)).toArray());
+  assert.match(answer.toString(), /User:traveller.*127\.0\.0\.1/s);
+});
+
 test("a quota binds a user at the brokers that it is relayed to", async () => {
   await createUser("greedy");
   await cluster.cli("grant greedy all topic secret");
@@ -310,14 +332,20 @@ test("with TLS, a certificate logs in, and its user is relayed", async (t) => {
   const [ca, cert, key] = [made.ca, made.client.certificate, made.client.key].map((it) =>
     readFileSync(it),
   );
-  const ask = async (path) => {
+  const ask = async (path, more) => {
     const address = secure.url(`/api/v1${path}`).replace("http:", "https:");
-    const options = { ca, cert, key, servername: "localhost" };
+    const options = { ca, cert, key, servername: "localhost", ...more };
     const answer = await new Promise((done, fail) => get(address, options, done).on("error", fail));
     return JSON.parse(Buffer.concat(await answer.toArray()));
   };
   const { principal, method } = await ask("/whoami");
   assert.equal(method, "certificate");
+  // Only a handshake finds out that a certificate is revoked, so its token is no way around one.
+  const { token } = await ask("/session", { method: "POST" });
+  const headers = { authorization: `Bearer ${token}` };
+  assert.equal((await ask("/whoami", { headers })).principal, principal);
+  const without = await ask("/whoami", { headers, cert: undefined, key: undefined });
+  assert.equal(without.reason, "AUTHENTICATION_FAILED");
   await secure.cli("topic create both -p 2 -r 1");
   for (const partition of [0, 1]) await secure.cli(`produce both -p ${partition}`, "hello\n");
   assert.equal((await ask("/topics/both/records")).reason, "TOPIC_AUTHORIZATION_FAILED");

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { request as send } from "node:http";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -206,7 +207,16 @@ export class Cluster {
     });
   }
 
-  /** The same, for an answer that must fit the OpenAPI file. */
+  /** Sends `request` to the first broker from another address of this machine. */
+  async askFrom(localAddress, request, authorization, body) {
+    const [method, path] = request.split(" ");
+    const options = { method, localAddress, agent: false, headers: { authorization } };
+    const sent = send(this.url(`/api/v1${path}`), options).end(body);
+    const [answer] = await once(sent, "response");
+    return { status: answer.statusCode, json: JSON.parse(Buffer.concat(await answer.toArray())) };
+  }
+
+  /** As `fetch`, for an answer that must fit the OpenAPI file. */
   async ask(request, options) {
     const answer = await this.fetch(request, options);
     const [text, { status, headers }] = [await answer.text(), answer];

@@ -93,7 +93,7 @@ impl Sessions {
             Some(session) => {
                 // So that a tail can say why it ends.
                 session.linger();
-                Arc::clone(&session.login)
+                session.login_at(origin)
             }
             None => {
                 authenticator.admit_anonymous(origin)?;

@@ -78,10 +78,16 @@ impl Authenticator {
         if let Some(token) = bearer.filter(|token| token.starts_with(SESSION_PREFIX)) {
             let key = Secret::from(token).fingerprint();
             let session = lock(&self.sessions_by_token).get(&key).cloned();
-            return session
-                .filter(|one| self.is_valid(one))
-                .map(Some)
-                .ok_or_else(session_expired);
+            let session = session.filter(|one| self.is_valid(one));
+            let session = session.ok_or_else(session_expired)?;
+            if session.misses_certificate_at(origin) {
+                let message = "this token was made from a certificate, and holds only on \
+                    connections that show it: connect with the certificate";
+                let failure = Failure::new("no_credential", message);
+                let failure = failure.of_user(session.login.principal.name());
+                return Err(self.refuse(origin, Method::Certificate, failure));
+            }
+            return Ok(Some(session));
         }
         let fingerprint = header.as_ref().map(Secret::fingerprint);
         // Held during the check, so that a connection has one attempt under way at most.

@@ -9,6 +9,7 @@ use highwater_access::{Login, Method, Policy, Principal};
 use highwater_auth::scram::Verifier;
 use highwater_proto::{ApiError, Reason};
 use prometheus::IntGauge;
+use rustls::pki_types::CertificateDer;
 use tokio_util::sync::CancellationToken;
 
 use super::failures::Failure;
@@ -47,6 +48,8 @@ impl Identity {
 pub struct Session {
     pub login: Arc<Login>,
     verifier: Option<Verifier>,
+    /// Present if it is the credential.
+    certificate: Option<CertificateDer<'static>>,
     expiry_ms: AtomicI64,
     ended: CancellationToken,
     close_connection: CancellationToken,
@@ -67,6 +70,7 @@ impl Session {
                 is_admin: method == Method::Local,
             }),
             verifier: identity.verifier,
+            certificate: (origin.certificate.clone()).filter(|_| method == Method::Certificate),
             expiry_ms: AtomicI64::new(identity.expiry_ms),
             ended: CancellationToken::new(),
             close_connection: origin.close.clone(),
@@ -74,6 +78,24 @@ impl Session {
             is_closing: AtomicBool::new(false),
             open_sessions: open,
         }
+    }
+
+    /// The login of a call on this connection. A token can move to another address, and rules and
+    /// the audit log are about the one that a call comes from.
+    pub fn login_at(&self, origin: &Origin) -> Arc<Login> {
+        if self.login.address == origin.address {
+            return Arc::clone(&self.login);
+        }
+        Arc::new(Login {
+            address: origin.address,
+            ..Login::clone(&self.login)
+        })
+    }
+
+    /// Whether the connection lacks the certificate that this session stands for. Only a handshake
+    /// finds out that a certificate is revoked.
+    pub(super) fn misses_certificate_at(&self, origin: &Origin) -> bool {
+        self.certificate.is_some() && self.certificate != origin.certificate
     }
 
     /// Cancelled when the session ends. Its calls must end with it.

@@ -71,17 +71,15 @@ where
             authenticator,
         } = self.clone();
         Box::pin(async move {
-            let session = match authenticate(&authenticator, &mut request).await {
-                Ok(Some(session)) => session,
+            let (session, login) = match authenticate(&authenticator, &mut request).await {
+                Ok(Some(found)) => found,
                 Ok(None) => return gate.oneshot(request).await,
                 Err(error) => {
                     request.extensions_mut().insert(Verdict(Err(error)));
                     return gate.oneshot(request).await;
                 }
             };
-            request
-                .extensions_mut()
-                .insert(Verdict(Ok(Arc::clone(&session.login))));
+            request.extensions_mut().insert(Verdict(Ok(login)));
             let may_change_own_user = request.uri().path() == ALTER_USER;
             // Both directions end: a client that reads no answers could otherwise keep writing.
             let answer = gate.oneshot(request.map(|body| SessionBody::wrap(body, &session, Err)));
@@ -101,7 +99,7 @@ where
 async fn authenticate(
     authenticator: &Authenticator,
     request: &mut Request<Body>,
-) -> Result<Option<Arc<Session>>, ApiError> {
+) -> Result<Option<(Arc<Session>, Arc<Login>)>, ApiError> {
     let header = request.headers_mut().remove(AUTHORIZATION);
     let connection = ConnectionInfo::of(request.extensions())?.clone();
     let origin = &connection.origin;
@@ -124,7 +122,8 @@ async fn authenticate(
     if session.is_none() {
         authenticator.admit_anonymous(origin)?;
     }
-    Ok(session)
+    let login = session.as_ref().map(|session| session.login_at(origin));
+    Ok(session.zip(login))
 }
 
 type LastFrame = fn(Status) -> Result<Frame<Bytes>, Status>;
