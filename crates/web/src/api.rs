@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +12,6 @@ use highwater_net::ConnectionInfo;
 use http::StatusCode;
 use http::request::Parts;
 use hyper::body::Incoming;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::answer::{self, Answer, Document};
@@ -23,23 +21,19 @@ use crate::memory::{Memory, Paid};
 use crate::parameters::Parameters;
 use crate::routes::{Action, Route, Work};
 use crate::sessions::{Sessions, Visitor};
+use crate::shares::{Share, Shares};
 use crate::{Sources, body, readers, records, registry};
 
 /// Bytes of a body that holds parameters.
 const MAX_PARAMETERS_BYTES: usize = 64 << 10;
 /// The time that a request has once it has arrived. A tail has it to begin.
 const DEADLINE: Duration = Duration::from_secs(45);
-/// Commands at once. Further ones wait, because each may hold a list of all topics.
-const COMMANDS_AT_ONCE: usize = 64;
 
 /// What all requests share.
 pub(crate) struct Api {
     pub(crate) sources: Sources,
-    pub(crate) memory: Memory,
     pub(crate) parser: RefCell<Parser>,
-    pub(crate) tails: Arc<Semaphore>,
-    pub(crate) scans: Semaphore,
-    commands: Semaphore,
+    shares: Shares,
     sessions: Sessions,
     clients: Clients,
 }
@@ -52,17 +46,15 @@ pub(crate) struct Call<'a> {
     pub(crate) parameters: Parameters,
     pub(crate) visitor: &'a Visitor,
     pub(crate) user: Rc<User>,
+    pub(crate) share: Rc<Share>,
 }
 
 impl Api {
     pub(crate) fn new(sources: Sources) -> Self {
         let web = &sources.config.server.web;
         Self {
-            memory: Memory::new(sources.budget.clone()),
             parser: RefCell::default(),
-            tails: Arc::new(Semaphore::new(web.max_tails)),
-            scans: Semaphore::new(web.max_scans),
-            commands: Semaphore::new(COMMANDS_AT_ONCE),
+            shares: Shares::new(web, sources.budget.clone()),
             sessions: Sessions::default(),
             clients: Clients::new(sources.relay.clone(), web.max_logins),
             sources,
@@ -81,6 +73,7 @@ impl Api {
     /// Drops what has been idle for long.
     pub(crate) fn sweep(&self) {
         self.clients.sweep();
+        self.shares.sweep();
         let idle = Duration::from_millis(self.config().session_idle_ms.into());
         self.sessions.sweep(idle);
     }
@@ -124,12 +117,17 @@ impl Api {
             .await?;
         let request = registry::Request::of(request)?;
         let serving = Box::pin(async {
-            let mut paid = Paid::default();
-            let body = body::read(self, body, registry::MAX_BODY_BYTES, &mut paid).await?;
+            let (share, mut paid) = (self.shares.of(&visitor.client.login), Paid::default());
+            let memory = &share.memory;
+            let body = body::read(self, memory, body, registry::MAX_BODY_BYTES, &mut paid).await?;
             let acting = async {
                 let user = self.clients.of(&visitor.client).await?;
-                let acting = registry::act(self, user.client.schemas(), &request, &body);
-                self.paid_for(self.in_turn(acting).await?, request.is_query())
+                let acting = registry::act(memory, user.client.schemas(), &request, &body);
+                paid_for(
+                    memory,
+                    share.commands.run(acting).await?,
+                    request.is_query(),
+                )
             };
             in_time(acting).await
         });
@@ -172,7 +170,8 @@ impl Api {
             true => self.config().max_body_bytes,
             false => MAX_PARAMETERS_BYTES,
         };
-        let body = body::read(self, body, most, &mut paid).await?;
+        let share = self.shares.of(&visitor.client.login);
+        let body = body::read(self, &share.memory, body, most, &mut paid).await?;
         let query = request.uri.query().unwrap_or_default();
         let with_parameters = if has_records { &[][..] } else { &body };
         let mut parameters = Parameters::read(query, with_parameters, route.parameters)?;
@@ -187,41 +186,35 @@ impl Api {
                 parameters,
                 visitor,
                 user: self.clients.of(&visitor.client).await?,
+                share,
             };
-            self.act(call, work, body).await
+            act(call, work, body).await
         };
         in_time(acting).await
     }
+}
 
-    async fn act(&self, call: Call<'_>, work: &Work, body: Vec<u8>) -> Result<Answer, Error> {
-        let document = match work {
-            Work::Tail => return records::tail(&call).await,
-            Work::Produce => records::produce(&call, body).await?,
-            Work::Read => records::read(&call).await?,
-            Work::Keys => records::keys(&call).await?,
-            Work::Histogram => self.in_turn(records::histogram(&call)).await?,
-            Work::Readers => self.in_turn(readers::list(&call)).await?,
-            Work::Run(command) => self.in_turn(command.run(&call)).await?,
-            Work::Scan(command) => {
-                let _turn = self.scans.acquire().await;
-                command.run(&call).await?
-            }
-        };
-        self.paid_for(document, call.route.is_query())
-    }
+async fn act(call: Call<'_>, work: &Work, body: Vec<u8>) -> Result<Answer, Error> {
+    let share = &call.share;
+    let document = match work {
+        Work::Tail => return records::tail(&call).await,
+        Work::Produce => records::produce(&call, body).await?,
+        Work::Read => records::read(&call).await?,
+        Work::Keys => records::keys(&call).await?,
+        Work::Histogram => share.commands.run(records::histogram(&call)).await?,
+        Work::Readers => share.commands.run(readers::list(&call)).await?,
+        Work::Run(command) => share.commands.run(command.run(&call)).await?,
+        Work::Scan(command) => share.scans.run(command.run(&call)).await?,
+    };
+    paid_for(&share.memory, document, call.route.is_query())
+}
 
-    fn paid_for(&self, document: Document, is_query: bool) -> Result<Answer, Error> {
-        let mut paid = Paid::default();
-        match self.memory.pay(document.json.len(), &mut paid) {
-            // A change that was made is told in any case.
-            Err(error) if is_query => Err(error),
-            _ => Ok(document.into_answer(|json| paid.holding(json))),
-        }
-    }
-
-    async fn in_turn<T>(&self, work: impl Future<Output = T>) -> T {
-        let _turn = self.commands.acquire().await;
-        work.await
+fn paid_for(memory: &Memory, document: Document, is_query: bool) -> Result<Answer, Error> {
+    let mut paid = Paid::default();
+    match memory.pay(document.json.len(), &mut paid) {
+        // A change that was made is told in any case.
+        Err(error) if is_query => Err(error),
+        _ => Ok(document.into_answer(|json| paid.holding(json))),
     }
 }
 

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::api::Api;
 use crate::error::Error;
-use crate::memory::Paid;
+use crate::memory::{Memory, Paid};
 
 /// A whole body may take so many times the longest pause.
 const STALLS_IN_ALL: u32 = 10;
@@ -21,13 +21,14 @@ const PIECE_BYTES: usize = 32 << 10;
 /// memory by only announcing them.
 pub(crate) async fn read(
     api: &Api,
+    memory: &Memory,
     body: Incoming,
     most: usize,
     paid: &mut Paid,
 ) -> Result<Vec<u8>, Error> {
     let reading = timeout(
         STALLS_IN_ALL * api.patience(),
-        collect(api, body, most, paid),
+        collect(api, memory, body, most, paid),
     );
     reading.await.map_err(stalled)?
 }
@@ -39,6 +40,7 @@ fn stalled(_: Elapsed) -> Error {
 
 async fn collect(
     api: &Api,
+    memory: &Memory,
     mut body: Incoming,
     most: usize,
     paid: &mut Paid,
@@ -62,7 +64,7 @@ async fn collect(
         if length > most {
             return Err(too_large());
         }
-        api.memory.pay(data.len(), paid)?;
+        memory.pay(data.len(), paid)?;
         match pieces.last_mut().filter(|last| last.len() < PIECE_BYTES) {
             Some(last) => last.extend_from_slice(&data),
             None => pieces.push(data.to_vec()),

@@ -24,6 +24,7 @@ mod registry;
 mod routes;
 mod server;
 mod sessions;
+mod shares;
 mod stall;
 
 use std::sync::Arc;

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 pub(crate) use self::request::Request;
 use crate::answer::{Answer, Document};
-use crate::api::Api;
 use crate::error::Error;
+use crate::memory::Memory;
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// Bytes of a body: a schema with its quotes escaped, its references and its metadata.
@@ -40,7 +40,7 @@ pub(crate) fn is_at(path: &str) -> bool {
 
 /// Carries out a request.
 pub(crate) async fn act(
-    api: &Api,
+    memory: &Memory,
     schemas: Schemas,
     request: &Request,
     body: &[u8],
@@ -79,7 +79,9 @@ pub(crate) async fn act(
         {
             subjects::check(schemas, request, name, version.first().copied(), body).await?
         }
-        ("GET", ["schemas", rest @ ..]) => return schemas::get(api, schemas, request, rest).await,
+        ("GET", ["schemas", rest @ ..]) => {
+            return schemas::get(memory, schemas, request, rest).await;
+        }
         (_, [kind @ ("config" | "mode"), name @ ..]) if name.len() < 2 => {
             settings::act(
                 schemas,

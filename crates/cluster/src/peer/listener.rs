@@ -13,8 +13,9 @@ use super::endpoint::{
     STREAM_WINDOW_BYTES,
 };
 
-/// Calls at once on one connection: two lanes, forwarded commands, bulk reads.
-const MAX_STREAMS: u32 = 256;
+/// Calls at once on one connection: two lanes, forwarded commands, bulk reads; or the relayed
+/// connections of a web listener, where each of up to 250 logins has one, and its producer another.
+const MAX_STREAMS: u32 = 1024;
 /// Bytes of the metadata of a call. Brokers send none of their own.
 const MAX_METADATA_BYTES: u32 = 16 << 10;
 

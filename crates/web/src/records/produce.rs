@@ -95,7 +95,7 @@ fn decode(
 ) -> Result<(Vec<InputRecord>, Vec<String>), Error> {
     let (format, options) = options(call)?;
     let options = options.for_json(call.parameters.text("schema")?.is_some());
-    let memory = &call.api.memory;
+    let memory = &call.share.memory;
     let cost = cost(&body, format);
     if cost + body.len() > memory.most_bytes() {
         return Err(too_many(

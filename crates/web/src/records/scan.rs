@@ -29,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 const MAX_SCANNED_BYTES: u64 = 64 << 20;
 /// Of what is taken, and of what one lane keeps. One record may exceed it.
 const MAX_TAKEN_BYTES: usize = 4 << 20;
-/// No further window is read while the lanes keep so much.
+/// No window is begun or read on while the others keep so much.
 const MAX_KEPT_BYTES: usize = 16 << 20;
 /// Offsets of a lane's first window. Nothing is known yet of the size of its records.
 const FIRST_WINDOW: u64 = 16;
@@ -104,7 +104,7 @@ struct Run<'a> {
 impl Scan<'_> {
     /// Reads on from `cursor`, and moves it.
     pub(super) async fn run(&self, call: &Call<'_>, cursor: &mut Cursor) -> Result<Page, Error> {
-        let turn = timeout(PATIENCE, call.api.scans.acquire()).await;
+        let turn = timeout(PATIENCE, call.share.scans.take()).await;
         let _turn = turn.map_err(|_| Error::busy("reads", "server.web.max_scans"))?;
         let run = Run {
             scan: self,
@@ -266,13 +266,20 @@ impl Run<'_> {
                 }
             };
             let decoded = self.decoder.apply(&mut record).await;
-            if !window.add(&record, decoded) || record.offset + 1 == end {
+            // A record can take a hundred MiB as JSON, and windows are read side by side.
+            let of_others = self.kept_bytes.get() - window.kept_bytes;
+            if of_others >= MAX_KEPT_BYTES {
+                self.kept_bytes.set(of_others);
+                return Ok(());
+            }
+            let wants_more = window.add(&record, decoded);
+            self.kept_bytes.set(of_others + window.kept_bytes);
+            if !wants_more || record.offset + 1 == end {
                 break;
             }
             // A batch can hold a million records, and other requests share the thread.
             tokio::task::consume_budget().await;
         }
-        self.kept_bytes.update(|bytes| bytes + window.kept_bytes);
         let mut page = self.page.borrow_mut();
         page.scanned_records += window.records;
         page.scanned_bytes += window.bytes;

@@ -2,17 +2,14 @@
 
 use std::io::Write as _;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use highwater_client::{ConsumedRecord, Consumer, OffsetReset, Reason, StartOffset};
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_commands::positions;
 use serde_json::{Value, json};
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::cursor::Cursor;
 use super::decoding::Decoder;
@@ -22,7 +19,9 @@ use crate::answer::{self, Answer};
 use crate::api::Call;
 use crate::clients::User;
 use crate::error::Error;
+use crate::memory::Paid;
 use crate::sessions::Visitor;
+use crate::shares::{Share, Turn};
 
 /// So that a cursor fits the headers that proxies take.
 const MAX_PARTITIONS: usize = 256;
@@ -31,6 +30,9 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 const FETCH_BYTES: u32 = 512 << 10;
 /// Events that are there already are sent together, up to this size.
 const PIECE_BYTES: usize = 64 << 10;
+/// How long a larger record waits for memory, and how often it looks.
+const MEMORY_PATIENCE: Duration = Duration::from_secs(10);
+const MEMORY_PAUSE: Duration = Duration::from_millis(50);
 
 struct Tail {
     topic: String,
@@ -40,8 +42,11 @@ struct Tail {
     cursor: Cursor,
     /// What is to be sent next.
     events: Vec<u8>,
+    /// For its large records.
+    paid: Paid,
     user: Rc<User>,
-    _place: OwnedSemaphorePermit,
+    share: Rc<Share>,
+    _place: Turn,
 }
 
 pub(crate) async fn tail(call: &Call<'_>) -> Result<Answer, Error> {
@@ -53,7 +58,7 @@ pub(crate) async fn tail(call: &Call<'_>) -> Result<Answer, Error> {
         if let Err(error) = &failure {
             tail.tell("failure", &error.to_json());
         }
-        let piece = Bytes::from(std::mem::take(&mut tail.events));
+        let piece = std::mem::take(&mut tail.paid).holding(std::mem::take(&mut tail.events));
         Some((piece, failure.is_ok().then_some((tail, visitor))))
     });
     let stopping = call.api.sources.stop.clone().cancelled_owned();
@@ -63,8 +68,8 @@ pub(crate) async fn tail(call: &Call<'_>) -> Result<Answer, Error> {
 impl Tail {
     async fn begin(call: &Call<'_>) -> Result<Self, Error> {
         let (filter, from) = (Filter::of(&call.parameters)?, place(call, "from")?);
-        let _place = Arc::clone(&call.api.tails).try_acquire_owned();
-        let _place = _place.map_err(|_| Error::busy("tails", "server.web.max_tails"))?;
+        let _place = call.share.tails.try_take();
+        let _place = _place.ok_or_else(|| Error::busy("tails", "server.web.max_tails"))?;
         let selection = Selection::of(call, MAX_PARTITIONS).await?;
         let resumed = match call.request.headers.get("last-event-id") {
             Some(id) => Some(String::from_utf8_lossy(id.as_bytes()).into_owned()),
@@ -108,7 +113,9 @@ impl Tail {
             filter,
             cursor,
             events: Vec::new(),
+            paid: Paid::default(),
             user: Rc::clone(&call.user),
+            share: Rc::clone(&call.share),
             _place,
         };
         tail.tell("begin", &json!({"partitions": selection.partitions}));
@@ -127,7 +134,7 @@ impl Tail {
                 false => self.consumer.recv().now_or_never(),
             };
             match received {
-                Some(Ok(record)) => self.add(record).await,
+                Some(Ok(record)) => self.add(record).await?,
                 Some(Err(error)) => self.go_on_after(error).await?,
                 None => break,
             }
@@ -138,13 +145,47 @@ impl Tail {
         Ok(())
     }
 
-    async fn add(&mut self, mut record: ConsumedRecord) {
+    /// Moves the cursor only when nothing is left to wait for.
+    async fn add(&mut self, mut record: ConsumedRecord) -> Result<(), Error> {
         let decoded = self.decoder.apply(&mut record).await;
-        (self.cursor.offsets).insert(record.partition, record.offset + 1);
-        if self.filter.passes(&record) {
-            drop(write!(self.events, "id: {}\ndata: ", self.cursor));
-            super::write(&record, decoded, &mut self.events);
-            self.events.push(b'\n');
+        let (partition, next) = (record.partition, record.offset + 1);
+        if !self.filter.passes(&record) {
+            self.cursor.offsets.insert(partition, next);
+            return Ok(());
+        }
+        let render = || {
+            let mut line = Vec::new();
+            super::write(&record, decoded, &mut line);
+            line
+        };
+        let mut line = render();
+        let bytes = line.len();
+        if bytes > self.share.memory.most_bytes() {
+            self.skip(partition, next, Reason::MessageTooLarge);
+            return Ok(());
+        }
+        if bytes > PIECE_BYTES && self.share.memory.pay(bytes, &mut self.paid).is_err() {
+            drop(line);
+            self.await_memory(bytes).await?;
+            line = render();
+        }
+        self.cursor.offsets.insert(partition, next);
+        drop(write!(self.events, "id: {}\ndata: ", self.cursor));
+        self.events.reserve(bytes + 1);
+        self.events.append(&mut line);
+        self.events.push(b'\n');
+        Ok(())
+    }
+
+    /// Waits outside the budget's queue, where it would hold up the broker's other clients.
+    async fn await_memory(&mut self, bytes: usize) -> Result<(), Error> {
+        let end = Instant::now() + MEMORY_PATIENCE;
+        loop {
+            sleep(MEMORY_PAUSE).await;
+            let paid = self.share.memory.pay(bytes, &mut self.paid);
+            if paid.is_ok() || Instant::now() >= end {
+                return paid;
+            }
         }
     }
 
@@ -162,11 +203,15 @@ impl Tail {
             _ => return Err(error.into()),
         };
         (self.consumer).seek(&self.topic, partition, StartOffset::at(next))?;
+        self.skip(partition, next, error.reason());
+        Ok(())
+    }
+
+    fn skip(&mut self, partition: u32, next: u64, reason: Reason) {
         let from = self.cursor.offsets.insert(partition, next).unwrap_or(0);
-        let reason = error.reason().name();
+        let reason = reason.name();
         let gap = json!({"partition": partition, "from": from, "to": next, "reason": reason});
         self.tell("gap", &gap);
-        Ok(())
     }
 
     fn tell(&mut self, event: &str, data: &Value) {

@@ -6,21 +6,20 @@ use serde_json::{Value, json};
 
 use super::{Request, coded, no_such_request};
 use crate::answer::Document;
-use crate::api::Api;
 use crate::error::Error;
-use crate::memory::Paid;
+use crate::memory::{Memory, Paid};
 
 /// Schemas in one answer.
 const MAX_LISTED: usize = 1000;
 
 pub(super) async fn get(
-    api: &Api,
+    memory: &Memory,
     schemas: &Schemas,
     request: &Request,
     path: &[&str],
 ) -> Result<Document, Error> {
     let answer = match path {
-        [] => list(api, schemas, request).await?,
+        [] => list(memory, schemas, request).await?,
         ["types"] => json!(Format::ALL),
         [kind @ ("ids" | "guids"), name, rest @ ..] => {
             let id = match *kind {
@@ -66,7 +65,7 @@ async fn by_id(
     Ok(Document::new(&answer, Vec::new()))
 }
 
-async fn list(api: &Api, schemas: &Schemas, request: &Request) -> Result<Value, Error> {
+async fn list(memory: &Memory, schemas: &Schemas, request: &Request) -> Result<Value, Error> {
     let mut versions = schemas.versions(None).await?;
     versions.retain(|it| request.selects(&it.subject));
     if request.flag("latestOnly") {
@@ -77,8 +76,7 @@ async fn list(api: &Api, schemas: &Schemas, request: &Request) -> Result<Value, 
     let (mut listed, mut paid) = (Vec::new(), Paid::default());
     for it in request.window(versions, MAX_LISTED) {
         let schema = schemas.schema(SchemaId::Number(it.id)).await?;
-        api.memory
-            .pay(2 * schema.definition.text.len(), &mut paid)?;
+        memory.pay(2 * schema.definition.text.len(), &mut paid)?;
         let head =
             json!({"subject": it.subject, "version": it.version, "id": it.id, "guid": schema.guid});
         listed.push(with_definition(head, &schema.definition));

@@ -32,15 +32,13 @@ struct Described {
 
 pub(super) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot describe app \"{}\"", options.app);
-    let app = StoredApp::get(&context.connect(&what).await?, &options.app, &what).await?;
+    let client = context.connect(&what).await?;
+    let app = StoredApp::get_in(context, &client, &options.app, &what).await?;
     let plan = app.plan(&what)?;
     if app.is_being_restored() {
         context.note("`app restore` has not finished, so no copy starts. Run it again");
     }
-    let mut tasks = Vec::new();
-    for stage in &plan.stages {
-        tasks.extend((0..stage.tasks).filter_map(|task| app.status(&stage.name, task)));
-    }
+    let tasks = app.reports(&plan);
     let unused = plan.state.into_iter().filter(|(_, state)| !state.is_used);
     let described = Described {
         app: app.name,

@@ -25,9 +25,11 @@ pub(super) async fn run(context: &CommandContext) -> Result<(), Failure> {
     let client = context.connect(WHAT).await?;
     let mut apps = Vec::new();
     for topic in client.admin().topics().await.map_err(failure)? {
-        if let Some(name) = topic.name.strip_suffix(&topics::plan(""))
-            && let Some(app) = StoredApp::find(&client, name).await.map_err(failure)?
-        {
+        let Some(name) = topic.name.strip_suffix(&topics::plan("")) else {
+            continue;
+        };
+        let found = StoredApp::find_in(context, &client, name).await;
+        if let Some(app) = found.map_err(failure)? {
             let stages = app.plan(WHAT)?.stages;
             apps.push(Listed {
                 app: app.name,

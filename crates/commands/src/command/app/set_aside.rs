@@ -18,6 +18,8 @@ use crate::failure::Failure;
 
 /// Characters of a key or value in the table.
 const SHOWN_CHARS: usize = 60;
+/// Bytes of each field that are kept inside a broker. Base64 can be cut at a multiple of four.
+const EMBEDDED_FIELD_BYTES: usize = 8 << 10;
 
 /// Options of `highwater app late` and `highwater app dead`.
 #[derive(Debug, Args)]
@@ -68,6 +70,26 @@ struct SetAside {
     key_base64: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
+    #[serde(skip)]
+    is_cut: bool,
+}
+
+impl SetAside {
+    fn cut(&mut self, bytes: usize) {
+        let optional = [
+            self.from.as_mut().map(|from| &mut from.topic),
+            self.key.as_mut(),
+            self.value.as_mut(),
+            self.key_base64.as_mut(),
+            self.value_base64.as_mut(),
+        ];
+        let fields = optional.into_iter().flatten();
+        let fields = fields.chain([&mut self.step, &mut self.reason]);
+        for field in fields.filter(|field| field.len() > bytes) {
+            *field = field[..field.floor_char_boundary(bytes)].to_owned();
+            self.is_cut = true;
+        }
+    }
 }
 
 pub(super) async fn run(
@@ -78,14 +100,21 @@ pub(super) async fn run(
     let topic = topic_of(&options.app);
     let what = format!("cannot read \"{topic}\"");
     let client = context.connect(&what).await?;
-    let app = StoredApp::get(&client, &options.app, &what).await?;
+    let app = StoredApp::get_in(context, &client, &options.app, &what).await?;
+    let field_bytes = match context.embedded {
+        Some(_) => EMBEDDED_FIELD_BYTES,
+        None => usize::MAX,
+    };
     let found = match app.topic(&topic) {
-        Some(_) => read_last(&client, &topic, options.count).await,
+        Some(_) => read_last(&client, &topic, options.count, field_bytes).await,
         None => Ok(Default::default()),
     };
     let (last, total) = found.map_err(|error| explain(&what, &error))?;
     if total > last.len() {
         context.note(&format!("the last {} of {total}; more with -n", last.len()));
+    }
+    if last.iter().any(|record| record.is_cut) {
+        context.note("long fields are cut: `highwater app` shows them whole with --format json");
     }
     context.answer(|| text(&last), || &last)
 }
@@ -94,6 +123,7 @@ async fn read_last(
     client: &Client,
     topic: &str,
     count: usize,
+    field_bytes: usize,
 ) -> Result<(VecDeque<SetAside>, usize), Error> {
     let mut consumer = client
         .consumer()
@@ -103,7 +133,7 @@ async fn read_last(
     let (mut last, mut total) = (VecDeque::new(), 0);
     while let Some(record) = consumer.next_until_end().await? {
         total += 1;
-        last.push_back(SetAside {
+        let mut set_aside = SetAside {
             from: Origin::of(&record),
             step: header(&record, headers::STEP).unwrap_or_default(),
             reason: header(&record, headers::REASON).unwrap_or_default(),
@@ -111,10 +141,15 @@ async fn read_last(
             value: header(&record, headers::JSON).or_else(|| record.value.as_deref().map(lossy)),
             key_base64: record.key.as_deref().and_then(base64_unless_text),
             value_base64: record.value.as_deref().and_then(base64_unless_text),
-        });
+            is_cut: false,
+        };
+        set_aside.cut(field_bytes);
+        last.push_back(set_aside);
         if last.len() > count {
             last.pop_front();
         }
+        // Inside a broker, other requests share the thread.
+        tokio::task::consume_budget().await;
     }
     Ok((last, total))
 }

@@ -1,14 +1,18 @@
 //! What the cluster holds of an app: its topics, its plan and its group.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
-use highwater_client::{Admin, Client, Error, Reason, TopicDescription};
+use highwater_client::{Admin, ApiError, Client, Error, Reason, StartOffset, TopicDescription};
 use highwater_streams_plan::{PLAN_KEY, Plan, RESTORING, TABLES_KEY, TaskReport, task_key, topics};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
+
+/// The memory that a plan topic may take inside a broker: enough for 10,000 tasks.
+const MAX_EMBEDDED_BYTES: usize = 64 << 20;
 
 /// An app as the cluster knows it.
 #[derive(Debug)]
@@ -25,7 +29,20 @@ pub(super) struct StoredApp {
 impl StoredApp {
     /// Looks up an app that must exist, in order to do `what`.
     pub(super) async fn get(client: &Client, name: &str, what: &str) -> Result<Self, Failure> {
-        let found = Self::find(client, name).await;
+        Self::required(Self::find(client, name).await, what)
+    }
+
+    /// As [`get`](Self::get), for a command that may run inside a broker.
+    pub(super) async fn get_in(
+        context: &CommandContext,
+        client: &Client,
+        name: &str,
+        what: &str,
+    ) -> Result<Self, Failure> {
+        Self::required(Self::find_in(context, client, name).await, what)
+    }
+
+    fn required(found: Result<Option<Self>, Error>, what: &str) -> Result<Self, Failure> {
         found
             .map_err(|error| explain(what, &error))?
             .ok_or_else(|| {
@@ -37,6 +54,19 @@ impl StoredApp {
 
     /// Looks up an app. It exists if it owns its plan topic.
     pub(super) async fn find(client: &Client, name: &str) -> Result<Option<Self>, Error> {
+        Self::read(client, name, false).await
+    }
+
+    /// As [`find`](Self::find), for a command that may run inside a broker.
+    pub(super) async fn find_in(
+        context: &CommandContext,
+        client: &Client,
+        name: &str,
+    ) -> Result<Option<Self>, Error> {
+        Self::read(client, name, context.embedded.is_some()).await
+    }
+
+    async fn read(client: &Client, name: &str, is_bounded: bool) -> Result<Option<Self>, Error> {
         let admin = client.admin();
         let (topics, plan_topic) = (owned_topics(&admin, name).await?, topics::plan(name));
         if topics.iter().all(|topic| topic.name != plan_topic) {
@@ -47,7 +77,10 @@ impl StoredApp {
             name: name.to_owned(),
             topics,
             copies: members.into_iter().map(|member| member.id).collect(),
-            records: client.read_table(&plan_topic).await?,
+            records: match is_bounded {
+                true => read_bounded(client, &plan_topic).await?,
+                false => client.read_table(&plan_topic).await?,
+            },
         }))
     }
 
@@ -90,9 +123,21 @@ impl StoredApp {
             .collect())
     }
 
-    /// What a task reported last.
-    pub(super) fn status(&self, stage: &str, partition: u32) -> Option<TaskReport> {
-        TaskReport::deserialize(self.records.get(&task_key(stage, partition))?).ok()
+    /// What the tasks of a plan reported last, in its order. The work depends on the reports that
+    /// are there, since a plan can claim any number of tasks.
+    pub(super) fn reports(&self, plan: &Plan) -> Vec<TaskReport> {
+        let stages = plan.stages.iter().enumerate();
+        let stages: HashMap<_, _> = stages
+            .map(|(at, stage)| (task_key(&stage.name, 0), (at, stage.tasks)))
+            .collect();
+        let report = |(key, value): (&String, &Value)| {
+            let (stage, partition) = key.rsplit_once('/')?;
+            let (at, tasks) = stages.get(&format!("{stage}/0"))?;
+            let partition = partition.parse::<u32>().ok().filter(|it| it < tasks)?;
+            Some(((*at, partition), TaskReport::deserialize(value).ok()?))
+        };
+        let reports = BTreeMap::from_iter(self.records.iter().filter_map(report));
+        reports.into_values().collect()
     }
 
     /// One of the topics that it owns.
@@ -121,6 +166,46 @@ pub(super) fn or_no_group<T: Default>(answer: Result<T, Error>) -> Result<T, Err
         Err(error) if error.reason() == Reason::GroupIdNotFound => Ok(T::default()),
         answer => answer,
     }
+}
+
+/// As [`Client::read_table`], within [`MAX_EMBEDDED_BYTES`].
+async fn read_bounded(client: &Client, topic: &str) -> Result<HashMap<String, Value>, Error> {
+    let consumer = client.consumer().topic(topic, StartOffset::Earliest);
+    let (mut consumer, mut rows, mut bytes) = (consumer.build().await?, HashMap::new(), 0);
+    while let Some(record) = consumer.next_until_end().await? {
+        tokio::task::consume_budget().await;
+        let Some(key) = record.key.as_deref() else {
+            continue;
+        };
+        let key = String::from_utf8_lossy(key).into_owned();
+        bytes -= rows.remove(&key).map_or(0, |(cost, _)| cost);
+        let Some(value) = record.value.as_deref() else {
+            continue;
+        };
+        let cost = key.len() + parsed_bytes(value);
+        bytes += cost;
+        if bytes > MAX_EMBEDDED_BYTES {
+            let message = format!("topic {topic} is too large to be read here: use highwater");
+            return Err(Error::Api(ApiError::new(Reason::LimitExceeded, message)));
+        }
+        rows.insert(key, (cost, record.json::<Value>()));
+    }
+    let mut table = HashMap::new();
+    for (key, (_, value)) in rows {
+        table.insert(key, value?);
+    }
+    Ok(table)
+}
+
+/// The most memory that a row takes once its JSON is parsed.
+fn parsed_bytes(json: &[u8]) -> usize {
+    const ROW_BYTES: usize = 512;
+    let cost = |byte: &u8| match byte {
+        b'{' => 640,
+        b'[' | b',' => 128,
+        _ => 1,
+    };
+    ROW_BYTES + json.iter().map(cost).sum::<usize>()
 }
 
 async fn owned_topics(admin: &Admin, app: &str) -> Result<Vec<TopicDescription>, Error> {
