@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -20,6 +19,7 @@ use crate::run_mark::RunMark;
 use crate::segment::{ActiveSegment, Generation, SealedSegment, SegmentFiles, SegmentSpec};
 use crate::slow_log::SlowLog;
 use crate::space::{Gauge, Space};
+use crate::sync::{AtomicBool, Mutex, MutexGuard, Ordering};
 use crate::{LogId, Offset};
 
 /// Journal files to set aside, whatever their size.

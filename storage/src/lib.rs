@@ -32,6 +32,7 @@ mod slow_log;
 mod space;
 mod starts;
 mod store;
+pub mod sync;
 
 pub use checkpoint::{CapturedLog, Checkpoint, LazySnapshot};
 pub use config::Config;

@@ -1,6 +1,8 @@
 //! Locking that ignores poisoning.
 
-use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{PoisonError, TryLockError};
+
+use crate::sync::{Mutex, MutexGuard};
 
 /// Locks `mutex` even if a holder panicked. Use it only for state that a panic leaves consistent.
 pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,11 +1,11 @@
 //! Runs disk operations concurrently: a disk syncs many files together in little more time than
 //! one.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::thread;
 
 use crate::mutex::lock;
+use crate::sync::{AtomicUsize, Mutex, Ordering};
 
 /// Threads at work, the caller's included.
 const THREADS: usize = 32;

@@ -8,10 +8,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use crate::fs::{self, File, Fs};
 use crate::mutex::lock;
+use crate::sync::{Mutex, MutexGuard};
 
 const DIRECTORY: &str = "pool";
 

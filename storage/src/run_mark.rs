@@ -15,14 +15,13 @@
 //! The CRC is CRC-32 (IEEE) over what follows it.
 
 use std::path::Path;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::checked;
 use crate::checkpoint::{read_whole, write_whole};
 use crate::cursor::put_string;
 use crate::fs::{self, Fs};
 use crate::mutex::lock;
+use crate::sync::{AtomicBool, Mutex, Ordering};
 
 const PATH: &str = "run";
 const MAGIC: [u8; 4] = *b"HWR1";

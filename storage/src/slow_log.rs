@@ -3,10 +3,11 @@
 //! It is always on. A fast operation costs two readings of the clock and a comparison.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::mutex::lock;
+use crate::sync::{Mutex, MutexGuard};
 
 /// Longer operations have a ring of their own. On a disk where every sync is slow they would
 /// otherwise be forgotten within seconds.

@@ -11,10 +11,10 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use crate::error::{Error, Result};
 use crate::fs::{self, Fs};
+use crate::sync::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 /// A temporary file that probes for space. After a crash it is removed with the pool's files.
 const PROBE: &str = "pool/room";

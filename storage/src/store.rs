@@ -4,8 +4,7 @@ mod metadata;
 
 use std::ops::RangeBounds;
 use std::path::Path;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::checkpoint::{Checkpoint, LogStart, Progress};
@@ -19,6 +18,7 @@ use crate::log::{AppliedState, Cleaned, Damage, HardState, Log, LogParts, LogSha
 use crate::recovery;
 use crate::segment::Generation;
 use crate::space::Space;
+use crate::sync::{Mutex, Ordering};
 use crate::{LogId, Offset, checkpoint};
 
 const LOCK: &str = "lock";

@@ -6,9 +6,10 @@
 //! failed checkpoint is retried.
 
 use std::cell::Cell;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
+use highwater_storage::sync::{Condvar, Mutex, MutexGuard, thread, wait_for};
 use highwater_storage::{LogId, SlowKind, Store};
 use tokio::sync::{oneshot, watch};
 
@@ -180,7 +181,7 @@ impl<M: Machine> Checkpointer<M> {
                 if due > 0 {
                     return due;
                 }
-                std::thread::sleep(PAUSE);
+                thread::sleep(PAUSE);
             }
         })?;
         let logs: Arc<[LogId]> = checkpoint.changed().into();
@@ -194,7 +195,8 @@ impl<M: Machine> Checkpointer<M> {
         let answers: Vec<_> = answers.collect::<Result<_, Error>>()?;
         let mut captured = Vec::new();
         for answer in answers {
-            captured.extend(answer.blocking_recv().map_err(|_| Error::ShardBusy)?);
+            let answered = wait_for(answer, oneshot::Receiver::blocking_recv);
+            captured.extend(answered.map_err(|_| Error::ShardBusy)?);
         }
         checkpoint.finish_and_tell(captured, || self.wake_shards())?;
         Ok(())

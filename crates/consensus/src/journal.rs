@@ -9,10 +9,10 @@
 //! The journal thread also writes the heartbeat of a journal that fell idle (see
 //! [`Store::heartbeat_journal`]). Another thread prepares the next file when one is half full.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use highwater_storage::sync::{AtomicBool, AtomicU64, Condvar, Mutex, MutexGuard, Ordering};
 use highwater_storage::{Error as StorageError, SlowKind, Store};
 
 use super::instruments::Instruments;

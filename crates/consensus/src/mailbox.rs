@@ -1,6 +1,6 @@
 //! The input queue of a shard.
 
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::PoisonError;
 use std::time::Instant;
 
 use super::gathering::{Gathering, Input, Source};
@@ -8,6 +8,8 @@ use super::machine::{Machine, Refusal};
 use super::message::PeerMessage;
 use super::request::{Request, ShardOperation};
 use super::{Config, Error};
+
+use highwater_storage::sync::{Condvar, Mutex, MutexGuard};
 
 /// A new topic brings thousands of starts and elections, which must not hold up requests.
 const MAX_OPERATIONS_PER_TURN: usize = 256;

@@ -3,11 +3,11 @@
 //! A thread that does nothing else sleeps in short steps while the journal is written, and records
 //! how late it wakes up. An idle broker leaves it asleep.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
+use highwater_storage::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use highwater_storage::sync::{AtomicBool, Mutex, Ordering, thread};
 use highwater_storage::{SlowKind, SlowLog};
 
 /// One sleep. A pause is measured too short by this much at most.
@@ -38,7 +38,7 @@ impl PauseWatch {
         let steps = requests.iter().flat_map(|()| 0..STEPS);
         for _ in steps.take_while(|_| !self.is_stopping.load(Ordering::Acquire)) {
             let due = Instant::now() + STEP;
-            std::thread::sleep(STEP);
+            thread::sleep(STEP);
             let detail = || "a sleeping thread woke up late".to_owned();
             slow_log.record(SlowKind::Pause, due.elapsed(), detail);
         }

@@ -3,9 +3,9 @@
 use std::cell::Cell;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use highwater_storage::sync::thread::{self, JoinHandle};
 use highwater_storage::{SlowLog, Store};
 use tokio::sync::oneshot;
 
@@ -387,7 +387,7 @@ fn spawn_workers(
 }
 
 fn spawn(name: String, work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, Error> {
-    std::thread::Builder::new()
+    thread::Builder::new()
         .name(name)
         .spawn(work)
         .map_err(Error::Thread)

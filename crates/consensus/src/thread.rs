@@ -1,9 +1,9 @@
 //! The thread of one shard: waits for input, runs a turn, sends its messages and arranges the sync.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use highwater_storage::sync::{AtomicBool, Ordering};
 use highwater_storage::{Pressure, SlowKind, Store};
 
 use super::checkpoint::CheckpointSignal;

@@ -1,13 +1,14 @@
 //! What readers see of a partition without asking its shard.
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
-use arc_swap::{ArcSwap, ArcSwapOption};
 use highwater_consensus::ReplicaId;
 use highwater_consensus::machine::Role;
+use highwater_storage::sync::{
+    ArcSwap, ArcSwapOption, AtomicBool, AtomicU64, AtomicUsize, Mutex, Ordering,
+};
 use highwater_storage::{Offset, Term};
 use highwater_topic::TopicConfig;
 use tokio::sync::Notify;

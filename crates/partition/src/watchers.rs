@@ -1,9 +1,9 @@
 //! Tells readers that a partition has changed.
 
 use std::fmt::Debug;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use highwater_storage::sync::{AtomicUsize, Mutex, Ordering};
 use slab::Slab;
 use tokio::sync::Notify;
 

@@ -26,7 +26,6 @@ mod progress;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
@@ -45,6 +44,7 @@ use crate::error::{Error, Result, Scope};
 use crate::fs;
 use crate::journal::Start;
 use crate::log::{Frontier, Sealed, sync_or_poison};
+use crate::sync::Ordering;
 use crate::{LogId, SlowKind};
 
 /// A checkpoint in progress. Its steps: [`crate::Store::begin_checkpoint`],

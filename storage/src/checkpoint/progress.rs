@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use super::base::Base;
@@ -11,6 +10,7 @@ use crate::directory::Directory;
 use crate::error::{Error, Result};
 use crate::journal::Start;
 use crate::mutex::lock;
+use crate::sync::{Mutex, MutexGuard};
 
 /// The existing checkpoints, and whether one is running.
 #[derive(Debug)]

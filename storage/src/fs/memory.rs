@@ -13,12 +13,13 @@ use std::fmt;
 use std::io::{self, IoSlice};
 use std::ops::{Bound, Range};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
 
 use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Map, Result};
 use crate::mutex::lock;
+use crate::sync::{Mutex, MutexGuard};
 
 /// A file system in memory. Clones are the same one; it ends with the last of them.
 #[derive(Clone)]

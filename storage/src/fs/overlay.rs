@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Map, Result};
 use crate::config::{BLOCK_BYTES, BLOCK_LEN};
 use crate::mutex::lock;
+use crate::sync::Mutex;
 
 /// See the module's documentation.
 #[derive(Debug)]

@@ -7,11 +7,11 @@
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard};
 
 use rustix::io::Errno;
 
 use crate::mutex::lock;
+use crate::sync::{Mutex, MutexGuard};
 
 /// Handles reserved for each data directory. Each lets one more file be opened while none is
 /// closed.

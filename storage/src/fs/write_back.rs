@@ -11,11 +11,12 @@
 
 use std::ops::Range;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use crate::mutex::lock;
+use crate::sync::{Mutex, MutexGuard};
 use crate::{SlowKind, SlowLog};
 
 /// The smallest piece. All pieces begin and end at multiples of it.

@@ -13,7 +13,7 @@
 //!   reference in a power loss. A start and a clean stop sync everything, and remove the mark.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use super::buffer::Buffer;
 use super::record::Record;
@@ -22,6 +22,7 @@ use crate::identity::Identity;
 use crate::log::{Frontier, sync_or_poison};
 use crate::mutex::lock;
 use crate::segment::SegmentEnd;
+use crate::sync::Mutex;
 
 /// Frames of one record that are in their segment as well.
 #[derive(Debug)]

@@ -6,13 +6,14 @@
 
 use std::collections::VecDeque;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use super::file::{DIRECTORY, FILES};
 use crate::config::BLOCK_BYTES;
 use crate::fs::{self, File, Fs};
 use crate::mutex::lock;
 use crate::pool::Pool;
+use crate::sync::Mutex;
 
 /// The fraction of a journal file that suffices if there is no space for a whole one.
 const SMALL_FILE_PART: u64 = 16;

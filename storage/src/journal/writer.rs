@@ -1,8 +1,7 @@
 //! Gathering, writing and syncing groups.
 
 use std::io::IoSlice;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use super::buffer::Buffer;
 use super::group::{
@@ -18,6 +17,7 @@ use crate::log::{Frontier, sync_or_poison};
 use crate::mutex::lock;
 use crate::poison::Poison;
 use crate::pool::Pool;
+use crate::sync::{AtomicBool, AtomicU64, Mutex, Ordering};
 
 /// Bytes that are zeroed at once ahead of small groups.
 const ZERO_AHEAD_LEN: usize = 128 << 10;

@@ -1,11 +1,11 @@
 //! The frames of a running log that are known to be unreadable.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use super::MissingFrames;
 use crate::RaftIndex;
 use crate::mutex::lock;
+use crate::sync::{AtomicBool, AtomicU64, Mutex, Ordering};
 
 /// Ranges that one log remembers. Further ones are found again when these are repaired.
 const MAX_RANGES: usize = 64;

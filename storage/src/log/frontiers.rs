@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 
 use super::shared::Frontier;
 use crate::error::{Error, Result};
 use crate::fs::Fs;
 use crate::mutex::lock;
 use crate::parallel;
+use crate::sync::{Mutex, MutexGuard};
 
 /// Every segment of the directory that may hold bytes, or have a name, that no sync covers.
 #[derive(Debug)]

@@ -11,8 +11,7 @@ use std::collections::VecDeque;
 use std::iter::Peekable;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use super::log::Log;
 use crate::config::BLOCK_BYTES;
@@ -21,6 +20,7 @@ use crate::frame::frame_bytes;
 use crate::fs::Fs;
 use crate::mutex::lock;
 use crate::segment::{Generation, SegmentSpec, next_file_bytes, path_of};
+use crate::sync::{AtomicBool, Mutex, Ordering};
 
 /// The next file is ordered when this part of the active one is left.
 const LAST_PART: u64 = 16;

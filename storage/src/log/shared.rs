@@ -1,10 +1,7 @@
 //! What the writer of a log shares with its readers and with checkpoints.
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
-
-use arc_swap::ArcSwap;
+use std::sync::Arc;
 
 use super::damaged_ranges::DamagedRanges;
 use super::{Cleaned, DamageKind, DamagedRange, LostTail, MissingFrames};
@@ -12,6 +9,7 @@ use crate::error::{Error, Result, Scope};
 use crate::mutex::lock;
 use crate::poison::Poison;
 use crate::segment::{self, Generation, Segment, SegmentEnd};
+use crate::sync::{ArcSwap, AtomicBool, AtomicU64, Mutex, MutexGuard, Ordering};
 use crate::{LogId, Offset, RaftIndex};
 
 /// The shared part of a log.

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use super::rebuild::Rebuilt;
 use super::{Recovered, Restored, orphans};
@@ -21,6 +20,7 @@ use crate::run_mark::RunMark;
 use crate::segment::{SealedSegment, SegmentFiles};
 use crate::space::Gauge;
 use crate::store::RecoveredLog;
+use crate::sync::{AtomicBool, Mutex};
 use crate::{LogId, RaftIndex};
 
 impl Restored {

@@ -1,8 +1,7 @@
 //! The shared part of a segment: its file, opened when needed, and what readers know of it.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use super::error::{Error, Hole, Result};
 use super::files::SegmentFiles;
@@ -11,6 +10,7 @@ use super::verified::Verified;
 use super::{SegmentEnd, SegmentSpec, header};
 use crate::fs::{self, File, FsOperation, Map};
 use crate::mutex::{lock, try_lock};
+use crate::sync::{AtomicBool, AtomicU64, Mutex, Ordering};
 use crate::{LogId, RaftIndex};
 
 /// Bytes after the end of a closed segment that are worth giving back to the disk.

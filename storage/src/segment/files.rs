@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use super::active::ActiveSegment;
 use super::error::Result;
@@ -18,6 +18,7 @@ use super::{Generation, SegmentEnd, SegmentSpec, header};
 use crate::LogId;
 use crate::fs::{self, File, Fs};
 use crate::mutex::lock;
+use crate::sync::Mutex;
 
 /// The directory of files that wait for another use.
 const POOL_DIRECTORY: &str = "recycled";

@@ -7,12 +7,12 @@
 //! time.
 
 use std::convert::Infallible;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use super::file::Segment;
 use crate::mutex::lock;
 use crate::parallel;
+use crate::sync::{AtomicU64, Mutex, Ordering};
 
 /// The most files that one opening closes.
 const MAX_CLOSED: usize = 1024;

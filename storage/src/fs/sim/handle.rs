@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -12,6 +12,7 @@ use super::names::{FileId, Name};
 use super::{Machine, SimFs};
 use crate::fs::{File, FsOperation, Map, Result};
 use crate::mutex::lock;
+use crate::sync::MutexGuard;
 
 /// The ranges of files that living slices show.
 #[derive(Debug, Default)]

@@ -32,7 +32,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::io;
 use std::path::{Component, Path};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use self::disk::Disk;
 use self::handle::{Handle, Slices};
@@ -40,6 +40,7 @@ use self::inode::{Inode, to_usize};
 use self::names::{Change, FileId, Name, Node, parent};
 use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Result};
 use crate::mutex::lock;
+use crate::sync::{Mutex, MutexGuard};
 
 pub use self::fault::Fault;
 
