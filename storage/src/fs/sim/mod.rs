@@ -390,13 +390,13 @@ impl Fs for SimFs {
             return Ok(());
         }
         self.step(FsOperation::CreateDir, &name, |machine| {
-            if machine.disk.names.get(&name).is_some() {
-                return Err(io::ErrorKind::AlreadyExists.into());
+            let names = &mut machine.disk.names;
+            match names.get(&name) {
+                // Another thread has created it meanwhile.
+                Some(Node::Dir) => {}
+                Some(_) => return Err(io::ErrorKind::AlreadyExists.into()),
+                None => names.change(Change::Add(name.clone(), Node::Dir)),
             }
-            machine
-                .disk
-                .names
-                .change(Change::Add(name.clone(), Node::Dir));
             Ok(())
         })
     }
