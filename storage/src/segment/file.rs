@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use super::error::{Error, Hole, Result};
 use super::files::SegmentFiles;
 use super::index::SparseIndex;
-use super::verified::Verified;
+use super::opened::{Mapped, Opened};
 use super::{SegmentEnd, SegmentSpec, header};
 use crate::fs::{self, File, FsOperation, Map};
 use crate::mutex::{lock, try_lock};
@@ -27,6 +27,8 @@ pub(crate) struct Segment {
     /// Whether bytes were written that no sync covers. Such a file stays open, so that the kernel
     /// can report a write-back error.
     is_dirty: AtomicBool,
+    /// Held by a write until it has marked the file dirty, so that nobody closes it in between.
+    writing: Mutex<()>,
     /// One sync at a time: the second must not answer before the first has ended.
     syncing: Mutex<()>,
     /// Whether a write or sync failed. What is durable is then permanently unknown.
@@ -53,20 +55,6 @@ struct Frames {
     index: SparseIndex,
 }
 
-/// An open file.
-#[derive(Debug)]
-pub(super) struct Opened {
-    pub(super) file: Arc<dyn File>,
-    map: Mutex<Option<Arc<dyn Map>>>,
-    pub(super) verified: Mutex<Verified>,
-}
-
-/// An open file and its map. Both stay usable when the segment closes the file.
-pub(super) struct Mapped {
-    pub(super) opened: Arc<Opened>,
-    pub(super) map: Arc<dyn Map>,
-}
-
 impl Segment {
     /// A segment whose frames end at `end`. Nothing is opened.
     pub(super) fn new(
@@ -89,6 +77,7 @@ impl Segment {
             }),
             frames: Mutex::new(Frames { end, index }),
             is_dirty: AtomicBool::new(false),
+            writing: Mutex::default(),
             syncing: Mutex::default(),
             has_failed: AtomicBool::new(false),
             last_used: AtomicU64::new(0),
@@ -227,10 +216,12 @@ impl Segment {
             let reason = std::io::Error::other("the segment takes no more frames");
             return Err(fs::Error::new(FsOperation::Write, self.path(), reason).into());
         }
+        let writing = lock(&self.writing);
         let opened = self.open()?;
         let start = self.end().position;
         let written = write(&*opened.file, start);
         self.is_dirty.store(true, Ordering::Release);
+        drop(writing);
         if let Err(error) = written {
             if error.shortage().is_some() {
                 self.set_sealed();
@@ -391,14 +382,15 @@ impl Segment {
         Ok(Some(Mapped { opened, map }))
     }
 
-    /// Closes the file unless it has bytes that are not durable. Slices keep their map. Says
-    /// whether it is closed.
+    /// Closes the file unless it has bytes that are not durable, or is getting some. Slices keep
+    /// their map. Says whether it is closed.
     pub(crate) fn close_if_clean(&self) -> bool {
-        if self.is_dirty() {
+        let Some(writing) = try_lock(&self.writing).filter(|_| !self.is_dirty()) else {
             return false;
-        }
-        // Unmapping a GiB takes 30 ms, so it happens outside the lock.
+        };
+        // Unmapping a GiB takes 30 ms, so it happens outside the locks.
         let opened = lock(&self.place).opened.take();
+        drop(writing);
         drop(opened);
         true
     }
@@ -459,30 +451,6 @@ impl Place {
     fn note_map(&mut self, map: &Arc<dyn Map>) {
         self.maps.retain(|map| map.strong_count() > 0);
         self.maps.push(Arc::downgrade(map));
-    }
-}
-
-impl Opened {
-    fn new(file: Arc<dyn File>) -> Self {
-        Self {
-            file,
-            map: Mutex::default(),
-            verified: Mutex::default(),
-        }
-    }
-
-    /// The map of the open file. One that is made now is shown to `note_new`.
-    fn map(&self, note_new: impl FnOnce(&Arc<dyn Map>)) -> Result<Arc<dyn Map>> {
-        let mut slot = lock(&self.map);
-        if let Some(map) = &*slot {
-            return Ok(Arc::clone(map));
-        }
-        let map = self.file.map()?;
-        *slot = Some(Arc::clone(&map));
-        // The segment's place is never locked after this slot.
-        drop(slot);
-        note_new(&map);
-        Ok(map)
     }
 }
 

@@ -24,6 +24,7 @@ mod files;
 pub(crate) mod header;
 mod index;
 mod open_files;
+mod opened;
 mod read;
 mod repair;
 mod replacement;

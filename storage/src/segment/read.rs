@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::error::{Error, Hole, Result};
-use super::file::{Mapped, Segment};
+use super::file::Segment;
+use super::opened::Mapped;
 use super::walk::{Step, Touch, Walk};
 use crate::frame::{Frame, FrameHeader};
 use crate::{Offset, RaftIndex};

@@ -7,8 +7,9 @@ use bytes::Bytes;
 
 use super::SegmentEnd;
 use super::error::{Error, Hole, Result};
-use super::file::{Mapped, Opened, Segment};
+use super::file::Segment;
 use super::index::INTERVAL_BYTES;
+use super::opened::{Mapped, Opened};
 use super::verified::Verified;
 use crate::RaftIndex;
 use crate::frame::{self, ALIGNMENT, Decoded, Frame, FrameHeader, HEADER_BYTES};
