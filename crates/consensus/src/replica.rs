@@ -272,15 +272,18 @@ impl<M: Machine> GroupReplica<M> {
         self.take_copied()?;
         loop {
             let has_more = self.step_queued(context)?;
-            while let Some(effects) = self.next_effects()? {
-                if !self.carry_out(effects, context)? {
-                    return Ok(());
-                }
+            if !self.carry_out_all(context)? {
+                return Ok(());
             }
             self.publish();
             self.answer_acks();
             self.announce(context);
             if !(has_more | self.decide(context)? | self.ask_reads()?) {
+                return Ok(());
+            }
+            // Raft must hand a proposal over before a message overrules it. It would not know
+            // otherwise that the log has something to remove.
+            if self.written_ahead.is_some() && !self.carry_out_all(context)? {
                 return Ok(());
             }
         }
@@ -385,6 +388,16 @@ impl<M: Machine> GroupReplica<M> {
             Consensus::Running(group) => Some(group.log_mut()),
             Consensus::Quarantined { log, .. } => log.as_deref_mut(),
         }
+    }
+
+    /// Returns false if a write is temporarily blocked.
+    fn carry_out_all(&mut self, context: &mut TurnContext<'_>) -> Result<bool, Error> {
+        while let Some(effects) = self.next_effects()? {
+            if !self.carry_out(effects, context)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn next_effects(&mut self) -> Result<Option<Effects>, Error> {

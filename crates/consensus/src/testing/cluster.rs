@@ -14,16 +14,16 @@ use std::time::Duration;
 use highwater_storage::fs::{CrashMode, Fault, FsOperation};
 use highwater_storage::{LogSpec, Offset};
 use highwater_testscript::{Command, Stage};
-use raft::eraftpb::{Entry, Message, MessageType};
+use raft::eraftpb::{Message, MessageType};
 use tokio::sync::oneshot;
 
 use self::describe::describe;
 use self::node::{Node, Running};
-use super::machine::{Add, Seen, WordError, Words};
+use super::machine::{Add, Seen, WordError, Words, entry_of};
 use crate::machine::Timestamp;
 use crate::{
     Acks, DiskRead, GroupId, Leadership, LogSource, MemberChange, Members, NewFile, Outcome,
-    PeerMessage, ReplicaId, Reply, ReplySink, Request, ShardOperation, snapshot,
+    PeerMessage, ReplicaId, Reply, ReplySink, Request, ShardOperation, entry, snapshot,
 };
 
 /// Rounds after which a cluster that does not come to rest is given up.
@@ -534,10 +534,8 @@ impl Cluster {
             (metadata.index, metadata.term) = (index, log_term);
             metadata.mut_conf_state().voters = listed(command, "voters")?;
         } else if let Some(data) = command.value("data") {
-            let mut entry = Entry::default();
+            let mut entry = entry::from_proposal(&entry_of(data.to_owned()));
             (entry.index, entry.term) = (index + 1, term);
-            entry.context = bytes::Bytes::from_static(&[4]);
-            entry.data = bytes::Bytes::copy_from_slice(data.as_bytes());
             message.entries = vec![entry].into();
         }
         self.in_flight.push(PeerMessage {

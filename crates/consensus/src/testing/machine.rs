@@ -237,7 +237,10 @@ fn words_of(snapshot: &[u8]) -> Vec<String> {
     text.split_whitespace().map(str::to_owned).collect()
 }
 
-fn entry_of(word: String) -> NewEntry {
+pub(crate) fn entry_of(mut word: String) -> NewEntry {
+    if word == "wide" {
+        word.push_str(&" ".repeat(5000));
+    }
     if !word.starts_with('#') {
         return NewEntry {
             kind: EntryKind::Events,
@@ -261,7 +264,7 @@ fn entry_of(word: String) -> NewEntry {
 fn word_of(kind: EntryKind, data: &Bytes) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     match kind {
-        EntryKind::Events => text(data),
+        EntryKind::Events => text(data.trim_ascii_end()),
         EntryKind::Batch(_) => {
             let mut records = Records::open(data.clone(), 1 << 20).unwrap();
             let record = records.next().unwrap().unwrap();

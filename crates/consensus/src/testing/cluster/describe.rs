@@ -58,7 +58,7 @@ fn describe_entry(entry: &Entry) -> String {
     let what = if entry.context[..] == [FrameKind::Batch.code()] {
         "batch".to_owned()
     } else if !entry.context.is_empty() {
-        String::from_utf8_lossy(&entry.data).into_owned()
+        String::from_utf8_lossy(entry.data.trim_ascii_end()).into_owned()
     } else if entry.get_entry_type() == raft::eraftpb::EntryType::EntryNormal {
         "noop".to_owned()
     } else {

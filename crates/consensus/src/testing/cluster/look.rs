@@ -132,7 +132,7 @@ impl Cluster {
                     FrameKind::ConfChange => "members".to_owned(),
                     FrameKind::Lost => format!("{} lost offsets", frame.offset_count),
                     FrameKind::Batch => format!("batch at offset {}", frame.base_offset),
-                    _ => String::from_utf8_lossy(&frame.payload).into_owned(),
+                    _ => String::from_utf8_lossy(frame.payload.trim_ascii_end()).into_owned(),
                 };
                 format!("{}/{} {what}", frame.index, frame.term)
             });
