@@ -90,7 +90,7 @@ impl Log {
         (self.next_index, self.next_offset) = (index.next(), next_offset);
     }
 
-    /// What a snapshot holds was committed, in its term or later.
+    /// What a snapshot holds was committed, in its term or later. This takes nothing back.
     pub(super) fn raise_hard_state(&mut self, turn: &mut Turn, index: RaftIndex, term: Term) {
         let known = self.hard_state;
         let vote = if term > known.term { 0 } else { known.vote };

@@ -186,37 +186,6 @@ impl Log {
         self.damage.as_ref()
     }
 
-    /// Sets the hard state. A change of term or vote must be durable before anything is sent in
-    /// that term; a change of the commit index alone goes to disk with whatever goes next.
-    ///
-    /// # Panics
-    /// In debug builds, when the term goes back or the commit index is above the last index.
-    pub fn set_hard_state(&mut self, turn: &mut Turn, hard_state: HardState) {
-        debug_assert!(
-            hard_state.term >= self.hard_state.term,
-            "terms never go back"
-        );
-        debug_assert!(
-            hard_state.commit <= self.last_index(),
-            "what is not there is not committed"
-        );
-        let before = std::mem::replace(&mut self.hard_state, hard_state);
-        if before == hard_state {
-            return;
-        }
-        let record = Record::HardStateSet {
-            log: self.id(),
-            hard_state: self.durable_hard_state(),
-        };
-        if (before.term, before.vote) == (hard_state.term, hard_state.vote) {
-            turn.add_lazily(&record);
-        } else {
-            turn.add(&record);
-            self.wrote_journal = true;
-        }
-        self.shared.note_change();
-    }
-
     /// The ticket that this log's writes wait for, given that its last turn got `submitted`. It
     /// differs only for `write.caching` logs: cached frames wait only for the journal records that
     /// locate them.
@@ -491,5 +460,13 @@ impl Log {
 
     pub(super) fn head_bytes(&self) -> u64 {
         self.heads.iter().map(Head::bytes).sum()
+    }
+}
+
+#[cfg(test)]
+impl Log {
+    /// Makes the writer wrong about where its frames end.
+    pub(crate) fn pretend_end(&mut self, term: Term, next_offset: Offset) {
+        (self.terms, self.next_offset) = (vec![(self.start.index, term)], next_offset);
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod encoding;
 mod entries;
 mod export;
 mod frontiers;
+mod hard_state;
 mod head;
 mod install;
 #[expect(clippy::module_inception, reason = "the noun of this folder")]

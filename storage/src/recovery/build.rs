@@ -30,6 +30,8 @@ pub(super) struct Build {
     /// Where frames that are known to be lost end.
     pub(super) lost_until: Option<(RaftIndex, Offset)>,
     pub(super) reasons: Vec<String>,
+    /// The first entry that is yet to be applied and contradicts the one before it.
+    pub(super) misfit: Option<String>,
 }
 
 impl Build {
@@ -53,6 +55,7 @@ impl Build {
             missing: vec![],
             lost_until: None,
             reasons: vec![],
+            misfit: None,
         }
     }
 
@@ -144,8 +147,29 @@ impl Build {
     }
 
     pub(super) fn add_term(&mut self, index: RaftIndex, term: Term) {
-        if term > self.last_term() || self.terms.is_empty() {
+        let last = self.last_term();
+        if term < last {
+            let how = format!("is of term {term}, the one before it of term {last}");
+            self.note_misfit(index, &how);
+        }
+        if term > last || self.terms.is_empty() {
             self.terms.push((index, term));
+        }
+    }
+
+    /// Notes frames that begin at `index` and `offset`, without a hole before them.
+    pub(super) fn join(&mut self, index: RaftIndex, offset: Offset) {
+        let end = self.next_offset;
+        if index == self.next_index && offset != end {
+            let how = format!("begins at offset {offset}, the one before it ends at {end}");
+            self.note_misfit(index, &how);
+        }
+    }
+
+    /// Applied entries are exempt: a repair may have guessed at lost ones among them.
+    fn note_misfit(&mut self, index: RaftIndex, how: &str) {
+        if index > self.applied && self.misfit.is_none() {
+            self.misfit = Some(format!("entry {index} {how}"));
         }
     }
 

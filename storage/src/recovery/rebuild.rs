@@ -410,6 +410,7 @@ impl Rebuilder<'_> {
     /// Whether frames that begin at `index` belong to the log as rebuilt so far.
     fn reach(&self, build: &mut Build, index: RaftIndex, offset: Offset) -> Reach {
         if index <= build.next_index {
+            build.join(index, offset);
             return Reach::Joined;
         }
         build.recall_hole();
@@ -452,7 +453,7 @@ impl Rebuilder<'_> {
             damage.unknown_tail = true;
             reasons.push("the journal has frames of a segment that was never opened".to_owned());
         }
-        if let Some(reason) = &replay.misfit {
+        if let Some(reason) = replay.misfit.as_ref().or(build.misfit.as_ref()) {
             damage.unknown_tail = true;
             reasons.push(reason.clone());
         }

@@ -88,5 +88,6 @@ impl SegmentEnd {
     pub(crate) fn continues_with(&self, frame: &FrameHeader) -> bool {
         frame.kind.continues_at(frame.index, self.next_index)
             && frame.base_offset == self.next_offset
+            && frame.term >= self.term
     }
 }

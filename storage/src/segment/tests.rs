@@ -714,6 +714,35 @@ fn frame_in_the_place_of_another_is_damage() {
 }
 
 #[test]
+#[should_panic(expected = "frame 5 does not follow")]
+fn frame_of_an_earlier_term_is_not_written() {
+    let mut active = written(&files(&SimFs::new(1)), 65536, 4, 100);
+    let mut frame = batch(5, 1, 100);
+    frame.term = Term(2);
+    append(&mut active, &[frame]);
+}
+
+#[test]
+fn frame_of_an_earlier_term_is_damage() {
+    let fs = SimFs::new(1);
+    let sealed = written(&files(&fs), 65536, 10, 100).seal();
+    let (spec, end) = (*sealed.spec(), sealed.end());
+    let good = all(sealed.segment()).unwrap().remove(4);
+    let mut header = frame::FrameHeader::new(&good.clone().into(), good.base_offset).unwrap();
+    header.term = Term(2);
+    drop(good);
+    let at = 4096 + 4 * usize::try_from(header.frame_bytes()).unwrap();
+    fs.corrupt(sealed.segment().path(), |bytes| {
+        bytes[at..at + frame::HEADER_BYTES].copy_from_slice(&header.encode(spec.salt));
+    });
+    let sealed = files(&fs).sealed(LOG, directory(), spec, end);
+    let from = |index| (sealed.segment()).read_entries(RaftIndex(index), end.next_index, u64::MAX);
+    assert_eq!(indexes(&from(1).unwrap()), [1, 2, 3, 4]);
+    assert_eq!(hole_of(from(5).unwrap_err()).to, RaftIndex(6));
+    assert_eq!(indexes(&from(6).unwrap()), [6, 7, 8, 9, 10]);
+}
+
+#[test]
 fn frames_that_were_cut_off_are_not_read_where_a_copy_of_them_lies() {
     let fs = SimFs::new(1);
     let mut sealed = written(&files(&fs), 65536, 10, 100).seal();

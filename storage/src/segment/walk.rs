@@ -244,6 +244,7 @@ impl<'a> Walk<'a> {
     fn lost_header(&mut self) -> Result<Error> {
         let start = self.at;
         let mut after = SegmentEnd {
+            term: start.term,
             max_timestamp_ms: start.max_timestamp_ms,
             ..self.end
         };

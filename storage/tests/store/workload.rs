@@ -484,7 +484,7 @@ impl Live {
     }
 
     fn set_hard_state(&mut self, turn: &mut Turn, hard_state: HardState) {
-        self.log.set_hard_state(turn, hard_state);
+        self.log.advance_hard_state(turn, hard_state).unwrap();
         let floor = if self.log.write_caching() {
             RaftIndex(0)
         } else {

@@ -7,6 +7,7 @@ mod disk;
 mod format;
 mod inspect;
 mod next_file;
+mod order;
 mod pressure;
 mod range_repair;
 mod recovery;
