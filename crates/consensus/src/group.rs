@@ -41,6 +41,7 @@ use highwater_storage::{AppliedState, Frame, HardState, Log, Offset, RaftIndex, 
 use raft::eraftpb::{ConfChangeV2, ConfState, Message, MessageType};
 use raft::{GetEntriesContext, RawNode, StateRole};
 
+pub(super) use self::check::check_applied;
 pub(super) use self::commit_notices::waive_commit_notices;
 use super::config::Config;
 use super::effects::{Effects, WriteNumber};
@@ -313,6 +314,11 @@ impl Group {
     /// The last applied index and its term.
     pub(super) fn applied(&self) -> (RaftIndex, Term) {
         self.applied
+    }
+
+    /// The offset after the last applied entry.
+    pub(super) fn next_offset(&self) -> Offset {
+        self.next_offset
     }
 
     pub(super) fn members(&self) -> &Members {

@@ -294,6 +294,18 @@ pub trait Machine: Send + 'static {
         Err("a snapshot cannot replace the log of this machine".to_owned())
     }
 
+    /// The offset after the applied records, if the machine counts them. A replica whose entries
+    /// end at another is damaged.
+    fn next_offset(&self) -> Option<Offset> {
+        None
+    }
+
+    /// Checks the applied state before a checkpoint stores it. An error says which rule the state
+    /// breaks: the replica stops, and the checkpoint keeps its earlier state.
+    fn check(&self) -> Result<(), String> {
+        Ok(())
+    }
+
     /// The first offset to retain; whole segments below it may be deleted. Machines without records
     /// return 0.
     fn log_start(&self) -> Offset {

@@ -11,6 +11,7 @@
 mod acks;
 mod capture;
 mod change;
+mod check;
 mod damage;
 mod decide;
 mod execute;

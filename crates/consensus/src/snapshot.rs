@@ -56,16 +56,9 @@ pub(super) fn encode(next_offset: Offset, log_start: Offset, machine: &[u8]) -> 
 /// [`Error::Members`] when the members cannot be encoded.
 pub(super) fn open(snapshot: &Snapshot) -> Result<Installable, Error> {
     let metadata = snapshot.get_metadata();
-    let word = |at: usize| {
-        let bytes = snapshot.data.get(at..at + 8)?;
-        Some(Offset(u64::from_le_bytes(bytes.try_into().ok()?)))
-    };
-    let short = Error::Members {
+    let (next_offset, log_start) = offsets(&snapshot.data).ok_or(Error::Members {
         reason: "the snapshot is too short",
-    };
-    let (Some(next_offset), Some(log_start)) = (word(0), word(8)) else {
-        return Err(short);
-    };
+    })?;
     Ok(Installable {
         applied: AppliedState {
             index: RaftIndex(metadata.index),
@@ -76,6 +69,13 @@ pub(super) fn open(snapshot: &Snapshot) -> Result<Installable, Error> {
         next_offset,
         log_start,
     })
+}
+
+/// The next offset and the log start in the data of a snapshot.
+fn offsets(data: &[u8]) -> Option<(Offset, Offset)> {
+    let (next_offset, rest) = data.split_first_chunk()?;
+    let offset = |bytes: &[u8; 8]| Offset(u64::from_le_bytes(*bytes));
+    Some((offset(next_offset), offset(rest.first_chunk()?)))
 }
 
 /// Checks a snapshot that a peer sent in `term`. Returns the rule that it breaks, if any.
@@ -90,8 +90,9 @@ pub(super) fn check(snapshot: &Snapshot, term: u64, config: &Config) -> Result<(
     if snapshot.data.len() > config.snapshot_bytes {
         return Err("it is larger than snapshot_bytes");
     }
-    if snapshot.data.len() < PREFIX_BYTES {
-        return Err("it is too short");
+    let (next_offset, log_start) = offsets(&snapshot.data).ok_or("it is too short")?;
+    if log_start > next_offset || next_offset.0 > i64::MAX.cast_unsigned() {
+        return Err("its next offset is below its log start, or too large");
     }
     if !is_valid(metadata.get_conf_state()) {
         return Err("its membership is invalid");
@@ -164,6 +165,17 @@ mod tests {
         );
         let members = membership::decode(&opened.applied.conf_state).unwrap();
         assert_eq!(members, ConfState::from((vec![1, 2], vec![3])));
+    }
+
+    #[test]
+    fn snapshot_with_impossible_offsets_is_refused() {
+        for (next_offset, log_start) in [(29, 30), (1 << 63, 30)] {
+            let data = encode(Offset(next_offset), Offset(log_start), b"state");
+            assert_eq!(
+                checked(|snapshot| snapshot.data = data),
+                Err("its next offset is below its log start, or too large")
+            );
+        }
     }
 
     #[test]

@@ -256,6 +256,14 @@ impl Machine for GroupMachine {
         each!(self, machine => machine.restore(snapshot))
     }
 
+    fn next_offset(&self) -> Option<Offset> {
+        each!(self, machine => machine.next_offset())
+    }
+
+    fn check(&self) -> Result<(), String> {
+        each!(self, machine => machine.check())
+    }
+
     fn log_start(&self) -> Offset {
         each!(self, machine => machine.log_start())
     }

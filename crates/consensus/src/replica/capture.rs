@@ -4,6 +4,7 @@ use bytes::Bytes;
 use highwater_storage::{AppliedState, CapturedLog, LazySnapshot, Log, RaftIndex, Turn};
 
 use super::{Consensus, GroupReplica};
+use crate::group::check_applied;
 use crate::machine::Machine;
 use crate::{Error, Members};
 
@@ -49,7 +50,7 @@ impl<M: Machine> GroupReplica<M> {
     /// last captured state, because its machine cannot be trusted. `None` if its log is gone.
     ///
     /// # Errors
-    /// If the members cannot be encoded. The replica must stop.
+    /// If the members cannot be encoded, or a start would refuse the state. The replica must stop.
     pub(crate) fn capture(&mut self, turn: &mut Turn) -> Result<Option<CapturedLog>, Error> {
         self.capture_state(turn)?;
         let group = match &mut self.consensus {
@@ -87,15 +88,16 @@ impl<M: Machine> GroupReplica<M> {
 
     /// Brings the state that checkpoints fall back on up to date, if that is possible now.
     pub(super) fn capture_state(&mut self, turn: &mut Turn) -> Result<(), Error> {
-        let Consensus::Running(group) = &mut self.consensus else {
-            return Ok(());
-        };
         if self.blocked.is_some() {
             // Entries that Raft handed out wait behind a write that lacks disk space, so Raft is
             // ahead of the machine. The previous capture is the last one that is consistent at one
             // index.
             return Ok(());
         }
+        self.check_offsets()?;
+        let Consensus::Running(group) = &mut self.consensus else {
+            return Ok(());
+        };
         let (index, term) = group.applied();
         let applied = AppliedState {
             index,
@@ -103,14 +105,19 @@ impl<M: Machine> GroupReplica<M> {
             conf_state: group.conf_state()?,
             snapshot: Bytes::new(),
         };
-        let snapshot = self.machine.lazy_snapshot();
-        self.captured = Captured { applied, snapshot };
+        check_applied(self.id, group.log(), &applied)?;
+        self.machine.check().map_err(|reason| Error::Machine {
+            replica: self.id,
+            reason: format!("its state is not stored, because {reason}"),
+        })?;
         let log = group.log_mut();
         let mut hard_state = log.hard_state();
         if hard_state.commit < index {
             hard_state.commit = index;
-            log.set_hard_state(turn, hard_state);
+            log.advance_hard_state(turn, hard_state)?;
         }
+        let snapshot = self.machine.lazy_snapshot();
+        self.captured = Captured { applied, snapshot };
         Ok(())
     }
 }

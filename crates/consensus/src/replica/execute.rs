@@ -1,5 +1,6 @@
 //! Executes Raft's effects: writes to the log, sends messages and applies committed entries.
 
+use super::check::check_write;
 use super::{Consensus, GroupReplica, TurnContext};
 use crate::Error;
 use crate::effects::{Applicable, Effects, Write};
@@ -72,6 +73,7 @@ impl<M: Machine> GroupReplica<M> {
         let Some(log) = self.log_mut() else {
             return Ok(());
         };
+        check_write(log, write, written_ahead)?;
         if let Some(first_removed) = write.truncate_from {
             log.truncate_suffix(&mut context.turn, first_removed)?;
             write.truncate_from = None;
@@ -85,7 +87,7 @@ impl<M: Machine> GroupReplica<M> {
         }
         context.counters.wrote(&write.frames);
         if let Some(hard_state) = write.hard_state {
-            log.set_hard_state(&mut context.turn, hard_state);
+            log.advance_hard_state(&mut context.turn, hard_state)?;
         }
         Ok(())
     }
@@ -115,6 +117,7 @@ impl<M: Machine> GroupReplica<M> {
 
     /// Tells Raft, the log, the readers and then the waiting callers, in this order.
     fn after_apply(&mut self) -> Result<(), Error> {
+        self.check_offsets()?;
         self.handle(Event::Applied, |_| {})?;
         let log_start = self.machine.log_start();
         let is_trimmed = log_start > self.log_start;

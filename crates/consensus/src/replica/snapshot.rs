@@ -44,6 +44,7 @@ impl<M: Machine> GroupReplica<M> {
                 replica: self.id,
                 reason,
             })?;
+        self.check_restored(installable.next_offset)?;
         let log_start = if self.machine.snapshot_replaces_log() {
             self.install_alone(&installable, context)?
         } else {
@@ -56,6 +57,20 @@ impl<M: Machine> GroupReplica<M> {
         self.captured = installable.applied.into();
         self.is_unpublished = true;
         Ok(())
+    }
+
+    /// Checks that the machine's part of a snapshot ends at the offset that the rest names.
+    fn check_restored(&self, next_offset: Offset) -> Result<(), Error> {
+        match self.machine.next_offset() {
+            Some(own) if own != next_offset => Err(Error::Machine {
+                replica: self.id,
+                reason: format!(
+                    "its leader's snapshot ends at offset {next_offset}, but the state in it at \
+                     {own}"
+                ),
+            }),
+            _ => Ok(()),
+        }
     }
 
     fn install_alone(

@@ -256,7 +256,7 @@ fn open_log(
                     term,
                     ..HardState::default()
                 };
-                log.set_hard_state(turn, hard_state);
+                log.advance_hard_state(turn, hard_state)?;
             }
             Ok((log, applied, None))
         }

@@ -68,7 +68,7 @@ pub(super) fn recover_as_sole_voter<M: Machine>(
         vote: 0,
         commit: last,
     };
-    log.set_hard_state(turn, hard_state);
+    log.advance_hard_state(turn, hard_state)?;
     Ok(AppliedState {
         index: last,
         term,

@@ -49,7 +49,8 @@ pub(crate) struct Words {
 /// Adds a word; one that begins with `#` as a record in a batch. `trim5` says that records below
 /// offset 5 may go, too. `bad` is refused, `unlawful` cannot be applied, `bug` panics when applied,
 /// `+word` is answered when the pending `word` is applied, and adds nothing. Refusals wait for a
-/// pending `rule`. From `unread` until `read`, nobody reads the replica.
+/// pending `rule`. From `unread` until `read`, nobody reads the replica. After `drift` it
+/// miscounts offsets, and after `unsound` its state fails its check. `wide` needs a segment file.
 #[derive(Debug)]
 pub(crate) struct Add(pub(crate) String);
 
@@ -170,6 +171,17 @@ impl Machine for Words {
 
     fn snapshot(&self) -> Bytes {
         self.applied.join(" ").into()
+    }
+
+    fn next_offset(&self) -> Option<Offset> {
+        (self.applied.iter().any(|word| word == "drift")).then_some(Offset(99))
+    }
+
+    fn check(&self) -> Result<(), String> {
+        match self.applied.iter().any(|word| word == "unsound") {
+            true => Err("a word is unsound".to_owned()),
+            false => Ok(()),
+        }
     }
 
     fn log_start(&self) -> Offset {

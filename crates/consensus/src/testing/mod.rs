@@ -2,6 +2,7 @@
 
 mod chaos;
 mod cluster;
+pub(crate) mod log;
 pub(crate) mod machine;
 mod threads;
 
