@@ -381,6 +381,9 @@ impl PartitionMachine {
     }
 
     /// See [`Machine::proposed`](highwater_consensus::machine::Machine::proposed).
+    ///
+    /// # Panics
+    /// On a batch that is not its producer's next. That stops the replica before the write.
     pub fn proposed(&mut self, index: RaftIndex, entry: &NewEntry) {
         let base_offset = self.log_end();
         match entry.kind {
@@ -388,10 +391,7 @@ impl PartitionMachine {
                 let count = facts.offset_count;
                 self.project_batch(index, base_offset, &facts);
                 let producer = facts.producer.filter(|_| !facts.is_control).map(|stamp| {
-                    let progress = match self.known_progress(&stamp) {
-                        Some(progress) => progress.after(&stamp, count),
-                        None => Progress::begin(&stamp, count),
-                    };
+                    let progress = Progress::proposed(self.known_progress(&stamp), &stamp, count);
                     (stamp.id, progress, stored_batch(&facts, base_offset))
                 });
                 let next_offset = base_offset.plus(count);

@@ -62,6 +62,18 @@ impl Progress {
         }
     }
 
+    /// The progress after a batch that a leader is about to write, which must be the next one.
+    pub(super) fn proposed(known: Option<Self>, stamp: &ProducerStamp, record_count: u32) -> Self {
+        let Some(known) = known else {
+            return Self::begin(stamp, record_count);
+        };
+        assert!(
+            known.place(stamp, record_count) == SequenceCheck::Next,
+            "the batch of {stamp:?} is not written: it does not follow {known:?}"
+        );
+        known.after(stamp, record_count)
+    }
+
     /// The progress after this batch. A non-consecutive batch resets it, which happens in a new
     /// epoch and after a data loss that an operator accepted.
     pub(super) fn after(self, stamp: &ProducerStamp, record_count: u32) -> Self {
@@ -295,6 +307,16 @@ impl ProducerTable {
         oldest.map(|(_, id)| id)
     }
 
+    /// Checks that the batches of each producer follow each other in a log that ends at `end`.
+    pub(super) fn check(&self, end: Offset) -> Result<(), String> {
+        let wrong = (self.producers.iter()).filter(|(_, producer)| !producer.is_in_order(end));
+        wrong.map(|(id, _)| id).min().map_or(Ok(()), |id| {
+            Err(format!(
+                "the batches of producer {id} are out of sequence, or beyond offset {end}"
+            ))
+        })
+    }
+
     /// The table for a snapshot, by id.
     pub(super) fn encode(&self) -> Vec<wire::ProducerState> {
         let mut states: Vec<_> = self
@@ -322,6 +344,17 @@ impl ProducerTable {
 }
 
 impl Producer {
+    fn is_in_order(&self, end: Offset) -> bool {
+        let later = self.batches.iter().skip(1);
+        let starts = later.map(|batch| (batch.sequence, batch.base_offset));
+        let starts = starts.chain([(self.progress.next, end)]);
+        (self.batches.iter().zip(starts)).all(|(batch, (sequence, offset))| {
+            let room = offset.0.checked_sub(batch.base_offset.0);
+            batch.sequence.plus(batch.record_count) == sequence
+                && room >= Some(batch.record_count.into())
+        })
+    }
+
     fn encode(&self, id: ProducerId) -> wire::ProducerState {
         wire::ProducerState {
             producer_id: id.0,

@@ -112,6 +112,14 @@ impl Machine for PartitionReplica {
         self.machine.restore(snapshot)
     }
 
+    fn next_offset(&self) -> Option<Offset> {
+        Some(self.machine.state().next_offset)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        self.machine.state().check()
+    }
+
     fn log_start(&self) -> Offset {
         self.machine.state().log_start
     }

@@ -221,9 +221,6 @@ impl State {
         if ![VERSION, LEVEL_3_VERSION].contains(&snapshot.version) {
             return Err(bad(format!("version {} is not known", snapshot.version)));
         }
-        if snapshot.log_start > snapshot.next_offset {
-            return Err(bad("its log start lies beyond its next offset".to_owned()));
-        }
         let next_offset = Offset(snapshot.next_offset);
         let marks = match snapshot.time_marks {
             Some(marks) => TimeMarks::decode(&marks).map_err(bad)?,
@@ -231,7 +228,7 @@ impl State {
         };
         let log_start = Offset(snapshot.log_start);
         let transactions = snapshot.transactions.unwrap_or_default();
-        Ok(Self {
+        let state = Self {
             next_offset,
             log_start,
             transactions: TransactionTable::decode(transactions, log_start).map_err(bad)?,
@@ -239,7 +236,18 @@ impl State {
             evicted: EvictedProducers::decode(&snapshot.evicted_producers).map_err(bad)?,
             marks: Arc::new(marks),
             delete_horizon: Arc::new(DeleteHorizon::decode(snapshot.delete_horizon).map_err(bad)?),
-        })
+        };
+        state.check().map_err(bad)?;
+        Ok(state)
+    }
+
+    /// Checks what holds after any log: before a snapshot is stored, and after one is read.
+    pub(super) fn check(&self) -> Result<(), String> {
+        if self.log_start > self.next_offset {
+            return Err("its log start lies beyond its next offset".to_owned());
+        }
+        self.producers.check(self.next_offset)?;
+        self.transactions.view().check(self.next_offset)
     }
 }
 

@@ -72,6 +72,20 @@ impl TransactionView {
             .copied()
     }
 
+    /// Checks that the transactions lie in order in a log that ends at `end`.
+    pub(super) fn check(&self, end: Offset) -> Result<(), String> {
+        let starts = self.open.iter().map(|open| open.first_offset);
+        if !starts.chain([end]).is_sorted_by(|one, next| one < next) {
+            return Err(format!(
+                "its open transactions are out of order, or beyond offset {end}"
+            ));
+        }
+        match self.aborted.ending_from(end).next() {
+            Some(_) => Err(format!("a transaction is aborted beyond offset {end}")),
+            None => Ok(()),
+        }
+    }
+
     /// The last stable offset of a log that ends at `end`.
     pub(super) fn stable_offset(&self, end: Offset) -> Offset {
         self.open.first().map_or(end, |oldest| oldest.first_offset)

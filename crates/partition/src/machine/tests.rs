@@ -1,4 +1,5 @@
 mod eviction;
+mod order;
 mod transactions;
 
 use std::collections::HashMap;
