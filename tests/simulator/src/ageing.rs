@@ -24,6 +24,7 @@ use highwater_storage::Offset;
 
 use super::bug::Bug;
 use super::chance::Chance;
+use super::counts::Counter;
 use super::node::Node;
 use super::plan::{COORDINATOR_GROUP, NodeId};
 use super::process::{Hosted, Process};
@@ -59,8 +60,6 @@ pub(super) struct Ageing {
     log_starts: BTreeMap<GroupId, Offset>,
     /// The highest log start that a client asked for: what is below it may leave at any age.
     asked: BTreeMap<GroupId, Offset>,
-    /// Batches that went for their age.
-    pub(super) gone: u64,
 }
 
 /// What a process knows of the time.
@@ -84,7 +83,6 @@ impl Ageing {
             chance,
             log_starts: BTreeMap::new(),
             asked: BTreeMap::new(),
-            gone: 0,
         }
     }
 
@@ -217,7 +215,8 @@ impl World {
             let before = std::mem::replace(shown, log_start);
             let asked = self.ageing.asked.get(group).copied().unwrap_or_default();
             let by_age = before.max(asked)..log_start;
-            self.ageing.gone += self.ledger.check_ages(*group, by_age, now, least)?;
+            let gone = self.ledger.check_ages(*group, by_age, now, least)?;
+            self.counts.add(Counter::AgedBatches, gone);
         }
         Ok(())
     }

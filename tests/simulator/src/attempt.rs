@@ -11,7 +11,8 @@ use highwater_storage::Offset;
 
 use super::committer;
 use super::ledger::BatchNumber;
-use super::transactions::Step;
+use super::link::Step;
+use super::schedule::Time;
 
 /// One request on its way to a broker, and the client that gets the answer.
 #[derive(Clone, Debug)]
@@ -35,8 +36,8 @@ pub(super) enum Attempt {
     Commit { group: GroupId, offset: u64 },
     /// The same, to see what is committed.
     Committed { group: GroupId },
-    /// Of a transaction.
-    Transaction(Step),
+    /// Of an actor.
+    Step(Step),
 }
 
 impl Attempt {
@@ -46,7 +47,7 @@ impl Attempt {
             | Self::Trim { group, .. }
             | Self::Commit { group, .. }
             | Self::Committed { group } => *group,
-            Self::Transaction(step) => step.group(),
+            Self::Step(step) => step.group(),
         }
     }
 
@@ -61,8 +62,8 @@ impl Attempt {
         )
     }
 
-    /// The command, and the memory that it holds.
-    pub(super) fn command(&self) -> (Command, usize) {
+    /// The command that arrives `now`, and the memory that it holds.
+    pub(super) fn command(&self, now: Time) -> (Command, usize) {
         match self {
             Self::Produce { batch, header, .. } => {
                 let produce = partition::Command::Produce {
@@ -79,7 +80,7 @@ impl Attempt {
             }
             Self::Commit { offset, .. } => committer::commit(*offset),
             Self::Committed { .. } => committer::fetch(),
-            Self::Transaction(step) => (step.clone().command(), 0),
+            Self::Step(step) => (step.clone().command(now), 0),
         }
     }
 }
@@ -104,7 +105,7 @@ impl fmt::Display for Attempt {
             Self::Trim { group, to } => write!(f, "a trim of group {} to {to}", group.0),
             Self::Commit { offset, .. } => write!(f, "a commit of offset {offset}"),
             Self::Committed { .. } => f.write_str("a question for the committed offset"),
-            Self::Transaction(step) => write!(f, "{step:?}"),
+            Self::Step(step) => step.fmt(f),
         }
     }
 }

@@ -6,15 +6,18 @@ use highwater_consensus::Members;
 
 use super::Options;
 use super::ageing::Ageing;
-use super::bug::Bug;
+use super::bug::{Bug, InWorld};
 use super::caching::Caching;
 use super::chance::Chance;
 use super::clones::Clones;
 use super::compaction::Compaction;
+use super::counts::Counts;
 use super::ledger::Ledger;
+use super::link::Actors;
 use super::managed::Management;
 use super::network::Network;
 use super::node::{Node, Placed};
+use super::perils::Perils;
 use super::plan::{COORDINATOR_GROUP, NodeId, Peril, Plan, WRITE_ONCE_BYTES};
 use super::range_repair::RangeRepairs;
 use super::schedule::Schedule;
@@ -24,7 +27,7 @@ use super::witness::Witness;
 use super::world::{Event, World};
 
 impl World {
-    pub(super) fn new(seed: u64, options: Options) -> Self {
+    pub(super) fn new(seed: u64, options: &Options) -> Self {
         Self::with(seed, options, |plan, chance| {
             let bug = options.bug;
             plan.is_differential = seed % 7 == 6 && !options.is_plain;
@@ -33,7 +36,7 @@ impl World {
             }
             if options.is_plain {
                 plan.transactional.clear();
-                plan.compacts = false;
+                (plan.compacts, plan.has_members) = (false, false);
             }
             if options.caches || bug == Some(Bug::LostTailForgotten) {
                 plan.add_cached(chance);
@@ -42,7 +45,7 @@ impl World {
                 // Twice, because many clones end before they have spoken.
                 plan.perils.extend([Peril::Cloning; 2]);
             }
-            match options.managed || bug == Some(Bug::MoveEndsEarly) {
+            match options.managed || matches!(bug, Some(Bug::MoveEndsEarly | Bug::OrphansDeleted)) {
                 true => Management::draw(plan, chance.split()),
                 false => Management::default(),
             }
@@ -52,10 +55,10 @@ impl World {
     /// The world of a seed, whose plan `adjust` may change.
     pub(super) fn with(
         seed: u64,
-        Options { prints, bug, .. }: Options,
+        options: &Options,
         adjust: impl FnOnce(&mut Plan, &mut Chance) -> Management,
     ) -> Self {
-        let mut chance = Chance::new(seed);
+        let (mut chance, bug) = (Chance::new(seed), options.bug);
         let mut plan = Plan::draw(&mut chance);
         let management = adjust(&mut plan, &mut chance);
         let nodes = (0..plan.nodes).map(|at| Node::new(NodeId(at), &plan, chance.split(), bug));
@@ -69,13 +72,15 @@ impl World {
             network: Network::new(plan.network, chance.split()),
             producers: Vec::new(),
             committer: None,
-            transactions: Transactions::new(Chance::new(!seed)),
+            actors: Actors::new(Chance::new(!seed)),
+            transactions: Transactions::default(),
             attempts: BTreeMap::new(),
             next_attempt: 0,
             next_batch: 0,
             ledger: Ledger::default(),
             witness: Witness::default(),
             clients: chance.split(),
+            perils: Perils::new(chance.clone().split(), options.only_perils.clone()),
             fate: chance.split(),
             jitter: chance.split(),
             rot: chance.split(),
@@ -85,11 +90,13 @@ impl World {
             caching: Caching::new(Chance::new(!seed)),
             clones: Clones::new(Chance::new(!seed)),
             schedule: Schedule::new(),
-            trace: Trace::new(prints),
+            trace: Trace::new(options.prints),
             calm_since: None,
             is_done: false,
             at_once: 0,
             management,
+            counts: Counts::default(),
+            planted: InWorld::default(),
             plan,
             bug,
         };
@@ -103,6 +110,7 @@ impl World {
         world.add_committer(chance.split());
         world.begin_ageing();
         world.begin_transactions();
+        world.begin_group();
         world.look_for_dirt();
         world.produce_cached();
         world

@@ -1,6 +1,12 @@
 //! Bugs that a test plants, to see that the checks find them. They live in the harness: the
 //! product's code is the same.
 
+mod in_machine;
+mod in_world;
+
+pub(crate) use in_machine::InMachine;
+pub(crate) use in_world::InWorld;
+
 /// A bug to plant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Bug {
@@ -35,11 +41,45 @@ pub enum Bug {
     MoveEndsEarly,
     /// The journal's reference to frames is durable before their segment is.
     ReferenceBeforeBytes,
+    /// A broker that leads takes its own journal for synced.
+    LeaderCountsItself,
+    /// A start takes what it finds in the page cache for durable.
+    NoSyncAtRecovery,
+    /// A sync that fails is repeated, and the second answer counts.
+    SyncRetried,
+    /// The journal is released before the checkpoint that replaces it is durable.
+    LogClearedBeforeSnapshot,
+    /// A deposed leader cuts its log one entry too late.
+    ConflictKept,
+    /// A deposed leader acknowledges what it proposed.
+    ProposalNotFenced,
+    /// A deposed leader says that what it proposed was not written.
+    IndefiniteTakenForFailed,
+    /// A restart forgets changes of a group's members.
+    MembersNotDurable,
+    /// Segments are deleted as soon as they are applied.
+    RetentionPastLogStart,
+    /// A broker deletes its logs because metadata that it has not loaded yet lacks them.
+    OrphansDeleted,
+    /// A replica with a damaged segment neither repairs it nor lets another lead.
+    DamageNotRepaired,
+    /// A marker ends whichever transaction its producer has open.
+    MarkerWithoutNumber,
+    /// Readers of committed records go up to the high watermark.
+    StableOffsetIgnoresOpen,
+    /// Offsets are committed whatever the member's generation is.
+    CommitNotFenced,
+    /// A partition gets a new owner before the old one has given it up.
+    PartitionGivenEarly,
+    /// A new coordinator first answers that nothing is committed.
+    NoOffsetAfterMove,
+    /// A coordinator that believes that it leads shows offsets without asking a majority.
+    LeaseUnderPause,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 32] = [
         Self::AckBeforeSync,
         Self::ReplyBeforeSync,
         Self::VoteNotPersisted,
@@ -55,5 +95,22 @@ impl Bug {
         Self::CloneAdmitted,
         Self::MoveEndsEarly,
         Self::ReferenceBeforeBytes,
+        Self::LeaderCountsItself,
+        Self::NoSyncAtRecovery,
+        Self::SyncRetried,
+        Self::LogClearedBeforeSnapshot,
+        Self::ConflictKept,
+        Self::ProposalNotFenced,
+        Self::IndefiniteTakenForFailed,
+        Self::MembersNotDurable,
+        Self::RetentionPastLogStart,
+        Self::OrphansDeleted,
+        Self::DamageNotRepaired,
+        Self::MarkerWithoutNumber,
+        Self::StableOffsetIgnoresOpen,
+        Self::CommitNotFenced,
+        Self::PartitionGivenEarly,
+        Self::NoOffsetAfterMove,
+        Self::LeaseUnderPause,
     ];
 }

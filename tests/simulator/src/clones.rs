@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use super::bug::Bug;
 use super::chance::Chance;
+use super::counts::Counter;
 use super::node::Node;
 use super::plan::{NodeId, Peril};
 use super::violation::{Check, Checked, broken};
@@ -37,9 +38,6 @@ pub(super) struct Origin {
 pub(super) struct Clones {
     /// By run id.
     running: BTreeMap<u64, Cloned>,
-    pub(super) started: u64,
-    /// Those that ended because a broker refused them as duplicates.
-    pub(super) refused: u64,
     /// Stands for the virtual time 0. Only differences from it have an effect.
     began: Instant,
     chance: Chance,
@@ -71,8 +69,6 @@ impl Clones {
     pub(super) fn new(chance: Chance) -> Self {
         Self {
             running: BTreeMap::new(),
-            started: 0,
-            refused: 0,
             began: Instant::now(),
             chance,
         }
@@ -112,8 +108,8 @@ impl World {
         if !node.start(&self.plan, &self.placed, &marked)? {
             return Ok(());
         }
-        let run = FIRST_CLONE_RUN + self.clones.started;
-        self.clones.started += 1;
+        let run = FIRST_CLONE_RUN + self.counts[Counter::Clones];
+        self.counts.add(Counter::Clones, 1);
         self.clones.running.insert(run, Cloned { node, of_life });
         self.note(format_args!("a clone of {id} started"));
         self.step_clone(run);
@@ -180,7 +176,7 @@ impl World {
             ),
             Err(Refusal::Duplicate) if from.is_clone() => {
                 self.clones.running.remove(&from.run);
-                self.clones.refused += 1;
+                self.counts.add(Counter::RefusedClones, 1);
                 self.note(format_args!("{id} refuses a clone of {of}, which ends"));
                 Ok(false)
             }

@@ -15,6 +15,7 @@ use highwater_storage::{FrameKind, Offset, Rewrite};
 use tokio::sync::oneshot::{self, Receiver};
 
 use super::chance::Chance;
+use super::counts::Counter;
 use super::plan::{NodeId, TRANSACTIONAL_GROUPS};
 use super::process::Hosted;
 use super::schedule::MS;
@@ -27,10 +28,6 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct Compaction {
     chance: Chance,
-    /// Records that completed passes have removed.
-    pub(super) removed: u64,
-    /// Those of them that transactions wrote.
-    pub(super) removed_transactional: u64,
 }
 
 /// A pass over one replica.
@@ -51,11 +48,7 @@ enum Stage {
 
 impl Compaction {
     pub(super) fn new(chance: Chance) -> Self {
-        Self {
-            chance,
-            removed: 0,
-            removed_transactional: 0,
-        }
+        Self { chance }
     }
 }
 
@@ -241,9 +234,11 @@ impl World {
                 );
             }
             Step::Done => {
-                self.compaction.removed += pass.removed_records();
+                let removed = pass.removed_records();
+                self.counts.add(Counter::CompactedRecords, removed);
                 if TRANSACTIONAL_GROUPS.contains(&group) {
-                    self.compaction.removed_transactional += pass.removed_records();
+                    self.counts
+                        .add(Counter::CompactedTransactionalRecords, removed);
                 }
                 return Ok(None);
             }

@@ -11,6 +11,7 @@ use std::fmt;
 use std::io::IoSlice;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -31,6 +32,8 @@ pub(super) struct SimDisk {
     fs: SimFs,
     gate: Arc<Gate>,
     bug: Option<Bug>,
+    /// Whether the condition holds under which the bug leaves out syncs.
+    is_bug_active: Arc<AtomicBool>,
 }
 
 /// Lets syncs of the journal pass, or holds the next one.
@@ -67,6 +70,7 @@ impl SimDisk {
         Self {
             fs,
             gate: Arc::default(),
+            is_bug_active: Arc::default(),
             bug,
         }
     }
@@ -178,8 +182,11 @@ impl SimDisk {
         }
     }
 
-    fn lies_about(&self, path: &Path) -> bool {
-        self.bug == Some(Bug::AckBeforeSync) && is_journal(path)
+    /// Says whether the condition of `bug` holds from here on.
+    pub(super) fn activate(&self, bug: Bug, is_active: bool) {
+        if self.bug == Some(bug) {
+            self.is_bug_active.store(is_active, Ordering::Relaxed);
+        }
     }
 }
 
@@ -222,8 +229,24 @@ impl fmt::Debug for Gate {
     }
 }
 
-fn is_journal(path: &Path) -> bool {
-    path.to_string_lossy().starts_with(JOURNAL)
+/// What a file holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Journal,
+    Segment,
+    Checkpoint,
+    Other,
+}
+
+impl Kind {
+    fn of(path: &Path) -> Self {
+        match &*path.to_string_lossy() {
+            path if path.starts_with(JOURNAL) => Self::Journal,
+            path if path.ends_with(".segment") => Self::Segment,
+            path if path.contains("checkpoint") => Self::Checkpoint,
+            _ => Self::Other,
+        }
+    }
 }
 
 /// A file whose syncs pass the gate.
@@ -231,9 +254,23 @@ fn is_journal(path: &Path) -> bool {
 struct GatedFile {
     file: Arc<dyn File>,
     disk: SimDisk,
-    is_journal: bool,
-    is_segment: bool,
-    lies: bool,
+    kind: Kind,
+}
+
+impl GatedFile {
+    /// Whether a bug leaves out the sync that is asked for.
+    fn skips_sync(&self) -> bool {
+        let is_active = self.disk.is_bug_active.load(Ordering::Relaxed);
+        match (self.disk.bug, self.kind) {
+            (Some(Bug::AckBeforeSync), Kind::Journal)
+            | (Some(Bug::LogClearedBeforeSnapshot), Kind::Checkpoint) => true,
+            (Some(Bug::LeaderCountsItself), Kind::Journal)
+            | (Some(Bug::NoSyncAtRecovery), Kind::Journal | Kind::Segment) => is_active,
+            // The gate is armed from the start of a journal's sync until its group is written.
+            (Some(Bug::ReferenceBeforeBytes), Kind::Segment) => self.disk.gate.hold().is_some(),
+            _ => false,
+        }
+    }
 }
 
 impl SimDisk {
@@ -241,9 +278,7 @@ impl SimDisk {
         Arc::new(GatedFile {
             file,
             disk: self.clone(),
-            is_journal: is_journal(path),
-            is_segment: path.extension().is_some_and(|it| it == "segment"),
-            lies: self.lies_about(path),
+            kind: Kind::of(path),
         })
     }
 }
@@ -319,15 +354,16 @@ impl File for GatedFile {
     }
 
     fn sync_data(&self) -> Result<()> {
-        if self.is_journal {
+        if self.kind == Kind::Journal {
             self.disk.gate.pass();
         }
-        // The gate is armed from the start of a journal's sync until its group is written.
-        let precedes_group = self.is_segment && self.disk.gate.hold().is_some();
-        if self.lies || (precedes_group && self.disk.bug == Some(Bug::ReferenceBeforeBytes)) {
+        if self.skips_sync() {
             return Ok(());
         }
-        self.file.sync_data()
+        match self.file.sync_data() {
+            Err(_) if self.disk.bug == Some(Bug::SyncRetried) => self.file.sync_data(),
+            synced => synced,
+        }
     }
 
     fn release(&self, range: Range<u64>) -> Result<()> {

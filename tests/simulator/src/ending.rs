@@ -26,6 +26,7 @@ impl World {
         self.calm_since = Some(self.now());
         self.note(format_args!("the trouble is over"));
         self.network.heal();
+        self.fate = self.perils.chance.split();
         let mode = *self.fate.pick(&[
             None,
             Some(CrashMode::Process),
@@ -66,6 +67,7 @@ impl World {
                 self.note(format_args!("all is well again"));
                 self.check_transactions()?;
                 self.check_cached()?;
+                self.check_disks()?;
                 self.drain()
             }
             Some(missing) => {
@@ -114,7 +116,7 @@ impl World {
         let mut groups = self.plan.all_groups().map(|plan| plan.group);
         let missing = groups.find_map(|group| self.missing_in(group));
         let missing = missing.or_else(|| self.find_damage());
-        let missing = missing.or_else(|| self.transactions.missing());
+        let missing = missing.or_else(|| self.actors.missing());
         let missing = missing.or_else(|| self.missing_in_cache());
         missing.or_else(|| self.committer.as_ref()?.missing())
     }
@@ -149,6 +151,27 @@ impl World {
             ));
         }
         None
+    }
+
+    /// If the power went now, each log that was durable and never damaged would come back whole.
+    fn check_disks(&self) -> Checked {
+        let marked = &self.damaged | &self.range_repairs.replicas;
+        for node in self.nodes.iter().filter(|node| node.process.is_some()) {
+            let whole = durable::survey(node.disk.durable_image(), &self.plan.storage).whole;
+            let own = self
+                .placed
+                .iter()
+                .filter(|it| it.node == node.id && !it.is_removed);
+            let mut due = own.map(|it| it.replica).filter(|it| node.was_durable(*it));
+            if let Some(lost) = due.find(|it| !whole.contains(it) && !marked.contains(it)) {
+                let detail = format!(
+                    "a power loss of {} would damage replica {}",
+                    node.id, lost.0
+                );
+                return broken(Check::LogsComeBack, detail);
+            }
+        }
+        Ok(())
     }
 
     /// Reads every replica from end to end.

@@ -212,7 +212,7 @@ impl World {
     pub(super) fn operate(
         &mut self,
         id: NodeId,
-        operation: ShardOperation<highwater_machines::GroupMachine>,
+        operation: ShardOperation<crate::observed::Observed>,
     ) {
         if let Some(process) = &mut self.nodes[id.0].process {
             process.operate(operation);

@@ -2,10 +2,11 @@
 
 use std::process::ExitCode;
 
-use highwater_simulator::{self as sim, Bug, Options};
+use highwater_simulator::{self as sim, Bug, Counter, Counts, Options, Time};
 
 const USAGE: &str = "\
-usage: sim --seed N | --seeds A..B [--verbose] [--cached] [--cloned] [--managed] [--bug NAME]
+usage: sim --seed N | --seeds A..B [--plain] [--cached] [--cloned] [--managed] [--bug NAME]
+           [--verbose] [--shrink] [--perils N,N...|none]
        sim --large | --costs";
 
 /// What the command line asks for.
@@ -13,6 +14,7 @@ struct Wanted {
     first: u64,
     end: u64,
     options: Options,
+    shrinks: bool,
 }
 
 /// The partitions of the clusters that are compared, which have 100 brokers.
@@ -57,33 +59,32 @@ fn main() -> ExitCode {
         eprintln!("{USAGE}");
         return ExitCode::from(2);
     };
-    let mut red = 0;
-    for seed in wanted.first..wanted.end {
-        match sim::run(seed, wanted.options) {
-            Ok(summary) => println!(
-                "seed {seed} is clean: trace {:016x}, {} events, {} batches acknowledged, {} too \
-                 old, {} records compacted, {} segments repaired ({} while filling), {} clones \
-                 ({} refused), {} moves of the balancer, {} leaders, {} s",
+    let (mut red, mut counts, mut simulated) = (0, Counts::default(), Time::default());
+    let seeds = wanted.first..wanted.end;
+    sim::run_all(seeds, &wanted.options, |seed, outcome| match outcome {
+        Ok(summary) => {
+            println!(
+                "seed {seed} is clean: trace {:016x}, {} events, {} batches acknowledged, {} s",
                 summary.trace_hash,
                 summary.events,
-                summary.acked_batches,
-                summary.aged_batches,
-                summary.compacted_records,
-                summary.repaired_segments + summary.refilled_segments,
-                summary.repaired_while_filling,
-                summary.clones,
-                summary.refused_clones,
-                summary.managed.balanced,
-                summary.leaders,
+                summary.counts[Counter::AckedBatches],
                 summary.time
-            ),
-            Err(failure) => {
-                red += 1;
-                println!("{failure}");
-            }
+            );
+            counts += summary.counts;
+            simulated.0 += summary.time.0;
         }
-    }
-    println!("{} seeds, {red} red", wanted.end - wanted.first);
+        Err(failure) => {
+            red += 1;
+            let failure = if wanted.shrinks {
+                sim::shrink(failure)
+            } else {
+                failure
+            };
+            println!("{failure}");
+        }
+    });
+    let seeds = wanted.end - wanted.first;
+    println!("{counts}{seeds} seeds, {red} red; the clean ones simulated {simulated} s");
     if red == 0 {
         ExitCode::SUCCESS
     } else {
@@ -92,11 +93,18 @@ fn main() -> ExitCode {
 }
 
 fn parse(mut words: impl Iterator<Item = String>) -> Option<Wanted> {
-    let mut range = None;
+    let (mut range, mut shrinks) = (None, false);
     let mut options = Options::default();
     while let Some(word) = words.next() {
         match word.as_str() {
             "--verbose" => options.prints = true,
+            "--shrink" => shrinks = true,
+            "--perils" => {
+                let text = words.next()?;
+                let numbers = text.split(',').filter(|_| text != "none").map(str::parse);
+                options.only_perils = Some(numbers.collect::<Result<_, _>>().ok()?);
+            }
+            "--plain" => options.is_plain = true,
             "--cached" => options.caches = true,
             "--cloned" => options.clones = true,
             "--managed" => options.managed = true,
@@ -122,5 +130,6 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Wanted> {
         first,
         end,
         options,
+        shrinks,
     })
 }

@@ -75,18 +75,6 @@ pub(crate) struct Management {
     locations: BTreeMap<ReplicaId, Location>,
     /// The members of each group at the highest index that a replica has applied.
     members: BTreeMap<GroupId, (RaftIndex, Members)>,
-    pub(crate) counts: Managed,
-}
-
-/// What happened in a run with the controller.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Managed {
-    /// Moves that the balancer asked for.
-    pub balanced: u64,
-    /// Those of them that replace a dead broker.
-    pub replaced: u64,
-    /// Brokers that were decommissioned and removed.
-    pub removed: u64,
 }
 
 impl Management {

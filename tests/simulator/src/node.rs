@@ -1,8 +1,9 @@
 //! One simulated broker: its disk, which outlives it, and the process that runs on it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use highwater_consensus::Reading;
 use highwater_consensus::machine::Timestamp;
 use highwater_consensus::{GroupId, Members, ReplicaId};
@@ -51,6 +52,8 @@ pub(super) struct Node {
     pub(super) is_journal_damaged: bool,
     /// The replicas whose logs were synced here once.
     durable_logs: BTreeSet<ReplicaId>,
+    /// The members that each log had at its first restart, for a bug.
+    first_members: BTreeMap<LogId, Bytes>,
     /// Microseconds between two ticks, by its own idea of a tick.
     pub(super) tick_interval: u64,
     skew_ms: i64,
@@ -131,6 +134,7 @@ impl Node {
             is_full: false,
             is_journal_damaged: false,
             durable_logs: BTreeSet::new(),
+            first_members: BTreeMap::new(),
             tick_interval: tick * chance.within(90..=110) / 100,
             skew_ms: (skew - MOST_SKEW_MS.cast_signed()) % most_skew_ms,
             clock_off_ms: 0,
@@ -187,7 +191,9 @@ impl Node {
         let mut draws = self.chance.split();
         self.plant_in_disk(plan, &draws);
         let random = Box::new(move || draws.next());
+        self.disk.activate(Bug::NoSyncAtRecovery, true);
         let opened = Store::open(Arc::new(self.disk.clone()), random, plan.storage.clone());
+        self.disk.activate(Bug::NoSyncAtRecovery, false);
         let opened = match opened {
             Ok(opened) => opened,
             Err(_) if self.is_excused || self.is_full => return Ok(false),
@@ -275,10 +281,16 @@ impl Node {
     }
 
     /// Bugs of a restart.
-    fn plant_in_logs(&self, store: &Store, logs: &mut [RecoveredLog]) -> Checked {
+    fn plant_in_logs(&mut self, store: &Store, logs: &mut [RecoveredLog]) -> Checked {
         if self.bug == Some(Bug::LostTailForgotten) {
             for found in &mut *logs {
                 found.log.forget_lost_tail();
+            }
+        }
+        if self.bug == Some(Bug::MembersNotDurable) {
+            for RecoveredLog { log, applied, .. } in &mut *logs {
+                let first = self.first_members.entry(log.id());
+                applied.conf_state = first.or_insert(applied.conf_state.clone()).clone();
             }
         }
         if self.bug != Some(Bug::VoteNotPersisted) {

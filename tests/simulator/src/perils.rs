@@ -3,10 +3,10 @@
 use highwater_consensus::ShardOperation;
 use highwater_storage::fs::{CrashMode, Fault, FsOperation};
 
-use super::bug::Bug;
+use super::chance::Chance;
 use super::plan::{NodeId, Peril};
 use super::schedule::{MS, SECOND};
-use super::violation::{Check, Checked, broken};
+use super::violation::{Check, Checked, Happened, broken};
 use super::world::{Event, World};
 
 /// Changes of the disk that a dying process may still make.
@@ -18,19 +18,48 @@ pub(super) const POWER_LOSSES: [CrashMode; 3] = [
     CrashMode::PowerTorn,
 ];
 
+/// The perils of a run, which are numbered from 1.
+pub(super) struct Perils {
+    /// Gives each a generator of its own, so that leaving one out does not change the others.
+    pub(super) chance: Chance,
+    last: u32,
+    /// Those that may happen; `None`: all.
+    only: Option<Vec<u32>>,
+    pub(super) happened: Vec<Happened>,
+}
+
+impl Perils {
+    pub(super) fn new(chance: Chance, only: Option<Vec<u32>>) -> Self {
+        Self {
+            chance,
+            last: 0,
+            only,
+            happened: Vec::new(),
+        }
+    }
+}
+
 impl World {
     /// Lets one of the plan's perils happen, and plans the next.
     pub(super) fn peril(&mut self) -> Checked {
         if self.calm_since.is_some() || self.plan.perils.is_empty() {
             return Ok(());
         }
+        self.fate = self.perils.chance.split();
         let gap = self
             .fate
             .within(self.plan.peril_gap / 4..=self.plan.peril_gap);
         self.schedule.after(gap, Event::Peril);
+        self.perils.last += 1;
+        let (number, time) = (self.perils.last, self.now());
+        if (self.perils.only.as_ref()).is_some_and(|only| !only.contains(&number)) {
+            return Ok(());
+        }
         let peril = *self.fate.pick(&self.plan.perils);
         let node = NodeId(self.fate.place(self.plan.nodes));
-        self.note(format_args!("{peril:?} {node}"));
+        let what = format!("{peril:?} {node}");
+        self.note(format_args!("peril {number}: {what}"));
+        self.perils.happened.push(Happened { number, time, what });
         match peril {
             Peril::ProcessCrash => self.go_down(node, CrashMode::Process),
             Peril::PowerLoss => {
@@ -170,7 +199,7 @@ impl World {
     /// The disk fails at something, once or from then on. The broker is started anew after a while,
     /// on a disk that works.
     fn fail_disk(&mut self, id: NodeId) {
-        let operation = *self.fate.pick(&[
+        let mut operation = *self.fate.pick(&[
             FsOperation::SyncData,
             FsOperation::SyncData,
             FsOperation::Write,
@@ -178,9 +207,14 @@ impl World {
             FsOperation::SyncDir,
             FsOperation::Rename,
         ]);
-        let place = *self.fate.pick(&["journal", "topics", "checkpoint", ""]);
-        let mut fault = Fault::new(operation, place).after(self.fate.within(0..=20));
-        if self.fate.percent(50) {
+        let mut place = *self.fate.pick(&["journal", "topics", "checkpoint", ""]);
+        let (mut spared, mut lasts) = (self.fate.within(0..=20), self.fate.percent(50));
+        // One lost sync of a segment is the most treacherous, and would hardly ever be drawn.
+        if self.fate.percent(25) {
+            (operation, place, spared, lasts) = (FsOperation::SyncData, "topics", 0, false);
+        }
+        let mut fault = Fault::new(operation, place).after(spared);
+        if lasts {
             fault = fault.lasting();
         }
         self.note(format_args!("{id} fails at {operation} {place:?}"));
@@ -246,37 +280,6 @@ impl World {
                 self.plan_turn(NodeId(at));
             }
         }
-    }
-
-    /// A bug of a follower: it answers entries before anything is written.
-    pub(super) fn plant_in_message(
-        &mut self,
-        to: NodeId,
-        message: &highwater_consensus::PeerMessage,
-    ) {
-        use raft::eraftpb::{Message, MessageType};
-        let entries = &message.message;
-        let is_append =
-            entries.get_msg_type() == MessageType::MsgAppend && !entries.entries.is_empty();
-        if self.bug != Some(Bug::ReplyBeforeSync) || !is_append {
-            return;
-        }
-        let mut reply = Message::default();
-        reply.set_msg_type(MessageType::MsgAppendResponse);
-        (reply.from, reply.to, reply.term) = (entries.to, entries.from, entries.term);
-        reply.index = entries.index + entries.entries.len() as u64;
-        let Some(leader) = self.node_of(message.from()) else {
-            return;
-        };
-        if self.network.is_cut(leader, to) || self.network.is_cut(to, leader) {
-            return;
-        }
-        let reply = highwater_consensus::PeerMessage {
-            group: message.group,
-            message: reply,
-        };
-        let delivery = Event::Deliver(leader, self.origin(to), Box::new(reply));
-        self.schedule.after(MS, delivery);
     }
 
     /// Reports a promise that concerns the whole cluster.

@@ -141,6 +141,10 @@ pub(super) struct Plan {
     pub(super) is_differential: bool,
     /// Whether the controller places the replicas.
     pub(super) is_managed: bool,
+    /// Whether the coordinator, if there is one, has a group with members.
+    pub(super) has_members: bool,
+    /// Whether the states of replicas are compared, which takes their snapshots.
+    pub(super) compares_states: bool,
     pub(super) raft: raft::Config,
     pub(super) storage: storage::Config,
 }
@@ -172,6 +176,8 @@ impl Plan {
             retention_ms: None,
             is_differential: false,
             is_managed: false,
+            has_members: true,
+            compares_states: true,
             raft: Self::draw_raft(chance),
             storage: Self::draw_storage(chance),
         };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use highwater_consensus::machine::Timestamp;
+use highwater_consensus::machine::{Refusal, Timestamp};
 use highwater_consensus::{
     Acks, Error, FoundLog, GroupId, Inbox, LogSource, Members, Outcome, PeerMessage, ReplicaId,
     Reply, ReplySink, Request, Shard, ShardOperation, Started, TurnReport,
@@ -15,10 +15,12 @@ use highwater_coordinator::{self as coordinator, CoordinatorReplica};
 use highwater_machines::{Command, GroupMachine};
 use highwater_partition::{Leaderships, Limits, PartitionReplica, PartitionShared};
 use highwater_proto::internal::v1::PartitionSnapshot;
-use highwater_storage::{AppliedState, LogReader, LogSpec, Pressure, RecoveredLog, Store};
+use highwater_storage::{
+    AppliedState, LogReader, LogSpec, Pressure, RaftIndex, RecoveredLog, Store,
+};
 use highwater_topic::{Compaction, TimestampType, TopicConfig};
 use prost::Message;
-use tokio::sync::oneshot;
+use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::ageing::Timekeeping;
 use super::bug::Bug;
@@ -29,6 +31,7 @@ use super::clones::Admissions;
 use super::disk::SyncInFlight;
 use super::managed::Agent;
 use super::node::Placed;
+use super::observed::{Notebook, Notes, Observed};
 use super::plan::Plan;
 
 /// None that a run reaches.
@@ -39,14 +42,19 @@ pub(super) const CONTROLLER_LIMITS: controller::Limits = controller::Limits {
     default_replication_factor: 0,
 };
 
+type Confirmation = oneshot::Receiver<Result<RaftIndex, Error>>;
+
 /// See the module's documentation.
 pub(super) struct Process {
     pub(super) store: Arc<Store>,
-    pub(super) shard: Shard<GroupMachine>,
-    inbox: Inbox<GroupMachine>,
+    pub(super) shard: Shard<Observed>,
+    inbox: Inbox<Observed>,
     /// What waits until the journal has room.
-    withheld: Inbox<GroupMachine>,
+    withheld: Inbox<Observed>,
+    /// Reads that wait for a majority.
+    reads: Vec<(Request<Observed>, Confirmation)>,
     answers: Arc<Answers>,
+    notebook: Notebook,
     starting: Vec<Starting>,
     hosted: BTreeMap<GroupId, Hosted>,
     /// Logs that were found at the start and in which nothing runs.
@@ -70,6 +78,7 @@ pub(super) struct Process {
     /// Its tasks, in managed runs.
     pub(super) agent: Agent,
     retention_ms: Option<u64>,
+    compares_states: bool,
     bug: Option<Bug>,
 }
 
@@ -100,6 +109,8 @@ pub(super) struct Turned {
     pub(super) report: TurnReport,
     /// Answers to requests, by tag.
     pub(super) answers: Vec<(u64, Outcome<GroupMachine>)>,
+    /// What its machines did.
+    pub(super) notes: Notes,
     /// Replicas that could not be started.
     pub(super) failed_starts: Vec<(ReplicaId, String)>,
 }
@@ -108,7 +119,7 @@ pub(super) struct Turned {
 #[derive(Default)]
 struct Answers(Mutex<Vec<(u64, Outcome<GroupMachine>)>>);
 
-impl ReplySink<GroupMachine> for Answers {
+impl ReplySink<Observed> for Answers {
     fn answer(&self, tag: u64, outcome: Outcome<GroupMachine>) {
         let mut answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         answers.push((tag, outcome));
@@ -134,7 +145,9 @@ impl Process {
             store,
             inbox: Inbox::default(),
             withheld: Inbox::default(),
+            reads: Vec::new(),
             answers: Arc::default(),
+            notebook: Notebook::default(),
             starting: Vec::new(),
             hosted: BTreeMap::new(),
             aside: BTreeMap::new(),
@@ -150,6 +163,7 @@ impl Process {
             admissions: Admissions::default(),
             agent: Agent::default(),
             retention_ms: plan.retention_ms,
+            compares_states: plan.compares_states,
             bug,
         }
     }
@@ -174,16 +188,20 @@ impl Process {
         };
         let (answer, answered) = oneshot::channel();
         let (bug, published) = (self.bug, Arc::clone(&shared));
-        let is_coordinator = placed.is_coordinator;
+        let (group, is_coordinator) = (placed.group, placed.is_coordinator);
+        let (is_compared, notes) = (self.compares_states, self.notebook.clone());
         let view = (placed.group == CONTROLLER_GROUP).then(|| Arc::clone(&self.agent.view));
         self.inbox.operations.push(ShardOperation::Start {
             group: placed.group,
             replica: placed.replica,
             origin,
-            build: Box::new(move |_, applied| match view {
-                Some(view) => build_controller(applied, view),
-                None if is_coordinator => build_coordinator(applied, published),
-                None => build(applied, published, bug),
+            build: Box::new(move |_, applied| {
+                let machine = match view {
+                    Some(view) => build_controller(applied, view),
+                    None if is_coordinator => build_coordinator(applied, published),
+                    None => build(applied, published, bug),
+                };
+                Ok(Observed::new(machine?, group, is_compared, notes, bug))
             }),
             answer,
         });
@@ -246,7 +264,7 @@ impl Process {
         }
     }
 
-    pub(super) fn operate(&mut self, operation: ShardOperation<GroupMachine>) {
+    pub(super) fn operate(&mut self, operation: ShardOperation<Observed>) {
         self.inbox.operations.push(operation);
     }
 
@@ -254,15 +272,41 @@ impl Process {
         self.withheld.messages.push(message);
     }
 
+    /// Takes a request. As in a broker, a majority must first confirm the leader of a read.
     pub(super) fn command(&mut self, group: GroupId, command: Command, bytes: usize, tag: u64) {
-        self.withheld.requests.push(Request {
-            group,
+        let is_read = matches!(
             command,
+            Command::Coordinator(coordinator::Command::FetchOffsets(_))
+        );
+        let request = Request {
+            group,
+            command: (tag, command),
             bytes,
             sender: None,
             acks: Acks::Quorum { min_in_sync: 0 },
             reply: Reply::tagged(self.answers.clone(), tag),
-        });
+        };
+        if is_read && self.bug != Some(Bug::LeaseUnderPause) {
+            let (answer, confirmed) = oneshot::channel();
+            self.operate(ShardOperation::ReadIndex { group, answer });
+            self.reads.push((request, confirmed));
+        } else {
+            self.withheld.requests.push(request);
+        }
+    }
+
+    /// Passes on the reads whose leader is confirmed, and refuses those of one that is not. True if
+    /// the next turn has work.
+    fn release_reads(&mut self) -> bool {
+        let before = self.withheld.requests.len();
+        for (request, mut confirmed) in std::mem::take(&mut self.reads) {
+            match confirmed.try_recv() {
+                Ok(Ok(_)) => self.withheld.requests.push(request),
+                Err(TryRecvError::Empty) => self.reads.push((request, confirmed)),
+                _ => request.reply.refuse(Refusal::NotLeader { leader: None }),
+            }
+        }
+        self.withheld.requests.len() > before
     }
 
     pub(super) fn tick(&mut self) {
@@ -280,12 +324,14 @@ impl Process {
             self.inbox.messages.append(&mut self.withheld.messages);
             self.inbox.requests.append(&mut self.withheld.requests);
         }
-        let report = self.shard.turn(&mut self.inbox, now);
+        let mut report = self.shard.turn(&mut self.inbox, now);
+        report.has_more |= self.release_reads();
         self.wants_ticks = report.wants_ticks;
         let failed_starts = self.note_started();
         Turned {
             report,
             answers: self.answers.take(),
+            notes: std::mem::take(&mut self.notebook.notes()),
             failed_starts,
         }
     }
@@ -366,8 +412,11 @@ fn build_coordinator(
     applied: &AppliedState,
     shared: Arc<PartitionShared>,
 ) -> Result<GroupMachine, String> {
-    let (limits, view) = (coordinator::Limits::default(), Arc::default());
-    CoordinatorReplica::new(&applied.snapshot, limits, view)
+    let limits = coordinator::Limits {
+        initial_rebalance_delay_ms: 300,
+        ..coordinator::Limits::default()
+    };
+    CoordinatorReplica::new(&applied.snapshot, limits, Arc::default())
         .map(|replica| GroupMachine::Coordinator {
             replica: Box::new(replica),
             shared,

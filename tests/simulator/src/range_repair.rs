@@ -7,9 +7,12 @@ use highwater_consensus::{ReplicaId, ReplicaStatus, ShardOperation};
 use highwater_partition::PartitionRole;
 use highwater_storage::{DamageKind, DamagedRange, ExportedFrames, LogReader, MissingFrames};
 
+use super::bug::Bug;
+use super::counts::Counter;
 use super::node::Placed;
 use super::plan::NodeId;
 use super::refill::Begun;
+use super::violation::{Check, Checked, broken};
 use super::world::World;
 
 /// Payload bytes of one fetch: few, so that a range takes several.
@@ -20,11 +23,6 @@ const PIECE_BYTES: u64 = 1 << 10;
 pub(super) struct RangeRepairs {
     /// Replicas in which a segment was repaired. A checkpoint may still mark them as damaged.
     pub(super) replicas: BTreeSet<ReplicaId>,
-    pub(super) segments: u64,
-    /// Those of them that were repaired while another replica was being filled.
-    pub(super) while_filling: u64,
-    /// Gaps and segments that were fetched whole.
-    pub(super) refilled: u64,
     /// The refills that were asked for, each with the life of its broker.
     pub(super) refills: BTreeMap<ReplicaId, (u64, Begun)>,
     /// Damaged replicas that are to lead, and then to fill another.
@@ -33,18 +31,29 @@ pub(super) struct RangeRepairs {
 
 impl World {
     /// Every running replica looks after its damaged ranges.
-    pub(super) fn repair_ranges(&mut self) {
+    pub(super) fn repair_ranges(&mut self) -> Checked {
+        if self.bug == Some(Bug::DamageNotRepaired) {
+            return Ok(());
+        }
         for placed in self.placed.clone() {
             let Some((reader, status)) = self.running(&placed) else {
                 continue;
             };
             let ranges = reader.damaged_ranges();
+            let is_explained = self.damaged.contains(&placed.replica)
+                || self.range_repairs.replicas.contains(&placed.replica);
+            if let Some(range) = ranges.first().filter(|_| !is_explained) {
+                let (replica, reason) = (placed.replica.0, &range.reason);
+                let detail = format!("replica {replica} is damaged without a cause: {reason}");
+                return broken(Check::LogsComeBack, detail);
+            }
             for range in &ranges {
                 if self.repair_range(&placed, &reader, &status, range) == Some(true) {
                     let is_filling = self.moves.iter().any(|one| one.group == placed.group);
                     self.range_repairs.replicas.insert(placed.replica);
-                    self.range_repairs.segments += 1;
-                    self.range_repairs.while_filling += u64::from(is_filling);
+                    self.counts.add(Counter::RepairedSegments, 1);
+                    self.counts
+                        .add(Counter::RepairedWhileFilling, is_filling.into());
                     self.note(format_args!("replica {} is repaired", placed.replica.0));
                 }
             }
@@ -62,6 +71,7 @@ impl World {
                 self.damaged.remove(&placed.replica);
             }
         }
+        Ok(())
     }
 
     /// Whether a segment was repaired; `None` if the range is still damaged.

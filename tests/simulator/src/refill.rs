@@ -4,6 +4,7 @@ use highwater_consensus::{RepairStep, ShardOperation};
 use highwater_storage::{DamagedRange, Refill};
 use tokio::sync::oneshot::{self, Receiver, error::TryRecvError};
 
+use super::counts::Counter;
 use super::node::Placed;
 use super::world::World;
 
@@ -41,7 +42,7 @@ impl World {
         let (answer, _) = oneshot::channel();
         self.ask_to_repair(placed, RepairStep::InstallRefilled(refilled, answer));
         self.range_repairs.replicas.insert(placed.replica);
-        self.range_repairs.refilled += 1;
+        self.counts.add(Counter::RefilledSegments, 1);
         self.note(format_args!("replica {} is refilled", placed.replica.0));
         Some(())
     }

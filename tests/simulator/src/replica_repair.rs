@@ -13,6 +13,7 @@ use super::durable;
 use super::node::Placed;
 use super::plan::{NodeId, Peril};
 use super::schedule::SECOND;
+use super::violation::Checked;
 use super::world::{Event, World};
 
 /// How often brokers look, in microseconds.
@@ -36,7 +37,7 @@ impl World {
     }
 
     /// Every broker looks after its replicas.
-    pub(super) fn repair_replicas(&mut self) {
+    pub(super) fn repair_replicas(&mut self) -> Checked {
         self.schedule.after(INTERVAL, Event::RepairReplicas);
         for at in 0..self.plan.nodes {
             let id = NodeId(at);
@@ -46,7 +47,7 @@ impl World {
             }
         }
         self.fill_from_damaged();
-        self.repair_ranges();
+        self.repair_ranges()
     }
 
     /// Stops replicas in whose logs a reader found damage, if the others can continue.

@@ -2,11 +2,11 @@
 //! reads for followers, new segment files.
 
 use highwater_consensus::{DiskRead, NewFile, ReplicaId, ShardOperation};
-use highwater_machines::GroupMachine;
 use highwater_storage::{Error as StorageError, Ticket};
 
 use super::checkpointing::Stepped;
 use super::disk::SyncBegun;
+use super::observed::Observed;
 use super::plan::NodeId;
 use super::process::Syncing;
 use super::schedule::MS;
@@ -193,7 +193,7 @@ impl World {
     pub(super) fn finish_aside(
         &mut self,
         id: NodeId,
-        work: impl FnOnce() -> ShardOperation<GroupMachine>,
+        work: impl FnOnce() -> ShardOperation<Observed>,
     ) {
         if let Some(process) = &mut self.nodes[id.0].process {
             process.operate(work());

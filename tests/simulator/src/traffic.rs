@@ -144,7 +144,7 @@ impl World {
         let group = asked.group();
         match &mut self.nodes[id.0].process {
             Some(process) => {
-                let (command, bytes) = asked.command();
+                let (command, bytes) = asked.command(self.schedule.now());
                 process.command(group, command, bytes, attempt);
                 self.plan_turn(id);
             }
@@ -163,10 +163,10 @@ impl World {
         let Some(asked) = self.attempts.get(&attempt).cloned() else {
             return Ok(());
         };
-        if let Attempt::Transaction(_) = asked {
+        if let Attempt::Step(_) = asked {
             self.note(format_args!("{id} answers {asked}: {outcome:?}"));
             self.attempts.remove(&attempt);
-            self.transactions.answered(attempt, outcome);
+            self.actors.answered(attempt, outcome);
             return Ok(());
         }
         let told = match &outcome {

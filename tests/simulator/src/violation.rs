@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::Options;
 use super::schedule::Time;
 
 /// A promise that a run checks.
@@ -45,6 +46,14 @@ pub enum Check {
     NoHangingTransaction,
     /// Compaction keeps the last record of each key, unchanged, and brings no deleted key back.
     LastValueKept,
+    /// Replicas have the same state at the same index, whether they ran or restarted.
+    StateFollowsLog,
+    /// A member whose partition has a new owner can neither commit it nor go on with it.
+    OneOwner,
+    /// A fetch of a group's offsets finds the last acknowledged commit, or a later one.
+    OffsetsOnlyGrow,
+    /// No code panics.
+    NoPanic,
     /// A replica whose disk did not fail keeps running.
     HealthyReplicasGoOn,
     /// A producer meets only errors that it can expect.
@@ -83,6 +92,10 @@ impl fmt::Display for Check {
             Self::Atomicity => "transactions are atomic",
             Self::NoHangingTransaction => "no hanging transaction",
             Self::LastValueKept => "compaction keeps the last value",
+            Self::StateFollowsLog => "the state follows from the log",
+            Self::OneOwner => "a partition has one owner",
+            Self::OffsetsOnlyGrow => "committed offsets never go back",
+            Self::NoPanic => "no panic",
             Self::HealthyReplicasGoOn => "a healthy replica goes on",
             Self::ExpectedErrors => "a producer meets only errors that it can expect",
             Self::KeptForItsTime => "records stay for their time, whatever a clock says",
@@ -114,11 +127,26 @@ pub(super) fn broken<T>(check: Check, detail: impl Into<String>) -> Checked<T> {
     })
 }
 
+/// A peril that happened.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Happened {
+    /// Names it in [`Options::only_perils`].
+    pub number: u32,
+    /// When.
+    pub time: Time,
+    /// Its kind, and the broker that was drawn for it.
+    pub what: String,
+}
+
 /// A run that ended with a violation, and what it takes to look into it.
 #[derive(Clone, Debug)]
 pub struct Failure {
     /// Repeats the run.
     pub seed: u64,
+    /// What it was run with.
+    pub options: Options,
+    /// The perils before it, oldest first.
+    pub perils: Vec<Happened>,
     /// When it happened.
     pub time: Time,
     /// What happened.
@@ -135,6 +163,9 @@ impl fmt::Display for Failure {
             writeln!(f, "  {event}")?;
         }
         writeln!(f, "{}", self.plan)?;
+        for Happened { number, time, what } in &self.perils {
+            writeln!(f, "peril {number} at {time} s: {what}")?;
+        }
         writeln!(
             f,
             "seed {} at {} s: {}: {}",
@@ -142,9 +173,8 @@ impl fmt::Display for Failure {
         )?;
         write!(
             f,
-            "repeat it with: cargo run -p highwater-simulator -- --seed {} --verbose, and \
-             the other flags of this run",
-            self.seed
+            "repeat it with: cargo run -p highwater-simulator -- --seed {}{} --verbose",
+            self.seed, self.options
         )
     }
 }

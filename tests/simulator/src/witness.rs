@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use highwater_consensus::{GroupId, PeerMessage, ReplicaId};
-use highwater_storage::{Offset, Term};
+use highwater_storage::{Offset, RaftIndex, Term};
 use raft::eraftpb::{Message, MessageType};
 
+use super::observed::StateHash;
 use super::violation::{Check, Checked, broken};
 
 /// Remembers all that was said and shown.
@@ -17,6 +18,8 @@ pub(super) struct Witness {
     votes: BTreeMap<(ReplicaId, u64), u64>,
     leaders: BTreeMap<(GroupId, Term), ReplicaId>,
     marks: BTreeMap<GroupId, BTreeMap<Term, Marks>>,
+    /// The hash of the state after each entry, as the first replica had it.
+    states: BTreeMap<(GroupId, RaftIndex, Term), u64>,
 }
 
 /// High watermark and log start as the leader of a term showed them first and last.
@@ -127,6 +130,24 @@ impl Witness {
         });
         seen.last = marks;
         Ok(())
+    }
+
+    /// A replica has this state, live or from a snapshot and its log. True when another had one at
+    /// the same entry.
+    pub(super) fn applied(&mut self, state: StateHash) -> Checked<bool> {
+        let StateHash {
+            group,
+            index,
+            term,
+            hash,
+        } = state;
+        match self.states.insert((group, index, term), hash) {
+            Some(first) if first != hash => broken(
+                Check::StateFollowsLog,
+                format!("group {} has two states at index {index}", group.0),
+            ),
+            first => Ok(first.is_some()),
+        }
     }
 
     /// Leaders that were elected.

@@ -4,27 +4,28 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_consensus::{DiskRead, NewFile, PeerMessage, ReplicaId};
-use highwater_partition::PartitionRole;
 
+use super::Options;
 use super::ageing::Ageing;
 use super::attempt::Attempt;
-use super::bug::Bug;
-use super::caching::{CACHED_GROUP, Caching};
+use super::bug::{Bug, InWorld};
+use super::caching::Caching;
 use super::chance::Chance;
 use super::clones::{Clones, Origin};
 use super::committer::Committer;
 use super::compaction::{Cleaning, Compaction};
+use super::counts::Counts;
 use super::ledger::Ledger;
+use super::link::Actors;
 use super::log_copy::Pulling;
 use super::managed::Management;
 use super::membership::Move;
 use super::network::Network;
 use super::node::{Node, Placed};
+use super::perils::Perils;
 use super::plan::{NodeId, Plan};
-use super::process::Turned;
 use super::producer::{AttemptId, Producer};
 use super::range_repair::RangeRepairs;
-use super::replica_repair;
 use super::schedule::{MS, Schedule, Time};
 use super::trace::Trace;
 use super::traffic::Told;
@@ -67,7 +68,8 @@ pub(super) enum Event {
     Hear(AttemptId, Told),
     Timeout(AttemptId),
     Commit,
-    Transact,
+    PollActors,
+    ReadCommitted,
     ProduceCached,
     Read,
     Trim,
@@ -85,6 +87,9 @@ pub(super) enum Event {
 pub(super) struct World {
     pub(super) plan: Plan,
     pub(super) bug: Option<Bug>,
+    pub(super) planted: InWorld,
+    pub(super) perils: Perils,
+    pub(super) counts: Counts,
     pub(super) schedule: Schedule<Event>,
     pub(super) trace: Trace,
     pub(super) nodes: Vec<Node>,
@@ -99,6 +104,7 @@ pub(super) struct World {
     pub(super) producers: Vec<Producer>,
     /// The client that commits offsets, if there is a coordinator.
     pub(super) committer: Option<Committer>,
+    pub(super) actors: Actors,
     pub(super) transactions: Transactions,
     pub(super) attempts: BTreeMap<AttemptId, Attempt>,
     pub(super) next_attempt: AttemptId,
@@ -149,10 +155,17 @@ impl World {
         self.happen(event)
     }
 
-    pub(super) fn into_failure(self, seed: u64, violation: Violation) -> Box<Failure> {
+    pub(super) fn into_failure(
+        self,
+        seed: u64,
+        options: &Options,
+        violation: Violation,
+    ) -> Box<Failure> {
         Box::new(Failure {
             seed,
+            options: options.clone(),
             time: self.now(),
+            perils: self.perils.happened,
             violation,
             plan: self.plan.to_string(),
             last_events: self.trace.into_last(),
@@ -229,10 +242,8 @@ impl World {
                 self.commit();
                 Ok(())
             }
-            Event::Transact => {
-                self.transact();
-                Ok(())
-            }
+            Event::PollActors => self.poll_actors(),
+            Event::ReadCommitted => self.read_committed(),
             Event::ProduceCached => {
                 self.produce_cached();
                 Ok(())
@@ -250,10 +261,7 @@ impl World {
                 self.step_moves();
                 Ok(())
             }
-            Event::RepairReplicas => {
-                self.repair_replicas();
-                Ok(())
-            }
+            Event::RepairReplicas => self.repair_replicas(),
             Event::Beat => {
                 self.beat();
                 Ok(())
@@ -289,8 +297,12 @@ impl World {
         if self.is_paused(id) {
             return;
         }
+        // Clients have connections of their own, which may be read first.
+        let peers_wait = *self.jitter.pick(&[0, MS]);
         for event in std::mem::take(&mut self.nodes[id.0].unread) {
-            self.schedule.after(0, event);
+            let is_of_peer = matches!(event, Event::Deliver(..));
+            self.schedule
+                .after(u64::from(is_of_peer) * peers_wait, event);
         }
     }
 
@@ -360,168 +372,5 @@ impl World {
             process.message(message);
             self.plan_turn(id);
         }
-    }
-
-    /// Lets the shard have a turn soon, together with what comes until then.
-    pub(super) fn plan_turn(&mut self, id: NodeId) {
-        let node = &mut self.nodes[id.0];
-        let Some(process) = &mut node.process else {
-            return;
-        };
-        if !std::mem::replace(&mut process.is_turn_planned, true) {
-            let soon = self.jitter.within(5..=60);
-            self.schedule.after(soon, Event::Turn(id, node.life));
-        }
-    }
-
-    pub(super) fn turn(&mut self, id: NodeId) -> Checked {
-        let now = self.now();
-        let node = &mut self.nodes[id.0];
-        let clock = node.clock(now);
-        let Some(process) = &mut node.process else {
-            return Ok(());
-        };
-        let Turned {
-            report,
-            answers,
-            failed_starts,
-        } = process.turn(clock);
-        let is_syncing = process.sync.is_some();
-        let wants_checkpoint = process.wants_checkpoint();
-        if let Some((replica, reason)) = failed_starts.first()
-            && node.is_full
-        {
-            // Its next process tries again.
-            node.is_excused = true;
-            self.trace.note(
-                now,
-                format_args!("{id} has no room for replica {}: {reason}", replica.0),
-            );
-        } else if let Some((replica, reason)) = failed_starts.first()
-            && !node.is_excused
-        {
-            let detail = format!("{id} cannot start replica {}: {reason}", replica.0);
-            return broken(Check::HealthyReplicasGoOn, detail);
-        }
-        self.look_at_replicas(id)?;
-        self.check_ages(id)?;
-        for message in report.messages {
-            self.send(id, message)?;
-        }
-        for read in report.disk_reads {
-            self.begin_disk_read(id, read);
-        }
-        for file in report.new_files {
-            self.begin_new_file(id, file);
-        }
-        for pull in report.pulls {
-            self.begin_pull(id, pull);
-        }
-        for (tag, outcome) in answers {
-            self.caching.answered(tag, &outcome)?;
-            self.answered(id, tag, outcome)?;
-        }
-        if report.needs_sync && !is_syncing {
-            self.begin_sync(id)?;
-        }
-        if report.has_more {
-            self.plan_turn(id);
-        }
-        if wants_checkpoint {
-            self.plan_checkpoint(id);
-        }
-        Ok(())
-    }
-
-    /// What the replicas of a broker show after a turn.
-    fn look_at_replicas(&mut self, id: NodeId) -> Checked {
-        let node = &self.nodes[id.0];
-        let Some(process) = &node.process else {
-            return Ok(());
-        };
-        let mut news = Vec::new();
-        for (group, hosted) in process.hosted() {
-            let shared = &hosted.shared;
-            match shared.role() {
-                PartitionRole::Serving { term } => {
-                    if self.witness.leads(*group, term, hosted.replica)? {
-                        news.push((*group, hosted.replica, term));
-                    }
-                    let marks = (shared.high_watermark(), shared.log_start());
-                    self.witness.showed(*group, term, marks)?;
-                }
-                PartitionRole::Opening { term } => {
-                    if self.witness.leads(*group, term, hosted.replica)? {
-                        news.push((*group, hosted.replica, term));
-                    }
-                }
-                PartitionRole::Quarantined if !node.is_excused => {
-                    let status = process.shard.status(*group);
-                    let failure = status.and_then(|status| status.failure);
-                    if self.damaged.contains(&hosted.replica)
-                        && failure.as_ref().is_some_and(replica_repair::is_of_damage)
-                    {
-                        continue;
-                    }
-                    let reason = failure.map_or_else(String::new, |failure| failure.reason);
-                    return broken(
-                        Check::HealthyReplicasGoOn,
-                        format!("{id} quarantined replica {}: {reason}", hosted.replica.0),
-                    );
-                }
-                PartitionRole::Following { .. } | PartitionRole::Quarantined => {}
-            }
-        }
-        for (group, replica, term) in news {
-            self.note(format_args!(
-                "{id} group {} replica {} leads term {term}",
-                group.0, replica.0
-            ));
-            if group == CACHED_GROUP {
-                self.check_cached_leader(id, term)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn send(&mut self, from: NodeId, message: PeerMessage) -> Checked {
-        self.witness.said(&message)?;
-        let Some(to) = self.node_of(message.to()) else {
-            return Ok(());
-        };
-        let raft = &message.message;
-        self.trace.note(
-            self.schedule.now(),
-            format_args!(
-                "{from} says {:?} {}->{} term {} at {}/{} commit {} +{}{}",
-                raft.get_msg_type(),
-                raft.from,
-                raft.to,
-                raft.term,
-                raft.index,
-                raft.log_term,
-                raft.commit,
-                raft.entries.len(),
-                if raft.reject { " no" } else { "" }
-            ),
-        );
-        self.transmit(self.origin(from), to, &message);
-        self.plant_in_message(to, &message);
-        Ok(())
-    }
-
-    /// Hands a message to the network.
-    pub(super) fn transmit(&mut self, from: Origin, to: NodeId, message: &PeerMessage) {
-        for delay in self.network.delays(from.node, to) {
-            let copy = Box::new(message.clone());
-            self.schedule.after(delay, Event::Deliver(to, from, copy));
-        }
-    }
-
-    /// The broker of a replica.
-    pub(super) fn node_of(&self, replica: ReplicaId) -> Option<NodeId> {
-        let placed = self.placed.iter().find(|placed| placed.replica == replica);
-        let node = placed.map(|placed| placed.node);
-        node.or_else(|| self.management.node_of(replica))
     }
 }

@@ -157,6 +157,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-consensus",
             "highwater-controller",
             "highwater-coordinator",
+            "highwater-kafka",
             "highwater-machines",
             "highwater-partition",
             "highwater-proto",

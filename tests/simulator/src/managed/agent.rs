@@ -18,6 +18,8 @@ use uuid::Uuid;
 use super::moving::Moving;
 use super::reconciling::Reconciling;
 use super::{CALM, DEAD_AFTER, SEGMENT_BYTES, broker_of, node_of, since};
+use crate::bug::Bug;
+use crate::counts::Counter;
 use crate::node::Placed;
 use crate::plan::NodeId;
 use crate::schedule::{MS, Time};
@@ -98,9 +100,12 @@ impl World {
         self.witness_image(id, &image)?;
         self.witness_members(id)?;
         if self.management.newest.is_retired(me.incarnation_id) {
-            self.management.counts.removed += 1;
+            self.counts.add(Counter::RemovedBrokers, 1);
             self.switch_off(id, Time(u64::MAX));
             return Ok(());
+        }
+        if self.bug == Some(Bug::OrphansDeleted) && image.cluster_id().is_none() {
+            self.delete_all_replicas(id);
         }
         self.start_controller(id);
         self.lead(id, &image);
@@ -115,6 +120,14 @@ impl World {
         };
         self.ask(id, &command);
         Ok(())
+    }
+
+    fn delete_all_replicas(&mut self, id: NodeId) {
+        if let Some(process) = &mut self.nodes[id.0].process {
+            for placed in self.placed.iter().filter(|placed| placed.node == id) {
+                process.delete_replica(placed);
+            }
+        }
     }
 
     /// Starts a broker's replica of the controller, once it has been given one.
@@ -201,9 +214,11 @@ impl World {
             if leading.balancer.accepts(&plan, now) {
                 let (planned, cause) = (plan.moves.len(), plan.cause);
                 let (command, postponed) = plan.begin(image);
-                let (counts, begun) = (&mut self.management.counts, (planned - postponed) as u64);
-                counts.balanced += begun;
-                counts.replaced += begun * u64::from(cause == Some(Cause::DeadBroker));
+                let begun = (planned - postponed) as u64;
+                self.counts.add(Counter::BalancedMoves, begun);
+                if cause == Some(Cause::DeadBroker) {
+                    self.counts.add(Counter::ReplacingMoves, begun);
+                }
                 self.ask(id, &command);
             }
         }

@@ -9,6 +9,7 @@ use highwater_storage::RaftIndex;
 use super::cost::TOPIC;
 use super::operator::new_topic;
 use super::{Management, broker_of};
+use crate::counts::Counter;
 use crate::plan::{NetworkPlan, NodeId};
 use crate::schedule::SECOND;
 use crate::violation::{Check, Checked, Failure, broken};
@@ -40,12 +41,13 @@ pub struct Scaled {
 /// # Errors
 /// A stage does not end.
 pub fn run_large(brokers: usize, partitions: usize) -> Result<Scaled, Box<Failure>> {
-    let mut world = World::with(0, crate::Options::default(), |plan, _| {
+    let options = crate::Options::default();
+    let mut world = World::with(0, &options, |plan, _| {
         (plan.nodes, plan.is_managed) = (brokers, true);
         (plan.groups, plan.transactional, plan.perils) = Default::default();
         (plan.coordinator, plan.retention_ms) = (None, None);
         (plan.readers, plan.trims, plan.compacts) = (0, false, false);
-        plan.trouble = u64::MAX;
+        (plan.trouble, plan.compares_states) = (u64::MAX, false);
         plan.network = NetworkPlan {
             delay: 300,
             ..NetworkPlan::default()
@@ -64,7 +66,7 @@ pub fn run_large(brokers: usize, partitions: usize) -> Result<Scaled, Box<Failur
         }
     });
     let grown = world.grow(partitions / TOPIC.0 as usize);
-    grown.map_err(|violation| world.into_failure(0, violation))
+    grown.map_err(|violation| world.into_failure(0, &options, violation))
 }
 
 impl World {
@@ -94,7 +96,7 @@ impl World {
             snapshot_bytes: image.snapshot().len(),
             has_installed_snapshot,
             replicas_of_last: held.count(),
-            moves: self.management.counts.balanced,
+            moves: self.counts[Counter::BalancedMoves],
             planning,
         })
     }

@@ -1,7 +1,5 @@
 //! Three transactional producers, and two brokers that compete to complete their transactions.
 
-use std::pin::Pin;
-
 use highwater_consensus::GroupId;
 use highwater_coordinator as coordinator;
 use highwater_coordinator::transaction::{
@@ -15,7 +13,11 @@ use highwater_proto::batch::{
 use highwater_proto::transaction::{Outcome, Producer};
 use highwater_proto::{PartitionIndex, ProducerId, Sequence, TopicId, TopicIdPartition};
 
-use super::{Link, Step, TRANSACTIONAL_GROUPS};
+use super::Transactions;
+use crate::counts::Counter;
+use crate::link::{Actor, Link, Step};
+use crate::plan::{COORDINATOR_GROUP, TRANSACTIONAL_GROUPS};
+use crate::violation::Checked;
 
 /// Records of a transaction in each partition.
 pub(super) const RECORDS: u32 = 2;
@@ -25,13 +27,14 @@ pub(super) fn shared_key(id: u64) -> u64 {
     u64::MAX - id % 5
 }
 
-pub(super) fn all(link: &Link) -> Vec<Pin<Box<dyn Future<Output = ()>>>> {
+pub(super) fn all(link: &Link, known: &Transactions) -> Vec<Actor> {
     let produce = |name: &str, protocol, is_native| {
-        link.0.borrow_mut().producing += 1;
+        known.borrow_mut().producing += 1;
         let (link, owner) = (link.clone(), Owner::Id(name.into()));
         Box::pin(
             Client {
                 link,
+                known: known.clone(),
                 owner,
                 protocol,
                 is_native,
@@ -43,19 +46,14 @@ pub(super) fn all(link: &Link) -> Vec<Pin<Box<dyn Future<Output = ()>>>> {
         produce("first", Protocol::V1, false),
         produce("second", Protocol::V2, false),
         produce("parallel", Protocol::V2, true),
-        Box::pin(link.clone().complete_all()),
-        Box::pin(link.clone().complete_all()),
+        Box::pin(link.clone().complete_all(known.clone())),
+        Box::pin(link.clone().complete_all(known.clone())),
     ]
-}
-
-/// Whether the protocol promises to cope with a late copy of the step.
-pub(super) fn may_be_late(step: &Step) -> bool {
-    !matches!(step, Step::Coordinator(command)
-        if matches!(&**command, Command::Act(_, Action::End(end)) if end.protocol == Protocol::V1))
 }
 
 struct Client {
     link: Link,
+    known: Transactions,
     owner: Owner,
     protocol: Protocol,
     /// Whether it commits in parallel.
@@ -65,7 +63,7 @@ struct Client {
 impl Client {
     /// Runs transactions until one that began after the trouble is committed. After any failure it
     /// starts again as a new producer.
-    async fn run(self) {
+    async fn run(self) -> Checked {
         let link = &self.link;
         loop {
             let spare_id = ProducerId(link.new_id().cast_signed());
@@ -78,7 +76,7 @@ impl Client {
             let mut answer = link.act(&self.owner, Action::Init(init)).await;
             let mut sequence = Sequence(0);
             while let Some(Answer::Producer(producer)) = answer {
-                let (id, is_last) = (link.new_id(), link.0.borrow().is_calm);
+                let (id, is_last) = (link.new_id(), link.is_calm());
                 let outcome = Outcome::commit_if(is_last || link.percent(70));
                 let end = End::new(producer, outcome, self.protocol);
                 answer = match outcome {
@@ -86,11 +84,12 @@ impl Client {
                     _ => self.write_and_end(id, end, sequence).await,
                 };
                 if answer.is_some() && outcome == Outcome::Commit {
-                    let mut shared = link.0.borrow_mut();
-                    shared.acknowledged.insert(id);
+                    link.count(Counter::Transactions);
+                    let mut known = self.known.borrow_mut();
+                    known.committed.insert(id);
                     if is_last {
-                        shared.producing -= 1;
-                        return;
+                        known.producing -= 1;
+                        return Ok(());
                     }
                 }
                 if self.protocol == Protocol::V1 {
@@ -114,7 +113,7 @@ impl Client {
                 .await?;
         }
         if end.outcome == Outcome::Commit {
-            self.link.0.borrow_mut().asked.insert(id);
+            self.known.borrow_mut().asked.insert(id);
         }
         self.link.act(&self.owner, Action::End(end)).await
     }
@@ -127,7 +126,7 @@ impl Client {
             .map(|(partition, _)| (partition, Sequence(0).plus(RECORDS)))
             .collect();
         let number = self.number(Action::CheckEnd(end.clone())).await?;
-        link.0.borrow_mut().asked.insert(id);
+        self.known.borrow_mut().asked.insert(id);
         let send = |group| link.send(write(group, id, end.producer, Sequence(0), number));
         let writes = TRANSACTIONAL_GROUPS.map(|group| survives().map(|()| send(group)));
         survives()?;
@@ -148,15 +147,15 @@ impl Client {
 
 impl Link {
     /// Does what the leader of a coordinator does, until the producers are done.
-    async fn complete_all(self) {
+    async fn complete_all(self, known: Transactions) -> Checked {
         loop {
             self.pause().await;
-            let is_last = self.0.borrow().producing == 0;
+            let is_last = known.borrow().producing == 0;
             let Some(Answer::Transactions(all)) = self.ask(Command::List).await else {
                 continue;
             };
             if is_last && all.iter().all(|(_, one)| !one.phase.is_unfinished()) {
-                return;
+                return Ok(());
             }
             for (owner, transaction) in all {
                 if let Some(action) = self.advance(&transaction).await {
@@ -189,6 +188,9 @@ impl Link {
                     is_stored &=
                         matches!(found, Response::Partition(partition::Response::BatchStored));
                 }
+                if !is_stored {
+                    self.count(Counter::SettledAsAborted);
+                }
                 Some(Action::Settle(number, Outcome::commit_if(is_stored)))
             }
             Phase::Ongoing if self.percent(3) => Some(Action::Abort(number)),
@@ -201,7 +203,8 @@ impl Link {
     }
 
     async fn ask(&self, command: Command) -> Option<Answer> {
-        match self.call(Step::Coordinator(Box::new(command))).await? {
+        let step = Step::Coordinator(GroupId(COORDINATOR_GROUP), Box::new(command.into()));
+        match self.call(step).await? {
             Response::Coordinator(coordinator::Response::Transaction(answer))
                 if !matches!(answer, Answer::Refused(_)) =>
             {

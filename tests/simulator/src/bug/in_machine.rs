@@ -1,0 +1,125 @@
+//! Bugs of the state machines. They twist what goes into the product's machine and what comes out.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+
+use highwater_consensus::machine::{Decision, Machine};
+use highwater_coordinator::classic::Identity;
+use highwater_coordinator::{self as coordinator, KafkaCommit};
+use highwater_machines::{Command, Error, GroupMachine, Response};
+use highwater_partition as partition;
+use highwater_proto::ProducerId;
+use highwater_storage::Offset;
+
+use super::Bug;
+
+type Decided = Result<Decision<Response>, Error>;
+
+/// The bug of one machine, if any, and what that remembers.
+#[derive(Default)]
+pub(crate) struct InMachine {
+    bug: Option<Bug>,
+    /// The last member whose commit was accepted, and its generation.
+    committer: RefCell<Option<(Identity, i32)>>,
+    /// The last transaction that each producer wrote in.
+    transactions: RefCell<BTreeMap<ProducerId, u64>>,
+    /// Whether no offsets were fetched in the present role.
+    is_loading: Cell<bool>,
+}
+
+impl InMachine {
+    pub(crate) fn new(bug: Option<Bug>) -> Self {
+        Self {
+            bug,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn decide(
+        &self,
+        mut command: Command,
+        mut decide: impl FnMut(Command) -> Decided,
+    ) -> Decided {
+        use coordinator::Command::{FetchOffsets, Heartbeat, KafkaCommit};
+        match (self.bug, &mut command) {
+            (Some(Bug::CommitNotFenced), Command::Coordinator(KafkaCommit(commit))) => {
+                return self.commit_as_anyone(commit.clone(), decide);
+            }
+            (Some(Bug::PartitionGivenEarly), Command::Coordinator(Heartbeat(heartbeat))) => {
+                heartbeat.owned.clear();
+            }
+            (Some(Bug::NoOffsetAfterMove), Command::Coordinator(FetchOffsets(fetch)))
+                if self.is_loading.take() =>
+            {
+                (fetch.group, fetch.member) = ("not loaded".into(), None);
+            }
+            (Some(Bug::MarkerWithoutNumber), Command::Partition(command)) => {
+                self.renumber_marker(command);
+            }
+            _ => {}
+        }
+        decide(command)
+    }
+
+    fn commit_as_anyone(
+        &self,
+        mut commit: KafkaCommit,
+        mut decide: impl FnMut(Command) -> Decided,
+    ) -> Decided {
+        let mut decide = |commit| {
+            let command = coordinator::Command::KafkaCommit(commit);
+            decide(Command::Coordinator(command))
+        };
+        let (decided, committer) = (decide(commit.clone()), &mut *self.committer.borrow_mut());
+        if decided.is_ok() {
+            *committer = Some((commit.identity, commit.generation));
+        } else if let Some(accepted) = committer.clone() {
+            (commit.identity, commit.generation) = accepted;
+            return decide(commit);
+        }
+        decided
+    }
+
+    /// Makes a marker one of whichever transaction its producer has here.
+    fn renumber_marker(&self, command: &mut partition::Command) {
+        let transactions = &mut *self.transactions.borrow_mut();
+        match command {
+            partition::Command::Produce {
+                header,
+                transaction: Some(number),
+                ..
+            } => transactions.extend(header.producer.map(|stamp| (stamp.id, *number))),
+            partition::Command::EndTransaction(marker) => {
+                let latest = transactions.get(&marker.producer.id);
+                marker.number = marker.number.max(latest.copied().unwrap_or(0));
+            }
+            _ => {}
+        }
+    }
+
+    /// A copy of the response, if the bug may give it without a majority.
+    pub(crate) fn early_response(&self, decision: &Decision<Response>) -> Option<Response> {
+        match decision {
+            Decision::Propose {
+                response: Response::Partition(response),
+                ..
+            } if self.bug == Some(Bug::ProposalNotFenced) => {
+                Some(Response::Partition(response.clone()))
+            }
+            _ => None,
+        }
+    }
+
+    pub(crate) fn log_start(&self, machine: &GroupMachine) -> Offset {
+        match (self.bug, machine) {
+            (Some(Bug::RetentionPastLogStart), GroupMachine::Partition(replica)) => {
+                replica.shared().high_watermark()
+            }
+            _ => machine.log_start(),
+        }
+    }
+
+    pub(crate) fn role_changed(&self) {
+        self.is_loading.set(true);
+    }
+}

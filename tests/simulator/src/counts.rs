@@ -1,0 +1,99 @@
+//! How often runs reached each state. A check that never meets its case proves nothing.
+
+use std::fmt;
+use std::ops::{AddAssign, Index};
+
+use super::world::World;
+
+macro_rules! counters {
+    ($($name:ident: $text:literal,)*) => {
+        /// Something that happens in a run.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Counter {
+            $(#[doc = $text] $name,)*
+        }
+
+        impl Counter {
+            /// All of them.
+            pub const ALL: &[Self] = &[$(Self::$name,)*];
+
+            fn text(self) -> &'static str {
+                match self {
+                    $(Self::$name => $text,)*
+                }
+            }
+        }
+    };
+}
+
+counters! {
+    AckedBatches: "batches acknowledged",
+    AgedBatches: "batches that went because they were too old",
+    Leaders: "leaders elected",
+    Retractions: "times that a leader's proposals were taken back",
+    InstalledSnapshots: "snapshots that a replica took from another",
+    ComparedStates: "states compared with another of the same index",
+    LostCachedBatches: "acknowledged batches that went with a page cache",
+    RepairedSegments: "damaged segments repaired from other replicas",
+    RepairedWhileFilling: "of those, while another replica was being filled",
+    RefilledSegments: "missing or damaged segments fetched whole",
+    CompactedRecords: "records that compaction removed, on each replica",
+    CompactedTransactionalRecords: "of those, written by transactions",
+    Transactions: "transactions whose commit was acknowledged",
+    SettledAsAborted: "parallel commits that were settled as aborted",
+    ReadsBehindOpen: "committed reads that an open transaction held back",
+    Handovers: "partitions that went from one member of a group to another",
+    HandoversBetweenProtocols: "of those, between the classic protocol and KIP-848",
+    SlowRevocations: "heartbeats with a partition that was to be given up",
+    ZombieCommits: "commits refused for a partition that had a new owner",
+    FetchedOffsets: "committed offsets fetched and checked",
+    Clones: "processes started on a copy of a running broker's disk",
+    RefusedClones: "of those, refused as duplicates",
+    BalancedMoves: "moves that the balancer asked for",
+    ReplacingMoves: "of those, in place of a dead broker",
+    RemovedBrokers: "brokers decommissioned and removed",
+}
+
+/// A number for each [`Counter`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts([u64; Counter::ALL.len()]);
+
+impl Counts {
+    pub(super) fn add(&mut self, counter: Counter, count: u64) {
+        self.0[counter as usize] += count;
+    }
+}
+
+impl Index<Counter> for Counts {
+    type Output = u64;
+
+    fn index(&self, counter: Counter) -> &u64 {
+        &self.0[counter as usize]
+    }
+}
+
+impl AddAssign for Counts {
+    fn add_assign(&mut self, other: Self) {
+        for (own, other) in self.0.iter_mut().zip(other.0) {
+            *own += other;
+        }
+    }
+}
+
+impl fmt::Display for Counts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (Counter::ALL.iter()).try_for_each(|it| writeln!(f, "{:>10}  {}", self[*it], it.text()))
+    }
+}
+
+impl World {
+    /// Those of the world and of its actors together.
+    pub(super) fn all_counts(&self) -> Counts {
+        let mut counts = self.counts;
+        counts += self.actors.link.counts();
+        counts.add(Counter::AckedBatches, self.ledger.acked());
+        counts.add(Counter::Leaders, self.witness.leaders() as u64);
+        counts.add(Counter::LostCachedBatches, self.caching.lost);
+        counts
+    }
+}

@@ -1,0 +1,95 @@
+//! The deterministic simulator: seeds that must be clean.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
+
+mod planted;
+
+use std::collections::BTreeSet;
+
+use highwater_simulator::{self as sim, Counter, Counts, Options};
+
+/// Seeds that were red once.
+const KEPT: [u64; 3] = [532, 682, 1069];
+/// The same, without transactions and compaction.
+const KEPT_PLAIN: [u64; 3] = [1307, 1491, 1637];
+/// In these a coordinator lost replicas, because the brokers that could take them were dead.
+const KEPT_MANAGED: [u64; 3] = [49, 57, 58];
+/// Seeds that reach what few do. Others may do so after a change of the simulator.
+const RARE: [u64; 2] = [40, 98];
+
+/// Runs seeds that must be clean.
+fn clean(seeds: impl IntoIterator<Item = u64, IntoIter: Send>, options: &Options) -> Counts {
+    let (mut counts, mut red) = (Counts::default(), Vec::new());
+    sim::run_all(seeds.into_iter(), options, |_, outcome| match outcome {
+        Ok(summary) => counts += summary.counts,
+        Err(failure) => red.push(failure.to_string()),
+    });
+    assert!(red.is_empty(), "{}", red.join("\n\n"));
+    counts
+}
+
+fn with(change: impl FnOnce(&mut Options)) -> Options {
+    let mut options = Options::default();
+    change(&mut options);
+    options
+}
+
+#[test]
+fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
+    let is_thorough = std::env::var_os("THOROUGH").is_some();
+    let seeds = |few, many| 0..if is_thorough { many } else { few };
+    let usual = Options::default();
+    let distinct = BTreeSet::from_iter(seeds(10, 100).chain(KEPT).chain(RARE));
+    let mut counts = clean(distinct, &usual);
+    counts += clean(KEPT_PLAIN, &with(|it| it.is_plain = true));
+    counts += clean(seeds(5, 30), &with(|it| it.caches = true));
+    counts += clean(seeds(8, 30), &with(|it| it.clones = true));
+    let managed = with(|it| it.managed = true);
+    counts += clean(seeds(4, 24).chain(KEPT_MANAGED), &managed);
+    let has_all = |counts: &Counts| Counter::ALL.iter().all(|it| counts[*it] > 0);
+    let mut further = 100..500;
+    while let Some(seed) = further.next().filter(|_| !has_all(&counts)) {
+        counts += clean([seed], &usual);
+    }
+    assert!(has_all(&counts), "{counts}");
+    for (counter, least) in [
+        (Counter::AckedBatches, 1_600),
+        (Counter::AgedBatches, 80),
+        (Counter::Transactions, 32),
+        (Counter::CompactedRecords, 1_600),
+        (Counter::Leaders, 80),
+        (Counter::Handovers, 80),
+    ] {
+        assert!(counts[counter] > least, "{counter:?} of\n{counts}");
+    }
+}
+
+#[test]
+fn the_seventieth_broker_joins_by_a_snapshot_and_is_filled() {
+    let scaled = sim::run_large(70, 1_400).unwrap_or_else(|red| panic!("{red}"));
+    assert!(scaled.has_installed_snapshot);
+    assert_eq!(scaled.replicas_of_last, 3 * 1_400 / 70);
+    let costs = sim::compare_costs(7, &[100]).unwrap();
+    assert_eq!(costs[0].len(), 5, "{costs:?}");
+}
+
+#[test]
+fn a_segment_is_fetched_whole_where_logs_are_compacted() {
+    // Few seeds do. The first does today, and may be another one after a change of the simulator.
+    let is_refilled = std::iter::once(40).chain(0..400).any(|seed| {
+        let counts = clean([seed], &Options::default());
+        counts[Counter::RefilledSegments] > 0 && counts[Counter::CompactedRecords] > 0
+    });
+    assert!(is_refilled, "no seed refills a segment and compacts");
+}
+
+#[test]
+fn the_same_seed_does_the_same_again() {
+    let (usual, managed) = (Options::default(), with(|it| it.managed = true));
+    for (seed, options) in [(1, &usual), (16, &usual), (27, &usual), (1, &managed)] {
+        let [first, second] = [(); 2].map(|()| sim::run(seed, options).unwrap());
+        assert_eq!(first, second, "seed {seed}{options}");
+    }
+    let traces = [2, 3].map(|seed| sim::run(seed, &usual).unwrap().trace_hash);
+    assert_ne!(traces[0], traces[1]);
+}

@@ -1,0 +1,70 @@
+//! The simulator is only worth something if it goes red for the bugs that it is there for.
+
+use highwater_simulator::{self as sim, Bug, Check};
+
+use super::with;
+
+/// Each bug must be found by a seed below this.
+const SEEDS: u64 = 200;
+
+/// Each bug, the promise that it breaks, and a seed that shows it. That is tried first, and may be
+/// another one after a change of the simulator.
+const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
+    (Bug::AckBeforeSync, Check::AckIsDurable, 1),
+    (Bug::ReplyBeforeSync, Check::HealthyReplicasGoOn, 2),
+    (Bug::VoteNotPersisted, Check::OneVotePerTerm, 6),
+    (Bug::IdentityReused, Check::TermsOnlyGrow, 0),
+    (Bug::NamesNotSynced, Check::AckIsDurable, 1),
+    (Bug::LostTailForgotten, Check::HealthyReplicasGoOn, 0),
+    (Bug::ReadToLogEnd, Check::NoUncommittedRead, 75),
+    (Bug::ProducersNotInSnapshot, Check::StateFollowsLog, 16),
+    (Bug::TransactionsNotInSnapshot, Check::StateFollowsLog, 1),
+    (Bug::DamageUnnoticed, Check::NoPhantom, 3),
+    (Bug::DamageAccepted, Check::NoPhantom, 3),
+    (Bug::ClockBelieved, Check::KeptForItsTime, 20),
+    (Bug::CloneAdmitted, Check::OneProcessPerBroker, 0),
+    (Bug::MoveEndsEarly, Check::RedundancyKept, 0),
+    (Bug::ReferenceBeforeBytes, Check::AckIsDurable, 1),
+    (Bug::LeaderCountsItself, Check::AckIsDurable, 1),
+    (Bug::NoSyncAtRecovery, Check::LogsComeBack, 0),
+    (Bug::SyncRetried, Check::LogsComeBack, 107),
+    (Bug::LogClearedBeforeSnapshot, Check::LogsComeBack, 0),
+    (Bug::ConflictKept, Check::StateFollowsLog, 9),
+    (Bug::ProposalNotFenced, Check::AckIsDurable, 6),
+    (Bug::IndefiniteTakenForFailed, Check::FailedMeansFailed, 5),
+    (Bug::MembersNotDurable, Check::Liveness, 94),
+    (Bug::RetentionPastLogStart, Check::NoAckedLoss, 0),
+    (Bug::OrphansDeleted, Check::HealthyReplicasGoOn, 0),
+    (Bug::DamageNotRepaired, Check::Liveness, 3),
+    (Bug::MarkerWithoutNumber, Check::NoUncommittedRead, 1),
+    (Bug::StableOffsetIgnoresOpen, Check::NoUncommittedRead, 1),
+    (Bug::CommitNotFenced, Check::OneOwner, 9),
+    (Bug::PartitionGivenEarly, Check::OneOwner, 9),
+    (Bug::NoOffsetAfterMove, Check::OffsetsOnlyGrow, 9),
+    (Bug::LeaseUnderPause, Check::OffsetsOnlyGrow, 9),
+];
+
+#[test]
+fn every_planted_bug_is_found() {
+    assert_eq!(FINDERS.map(|(bug, ..)| bug), Bug::ALL);
+    let is_missed = |(bug, check, finder): &(Bug, Check, u64)| {
+        let options = with(|it| it.bug = Some(*bug));
+        let mut seeds = std::iter::once(*finder).chain(0..SEEDS);
+        !seeds.any(|seed| sim::run(seed, &options).is_err_and(|it| it.violation.check == *check))
+    };
+    let missed = Vec::from_iter(FINDERS.into_iter().filter(is_missed));
+    assert!(missed.is_empty(), "no seed goes red for {missed:?}");
+}
+
+#[test]
+fn a_red_seed_is_shrunk_to_the_perils_that_it_needs() {
+    let options = with(|it| it.bug = Some(Bug::LeaseUnderPause));
+    let mut red = (0..SEEDS).filter_map(|seed| sim::run((9 + seed) % SEEDS, &options).err());
+    let whole = red.find(|failure| failure.perils.len() > 2).unwrap();
+    let shrunk = sim::shrink(whole.clone());
+    assert_eq!(shrunk.violation.check, whole.violation.check);
+    assert!(shrunk.perils.len() < whole.perils.len(), "{shrunk}");
+    assert!(shrunk.perils.iter().all(|it| whole.perils.contains(it)));
+    let repeated = sim::run(shrunk.seed, &shrunk.options).unwrap_err();
+    assert_eq!(repeated.to_string(), shrunk.to_string());
+}
