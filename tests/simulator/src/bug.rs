@@ -65,6 +65,8 @@ pub enum Bug {
     DamageNotRepaired,
     /// A marker ends whichever transaction its producer has open.
     MarkerWithoutNumber,
+    /// The offsets of a transaction are committed also if it aborts.
+    AbortedOffsetsKept,
     /// Readers of committed records go up to the high watermark.
     StableOffsetIgnoresOpen,
     /// Offsets are committed whatever the member's generation is.
@@ -79,7 +81,7 @@ pub enum Bug {
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 32] = [
+    pub const ALL: [Self; 33] = [
         Self::AckBeforeSync,
         Self::ReplyBeforeSync,
         Self::VoteNotPersisted,
@@ -107,6 +109,7 @@ impl Bug {
         Self::OrphansDeleted,
         Self::DamageNotRepaired,
         Self::MarkerWithoutNumber,
+        Self::AbortedOffsetsKept,
         Self::StableOffsetIgnoresOpen,
         Self::CommitNotFenced,
         Self::PartitionGivenEarly,

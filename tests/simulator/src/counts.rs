@@ -44,6 +44,7 @@ counters! {
     ReadsBehindOpen: "committed reads that an open transaction held back",
     Handovers: "partitions that went from one member of a group to another",
     HandoversBetweenProtocols: "of those, between the classic protocol and KIP-848",
+    HandoversToStatic: "of all handovers, to a static member",
     SlowRevocations: "heartbeats with a partition that was to be given up",
     ZombieCommits: "commits refused for a partition that had a new owner",
     FetchedOffsets: "committed offsets fetched and checked",

@@ -3,9 +3,9 @@
 //! Its members use one of the three protocols, or all of them side by side. They join, commit,
 //! give partitions up slowly, hang beyond their session, crash and leave (`member`). `tenures`
 //! judges what the coordinator lets them do. When the trouble is over, each must get a share of the
-//! partitions and commit it.
+//! partitions and commit it. In some runs the members are static.
 //!
-//! Left out: static members, cooperative classic members, and topics that change.
+//! Left out: cooperative classic members, and topics that change.
 
 mod member;
 mod tenures;
@@ -71,7 +71,11 @@ impl World {
         let all = Protocol::ALL;
         let choices = [&all[..1], &all[1..2], &all[2..], all, all];
         let protocols = *group.link.chance().pick(&choices);
-        let members = (0..MEMBERS).map(|_| Box::pin(group.clone().restart(protocols)) as Actor);
+        let are_static = group.link.percent(30);
+        let members = (0..MEMBERS).map(|place| {
+            let instance = are_static.then(|| format!("instance-{place}").into());
+            Box::pin(group.clone().restart(protocols, instance)) as Actor
+        });
         let mut actors = Vec::from_iter(members);
         actors.push(Box::pin(group.clone().tick()));
         actors.push(Box::pin(group.watch_offsets()));
@@ -85,10 +89,12 @@ impl Group {
     }
 
     /// Runs one member after the other.
-    async fn restart(self, protocols: &'static [Protocol]) -> Checked {
+    async fn restart(self, protocols: &'static [Protocol], instance: Option<Arc<str>>) -> Checked {
         while !self.is_settled() {
             let protocol = *self.link.chance().pick(protocols);
-            Member::new(&self, protocol).live().await?;
+            Member::new(&self, protocol, instance.clone())
+                .live()
+                .await?;
             self.link.pause().await;
         }
         Ok(())
@@ -147,6 +153,9 @@ impl Group {
                 | Error::FencedEpoch { .. }
                 | Error::StaleEpoch { .. }
                 | Error::IllegalGeneration { .. }
+                | Error::FencedInstance
+                | Error::UnreleasedInstance
+                | Error::Away
                 | Error::Rebalancing
                 | Error::ChangingProtocol),
             ))) => Ok(Some(Err(error))),

@@ -2,10 +2,10 @@
 //!
 //! A reader of committed records must never meet one whose commit nobody has asked for. At the end,
 //! every replica of both partitions must show the same transactions, among them all that were
-//! acknowledged or read. Where the partitions are compacted, each key must also have kept its last
-//! committed record.
+//! acknowledged or read, and their group must have the offsets of exactly those. Where the
+//! partitions are compacted, each key must also have kept its last committed record.
 //!
-//! Left out: offsets in transactions, and the search for orphans.
+//! Left out: transactions that belong to a group's member, and the search for orphans.
 
 mod actors;
 
@@ -38,6 +38,9 @@ pub(super) struct Known {
     asked: BTreeSet<u64>,
     /// Those whose commit was acknowledged, or whose records were read as committed.
     committed: BTreeSet<u64>,
+    /// Those that carry an offset, and those whose offset is committed in the end.
+    with_offset: BTreeSet<u64>,
+    offsets: BTreeSet<u64>,
     /// Producers that have not committed since the trouble ended.
     producing: usize,
 }
@@ -108,6 +111,11 @@ impl World {
                 let replica = placed.replica.0;
                 let detail =
                     format!("replica {replica}: torn {torn:?}, lost {lost:?}, aborted {aborted:?}");
+                return broken(Check::Atomicity, detail);
+            }
+            let due = &found & &known.with_offset;
+            if let Some(id) = due.symmetric_difference(&known.offsets).next() {
+                let detail = format!("transaction {id} has only its records or only its offset");
                 return broken(Check::Atomicity, detail);
             }
         }

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 
 use highwater_consensus::machine::{Decision, Machine};
 use highwater_coordinator::classic::Identity;
-use highwater_coordinator::{self as coordinator, KafkaCommit};
+use highwater_coordinator::{self as coordinator, KafkaCommit, transaction};
 use highwater_machines::{Command, Error, GroupMachine, Response};
 use highwater_partition as partition;
 use highwater_proto::ProducerId;
+use highwater_proto::transaction::Outcome;
 use highwater_storage::Offset;
 
 use super::Bug;
@@ -40,7 +41,7 @@ impl InMachine {
         mut command: Command,
         mut decide: impl FnMut(Command) -> Decided,
     ) -> Decided {
-        use coordinator::Command::{FetchOffsets, Heartbeat, KafkaCommit};
+        use coordinator::Command::{FetchOffsets, Heartbeat, KafkaCommit, Transaction};
         match (self.bug, &mut command) {
             (Some(Bug::CommitNotFenced), Command::Coordinator(KafkaCommit(commit))) => {
                 return self.commit_as_anyone(commit.clone(), decide);
@@ -52,6 +53,11 @@ impl InMachine {
                 if self.is_loading.take() =>
             {
                 (fetch.group, fetch.member) = ("not loaded".into(), None);
+            }
+            (Some(Bug::AbortedOffsetsKept), Command::Coordinator(Transaction(command))) => {
+                if let transaction::Command::EndInGroup(_, marker) = &mut **command {
+                    marker.outcome = Outcome::Commit;
+                }
             }
             (Some(Bug::MarkerWithoutNumber), Command::Partition(command)) => {
                 self.renumber_marker(command);

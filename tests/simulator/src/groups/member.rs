@@ -49,6 +49,7 @@ pub(super) struct Member<'a> {
     group: &'a Group,
     protocol: Protocol,
     id: Arc<str>,
+    instance: Option<Arc<str>>,
     /// Its epoch or generation.
     epoch: u64,
     owned: BTreeMap<TopicIdPartition, Tenure>,
@@ -63,11 +64,12 @@ enum Next {
 }
 
 impl<'a> Member<'a> {
-    pub(super) fn new(group: &'a Group, protocol: Protocol) -> Self {
+    pub(super) fn new(group: &'a Group, protocol: Protocol, instance: Option<Arc<str>>) -> Self {
         Self {
             id: format!("{protocol:?}-{}", group.link.new_id()).into(),
             group,
             protocol,
+            instance,
             epoch: 0,
             owned: BTreeMap::new(),
         }
@@ -78,7 +80,10 @@ impl<'a> Member<'a> {
             let leave = self.request(Action::Leave(vec![self.identity()]));
             (self.follow_generations().await? == Next::Leave).then_some(leave)
         } else {
-            let leave = self.heartbeat(HeartbeatKind::Leave);
+            let leave = self.heartbeat(match self.instance {
+                Some(_) => HeartbeatKind::LeaveForAWhile,
+                None => HeartbeatKind::Leave,
+            });
             (self.follow_assignments().await? == Next::Leave).then_some(leave)
         };
         if let Some(leave) = leave {
@@ -167,6 +172,9 @@ impl<'a> Member<'a> {
         let before = tenures.borrow_mut().begin(tenure.clone());
         if let Some(before) = before.filter(|it| it.member != self.id) {
             link.count(Counter::Handovers);
+            if self.instance.is_some() {
+                link.count(Counter::HandoversToStatic);
+            }
             if before.is_classic != tenure.is_classic {
                 link.count(Counter::HandoversBetweenProtocols);
             }
@@ -177,7 +185,7 @@ impl<'a> Member<'a> {
     fn identity(&self) -> Identity {
         Identity {
             member: Arc::clone(&self.id),
-            instance: None,
+            instance: self.instance.clone(),
         }
     }
 
@@ -230,7 +238,7 @@ impl Member<'_> {
             group: GROUP.into(),
             member: Arc::clone(&self.id),
             presence,
-            instance: None,
+            instance: self.instance.clone(),
             rack: None,
             client_id: String::new(),
             client_host: String::new(),
@@ -260,19 +268,19 @@ impl Member<'_> {
 impl Member<'_> {
     async fn follow_generations(&mut self) -> Checked<Next> {
         // A broker would make another id for a repeated request.
-        let offer = self.request(self.join(MemberId::Offered));
-        if !matches!(self.group.ask_once(offer).await?, Some(Ok(_))) {
-            return Ok(Next::Crash);
-        }
-        let mut action = self.join(MemberId::Known);
+        let mut action = self.join(match self.instance {
+            Some(_) => MemberId::New,
+            None => MemberId::Offered,
+        });
+        let mut sent = self.group.link.new_id();
+        let mut answer = self.group.ask_once(self.request(action.clone())).await?;
         while !self.group.is_settled() {
-            let sent = self.group.link.new_id();
-            let answer = match self.group.ask(self.request(action.clone())).await? {
-                Ok(Response::Classic(answer)) => answer,
-                Err(Error::IllegalGeneration { .. }) => Answer::Rebalancing,
+            let answered = match answer {
+                Some(Ok(Response::Classic(answer))) => answer,
+                Some(Err(Error::IllegalGeneration { .. })) => Answer::Rebalancing,
                 _ => break,
             };
-            action = match answer {
+            action = match answered {
                 Answer::Parked { .. } => {
                     self.group.link.sleep(100 * MS).await;
                     match action {
@@ -283,13 +291,13 @@ impl Member<'_> {
                     }
                 }
                 Answer::Joined(joined) => self.sync(&joined),
-                Answer::Rebalancing => {
+                Answer::IdRequired | Answer::Rebalancing => {
                     self.owned.clear();
                     self.join(MemberId::Known)
                 }
                 Answer::Assigned(_) | Answer::Alive => {
                     self.confirmed(sent)?;
-                    if let Answer::Assigned(assigned) = answer {
+                    if let Answer::Assigned(assigned) = answered {
                         self.take_all(assigned.assignment, sent)?;
                     }
                     match self.work().await? {
@@ -297,10 +305,12 @@ impl Member<'_> {
                         next => return Ok(next),
                     }
                 }
-                Answer::IdRequired | Answer::Left(_) => {
-                    return broken(Check::ExpectedErrors, format!("{answer:?} to {action:?}"));
+                Answer::Left(_) => {
+                    return broken(Check::ExpectedErrors, format!("{answered:?} to {action:?}"));
                 }
             };
+            sent = self.group.link.new_id();
+            answer = Some(self.group.ask(self.request(action.clone())).await?);
         }
         Ok(Next::Crash)
     }
@@ -318,7 +328,7 @@ impl Member<'_> {
         let subscription = ConsumerProtocolSubscription::bytes_of(vec![TOPIC.to_owned()]);
         let profile = Profile {
             id: Arc::clone(&self.id),
-            instance: None,
+            instance: self.instance.clone(),
             client_id: String::new(),
             client_host: String::new(),
             session_timeout_ms: TIMEOUT_MS,

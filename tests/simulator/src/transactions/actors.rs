@@ -1,10 +1,13 @@
 //! Three transactional producers, and two brokers that compete to complete their transactions.
 
+use std::collections::BTreeSet;
+
 use highwater_consensus::GroupId;
-use highwater_coordinator as coordinator;
 use highwater_coordinator::transaction::{
-    Action, Answer, Command, End, Init, Owner, Participants, Phase, Protocol, Transaction,
+    Action, Answer, Command, End, Init, OffsetsToStage, Owner, Participants, Phase, Protocol,
+    Transaction,
 };
+use highwater_coordinator::{self as coordinator, Commit, CommitItem, FetchOffsets};
 use highwater_machines::{Error, Response};
 use highwater_partition as partition;
 use highwater_proto::batch::{
@@ -19,6 +22,8 @@ use crate::link::{Actor, Link, Step};
 use crate::plan::{COORDINATOR_GROUP, TRANSACTIONAL_GROUPS};
 use crate::violation::Checked;
 
+/// The group whose offsets transactions commit.
+const GROUP: &str = "copiers";
 /// Records of a transaction in each partition.
 pub(super) const RECORDS: u32 = 2;
 
@@ -112,10 +117,37 @@ impl Client {
                 .call(write(group, id, end.producer, sequence, number))
                 .await?;
         }
+        self.stage_offset(id, end.producer).await?;
         if end.outcome == Outcome::Commit {
             self.known.borrow_mut().asked.insert(id);
         }
         self.link.act(&self.owner, Action::End(end)).await
+    }
+
+    /// Each transaction commits an offset for a partition of its own, whose index is its id.
+    async fn stage_offset(&self, id: u64, producer: Producer) -> Option<Answer> {
+        let group = Participants {
+            groups: [GROUP.into()].into(),
+            ..Participants::default()
+        };
+        let number = self.number(Action::Enlist(producer, group)).await?;
+        self.known.borrow_mut().with_offset.insert(id);
+        let item = CommitItem {
+            partition: partition(u32::try_from(id).ok()?),
+            offset: id,
+            leader_epoch: None,
+            metadata: String::new(),
+        };
+        let stage = Command::StageOffsets {
+            producer_id: producer.id,
+            number,
+            offsets: OffsetsToStage::Native(Commit {
+                group: GROUP.into(),
+                member: None,
+                items: vec![item],
+            }),
+        };
+        self.link.ask(stage).await
     }
 
     /// Sometimes the broker dies before it has sent everything.
@@ -155,6 +187,8 @@ impl Link {
                 continue;
             };
             if is_last && all.iter().all(|(_, one)| !one.phase.is_unfinished()) {
+                let offsets = self.committed_offsets().await;
+                known.borrow_mut().offsets = offsets;
                 return Ok(());
             }
             for (owner, transaction) in all {
@@ -162,6 +196,21 @@ impl Link {
                     self.act(&owner, action).await;
                 }
             }
+        }
+    }
+
+    async fn committed_offsets(&self) -> BTreeSet<u64> {
+        let fetch = coordinator::Command::FetchOffsets(FetchOffsets {
+            group: GROUP.into(),
+            member: None,
+            partitions: None,
+        });
+        match self.call(of_coordinator(fetch)).await {
+            Some(Response::Coordinator(coordinator::Response::Offsets(offsets))) => {
+                let committed = offsets.into_iter().filter_map(|(_, committed)| committed);
+                committed.map(|it| it.offset).collect()
+            }
+            _ => BTreeSet::new(),
         }
     }
 
@@ -174,6 +223,10 @@ impl Link {
                 for (_, group) in groups {
                     let end = partition::Command::EndTransaction(transaction.marker(outcome));
                     self.call(Step::Partition(group, end)).await?;
+                }
+                for group in &transaction.participants.groups {
+                    let end = Command::EndInGroup(group.clone(), transaction.marker(outcome));
+                    self.ask(end).await?;
                 }
                 Some(Action::Complete(number))
             }
@@ -203,8 +256,7 @@ impl Link {
     }
 
     async fn ask(&self, command: Command) -> Option<Answer> {
-        let step = Step::Coordinator(GroupId(COORDINATOR_GROUP), Box::new(command.into()));
-        match self.call(step).await? {
+        match self.call(of_coordinator(command.into())).await? {
             Response::Coordinator(coordinator::Response::Transaction(answer))
                 if !matches!(answer, Answer::Refused(_)) =>
             {
@@ -226,11 +278,18 @@ impl Link {
     }
 }
 
-fn partitions() -> impl Iterator<Item = (TopicIdPartition, GroupId)> {
-    let partition = |index| TopicIdPartition {
+fn of_coordinator(command: coordinator::Command) -> Step {
+    Step::Coordinator(GroupId(COORDINATOR_GROUP), Box::new(command))
+}
+
+fn partition(index: u32) -> TopicIdPartition {
+    TopicIdPartition {
         topic: TopicId::default(),
         index: PartitionIndex(index),
-    };
+    }
+}
+
+fn partitions() -> impl Iterator<Item = (TopicIdPartition, GroupId)> {
     (0..).map(partition).zip(TRANSACTIONAL_GROUPS)
 }
 
