@@ -142,3 +142,24 @@ fn a_landmark_is_sought_until_no_transaction_can_hide_it() {
     store.clear().unwrap();
     assert!(store.has_reached(0) && !store.has_reached(1));
 }
+
+/// A checkpoint is good for 12 hours, so only the time in its header cannot be pinned.
+#[test]
+fn the_header_keeps_its_bytes_with_and_without_a_landmark() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::lock(folder.path()).unwrap().unwrap();
+    let landmark = Landmark {
+        offset: 6,
+        timestamp_ms: 64,
+    };
+    for (last, end) in [(None, &[][..]), (Some(landmark), &[6, 0x80, 1][..])] {
+        let (mut saved, ..) = disk.checkpoint("task").unwrap();
+        saved.write(Vec::new(), 7, last).unwrap();
+        let time = postcard::to_stdvec(&saved.written_at).unwrap();
+        let header = saved.keyspace.get(HEADER_KEY).unwrap().unwrap();
+        assert_eq!(*header, *[&[7][..], &time, end].concat());
+        let as_released: Header = postcard::from_bytes(&header).unwrap();
+        let (_, offset, found) = disk.checkpoint("task").unwrap();
+        assert_eq!((as_released.offset, offset, found), (7, 7, last));
+    }
+}
