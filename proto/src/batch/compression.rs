@@ -4,7 +4,7 @@
 //! - snappy: the stream format of xerial's snappy-java. A 16-byte head, then blocks of at most 32
 //!   KiB, each with its compressed length in 4 big-endian bytes. A bare snappy block is read too;
 //!   some clients write it.
-//! - lz4: frame format with independent blocks of 64 KiB, no content checksum.
+//! - lz4: frame format with independent blocks of 64 KiB, no content checksum. One frame only.
 //! - zstd: RFC 8878 frames.
 
 use std::fmt;
@@ -280,7 +280,9 @@ impl<'a> Pieces<'a> {
         let source = match codec {
             Compression::None => stream(Box::new(compressed)),
             Compression::Gzip => stream(Box::new(flate2::read::MultiGzDecoder::new(compressed))),
-            Compression::Lz4 => stream(Box::new(lz4_flex::frame::FrameDecoder::new(compressed))),
+            Compression::Lz4 => stream(Box::new(OneLz4Frame(lz4_flex::frame::FrameDecoder::new(
+                compressed,
+            )))),
             Compression::Zstd => {
                 zstd_decoder(compressed, max_bytes).map(|decoder| Source::Stream(Box::new(decoder)))
             }
@@ -337,6 +339,25 @@ impl<'a> Pieces<'a> {
             }),
             Err(source) => Err(Error::Decompress { codec, source }),
         }
+    }
+}
+
+/// The decoder reports an end after each frame and at each empty block, and goes on if it is asked
+/// again. Consumers stop at the first, so records behind it must not be admitted.
+struct OneLz4Frame<'a>(lz4_flex::frame::FrameDecoder<&'a [u8]>);
+
+impl Read for OneLz4Frame<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.0.read(buffer)?;
+        while read == 0 && !buffer.is_empty() && !self.0.get_ref().is_empty() {
+            if self.0.read(buffer)? > 0 {
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    "records follow the end of the first lz4 frame, or an empty block",
+                ));
+            }
+        }
+        Ok(read)
     }
 }
 
