@@ -44,6 +44,9 @@ pub const ALIGNMENT: usize = 8;
 /// The longest payload of one frame. A length above it is refused before anything is allocated.
 pub const MAX_PAYLOAD_BYTES: u32 = 256 * 1024 * 1024;
 
+/// Every index is below it, so that counting on from one cannot overflow.
+pub(crate) const INDEX_LIMIT: u64 = 1 << 63;
+
 /// The shortest payload of a batch: a record batch v2 without a record.
 pub const MIN_BATCH_BYTES: usize = 61;
 
@@ -327,7 +330,7 @@ impl FrameHeader {
         if self.payload_len > MAX_PAYLOAD_BYTES {
             return Err(Error::Field("payload length"));
         }
-        if self.index.0 == 0 {
+        if !(1..INDEX_LIMIT).contains(&self.index.0) {
             return Err(Error::Field("index"));
         }
         let last = self.base_offset.0.checked_add(u64::from(self.offset_count));
@@ -593,7 +596,7 @@ mod tests {
         fn decoding_gives_back_what_was_encoded(
             kind in kinds(),
             body: Vec<u8>,
-            index in 1..u64::MAX,
+            index in 1..INDEX_LIMIT,
             term in 0..1u64 << 31,
             base in 0..1u64 << 60,
             salt: u64,

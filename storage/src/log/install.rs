@@ -4,6 +4,7 @@ use super::log::Log;
 use super::{AppliedState, Cleaned, HardState};
 use crate::checkpoint::LogStart;
 use crate::error::{Error, Result};
+use crate::frame::INDEX_LIMIT;
 use crate::journal::{Record, Turn};
 use crate::{Offset, RaftIndex, Term};
 
@@ -60,8 +61,11 @@ impl Log {
                 self.id()
             )))
         };
-        if applied.index <= self.hard_state.commit || applied.index.0 == u64::MAX {
+        if applied.index <= self.hard_state.commit {
             return refuse("it must be above the commit index");
+        }
+        if applied.index.0.max(next_offset.0) >= INDEX_LIMIT {
+            return refuse("its index and its next offset must be below 2^63");
         }
         if log_start < self.log_start || log_start > next_offset {
             return refuse("its log start decreases, or is above its next offset");

@@ -15,6 +15,7 @@
 //! How long this takes is bounded by the checkpoint interval: sealed segments are looked up by name
 //! and size, not read.
 
+mod bounds;
 mod build;
 mod finish;
 mod orphans;
@@ -188,11 +189,14 @@ impl Loaded {
             path: checkpoint::FILES.path(number).display().to_string(),
             reason: reason.to_owned(),
         };
+        if !contents.deleted.iter().all(|log| bounds::is_inside(&log.1)) {
+            return Err(corrupt("a deleted log lies outside of the data directory"));
+        }
         let mut logs = BTreeMap::new();
         let mut snapshots = BTreeSet::new();
         for bytes in &contents.logs {
-            let mut entry =
-                LogEntry::decode(bytes.clone()).ok_or_else(|| corrupt("a log entry is invalid"))?;
+            let entry = LogEntry::decode(bytes.clone()).filter(bounds::holds_entry);
+            let mut entry = entry.ok_or_else(|| corrupt("a log entry is invalid"))?;
             snapshots.extend(entry.snapshot_file());
             entry.applied.snapshot =
                 Snapshot::Inline(load_snapshot(fs, entry.log, &entry.applied)?);
@@ -220,6 +224,12 @@ impl Loaded {
         let scan = journal::scan(fs, contents.journal, &mut |mut group| {
             while let Some((record, location)) = group.next_record()? {
                 let log = record.log();
+                if !bounds::holds_record(&record) {
+                    return Err(Error::Corrupt {
+                        path: journal::DIRECTORY.to_owned(),
+                        reason: format!("group {} holds an impossible record", group.number),
+                    });
+                }
                 match record {
                     Record::LogOpened { spec, applied, .. } if !deleted.contains_key(&log) => {
                         logs.entry(log)
