@@ -48,6 +48,7 @@ impl Scrub {
             self.next = self.end;
             return Ok(0);
         };
+        let segment_end = segment.end().next_index;
         let checked = segment.check(self.next, max_bytes);
         let checked = checked.map_err(|error| self.shared.read_error(error))?;
         // What a failed log has not synced is in an unknown state, which is no damage.
@@ -60,7 +61,12 @@ impl Scrub {
                     .note_damage(&lost.hole, &lost.reason, DamageKind::Scrubbed);
             }
         }
-        self.next = checked.next.max(self.next.next());
+        // Frames that end before the segment's last index leave nothing to find at any later one.
+        let is_exhausted = max_bytes > 0 && checked.next <= self.next;
+        self.next = match is_exhausted {
+            true => segment_end,
+            false => checked.next.max(self.next.next()),
+        };
         Ok(checked.bytes)
     }
 }
