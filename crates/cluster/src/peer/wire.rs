@@ -157,9 +157,9 @@ pub(super) fn decode(message: v1::RaftMessage, limits: &Limits) -> Result<PeerMe
         ..Message::default()
     };
     decoded.set_msg_type(kind);
-    decoded.entries = (message.index + 1..)
+    decoded.entries = (1..)
         .zip(message.entries)
-        .map(|(index, entry)| decode_entry(index, entry, limits))
+        .map(|(place, entry)| decode_entry(message.index + place, entry, limits))
         .collect::<Result<Vec<_>, _>>()?
         .into();
     if message.snapshot.is_some() != (kind == MessageType::MsgSnapshot) {
