@@ -76,6 +76,10 @@ fn image_of(snapshot: &[u8]) -> Result<ClusterImage, String> {
     if !is_known_version(snapshot.version) {
         return Err(format!("version {} is not known", snapshot.version));
     }
+    if snapshot.feature_level != 0 && !is_known_version(snapshot.feature_level) {
+        let level = snapshot.feature_level;
+        return Err(format!("feature level {level} is not known"));
+    }
     let cluster_id = if snapshot.cluster_id.is_empty() {
         None
     } else {

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::{Broker, ClusterImage, DeletedTopic, FOUNDING_REPLICA, Topic, no_topic};
 use crate::event::Event;
+use crate::feature::LATEST_FEATURE_LEVEL;
 use crate::name::folded;
 use crate::partition::Partition;
 
@@ -125,6 +126,9 @@ impl ClusterImage {
         let current = self.feature_level;
         if level < current {
             return Err(format!("feature level {level} is below {current}"));
+        }
+        if level > LATEST_FEATURE_LEVEL {
+            return Err(format!("feature level {level} is not known"));
         }
         self.feature_level = level;
         Ok(())
