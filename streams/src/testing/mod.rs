@@ -183,6 +183,21 @@ impl TestDriver {
         self.run(Simulation::crash);
     }
 
+    /// The committed entries of the state of all tasks, in order.
+    #[doc(hidden)] // For our own fuzzer.
+    pub fn stored(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
+        self.run(|simulation| simulation.stored())
+    }
+
+    /// Puts an entry into the committed state of each task, which reads it after a crash.
+    #[doc(hidden)] // For our own fuzzer.
+    pub fn store(&self, key: &[u8], value: &[u8]) {
+        self.run(|simulation| {
+            simulation.store(key, value);
+            Ok(())
+        });
+    }
+
     /// Ends the input and time with it, so that all windows close and all timers fire.
     #[track_caller]
     pub fn finish(&self) {

@@ -230,6 +230,24 @@ impl Simulation {
         self.settle()
     }
 
+    pub(super) fn stored(&self) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
+        let mut entries = Vec::new();
+        for simulated in &self.tasks {
+            simulated.store.scan(b"", &mut |key, value| {
+                entries.push((key.to_vec(), value.to_vec()));
+                Ok(())
+            })?;
+        }
+        entries.sort();
+        Ok(entries)
+    }
+
+    pub(super) fn store(&mut self, key: &[u8], value: &[u8]) {
+        for simulated in &mut self.tasks {
+            simulated.store.apply((key.into(), Some(value.into())));
+        }
+    }
+
     pub(super) fn crash(&mut self) -> Result<()> {
         self.tasks
             .iter_mut()
