@@ -166,6 +166,25 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "highwater-fuzz",
+        &[
+            "highwater-auth",
+            "highwater-consensus",
+            "highwater-controller",
+            "highwater-coordinator",
+            "highwater-formats",
+            "highwater-kafka",
+            "highwater-partition",
+            "highwater-proto",
+            "highwater-schema",
+            "highwater-storage",
+            "highwater-streams",
+            "highwater-streams-plan",
+            "highwater-terminal",
+            "highwater-topic",
+        ],
+    ),
+    (
         "highwater-tests",
         &[
             "highwater-auth",
