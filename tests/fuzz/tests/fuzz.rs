@@ -1,13 +1,20 @@
 //! Replays the inputs that are checked in.
 #![cfg(test)]
 
-use std::panic::catch_unwind;
+use std::panic::{catch_unwind, set_hook, take_hook};
 use std::path::Path;
 
-use highwater_fuzz::{TARGETS, corpus};
+use highwater_fuzz::{TARGETS, corpus, is_refusal};
 
 #[test]
 fn no_known_input_breaks_a_promise() {
+    // The backtrace of a refusal would count towards the target's memory.
+    let report = take_hook();
+    set_hook(Box::new(move |panic| {
+        if !is_refusal(panic.payload()) {
+            report(panic);
+        }
+    }));
     let mut broken = Vec::new();
     for target in TARGETS {
         for (name, input) in corpus::inputs(target).unwrap() {
