@@ -1,9 +1,11 @@
 //! A task's requests to brokers. They run in the background and do not block other tasks.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
-use highwater_client::StartOffset;
+use highwater_client::{MemberDescription, StartOffset};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::{Error, Result};
@@ -11,6 +13,9 @@ use crate::runtime::session::Session;
 use crate::runtime::{joined, partition_of};
 use crate::task::{Progress, TaskId};
 use crate::time::Now;
+
+/// The pause between two looks at a copy of an earlier program.
+const PREDECESSOR_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Lookup<T>(AbortOnDropHandle<Result<T>>);
 
@@ -73,7 +78,13 @@ pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Hand
         input_ends.push(admin.high_watermark(&topic, partition).await?.0);
     }
     let state_end = match session.plan().state_topic(task.stage) {
-        Some(topic) => admin.high_watermark(&topic, partition).await?.0,
+        Some(topic) => {
+            let is_upgraded = session.deployment.stored.stages[task.stage].format > 1;
+            if is_upgraded && committed.is_empty() {
+                wait_for_predecessor(&session, partition).await?;
+            }
+            admin.high_watermark(&topic, partition).await?.0
+        }
         None => 0,
     };
     Ok(Handover {
@@ -81,6 +92,27 @@ pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Hand
         state_end,
         input_ends,
     })
+}
+
+/// Waits until no copy of another program has yet to give up a task of this number.
+///
+/// The group hands over partitions, and not state logs. Where an upgrade gives a stage new inputs,
+/// those are free at once, while the task's previous owner may still commit to its state log.
+async fn wait_for_predecessor(session: &Session, partition: u32) -> Result<()> {
+    let instance = &session.instance;
+    let stages = session.deployment.stored.stages.iter();
+    let own = BTreeSet::from_iter(stages.flat_map(|it| &it.inputs).map(|it| &it.topic));
+    let is_predecessor = |member: &MemberDescription| {
+        let mut held = member.partitions.iter().chain(&member.revoking);
+        member.id != session.member_id
+            && !member.topics.iter().eq(own.iter().copied())
+            && held.any(|it| it.partition == partition && !member.target.contains(it))
+    };
+    let (admin, app) = (instance.client.admin(), &instance.settings.name);
+    while admin.group(app).await?.members.iter().any(is_predecessor) {
+        tokio::time::sleep(PREDECESSOR_INTERVAL).await;
+    }
+    Ok(())
 }
 
 pub(super) struct Ends {

@@ -2,7 +2,7 @@
 //! arrive, and then takes over.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, Mutex, mpsc};
 use std::time::Duration;
 
 use highwater_client::Record;
@@ -132,6 +132,42 @@ async fn upgrade(old: Program, new: Program, expected: &[(&str, u64)]) {
             "{output}"
         );
     }
+}
+
+/// The new program's task has another input, which the group gives it at once.
+#[tokio::test]
+async fn a_task_with_a_new_input_waits_for_the_last_commit_of_its_predecessor() {
+    let cluster = Cluster::new(1).await;
+    cluster.create("other", 1).await;
+    send(&cluster, 0..1).await;
+    let (release, held) = mpsc::channel::<()>();
+    let (old, new, held) = (app(), app(), Mutex::new(held));
+    let (enter, mut entered) = tokio::sync::mpsc::unbounded_channel();
+    let slow = clicks(&old).map(move |click| {
+        enter.send(()).unwrap();
+        held.lock().unwrap().recv().unwrap_err();
+        click
+    });
+    total(&slow, "a");
+    total(&by_user(&new), "a");
+    let old = cluster.start(old).await;
+    entered.recv().await.unwrap();
+    let mut copy = cluster.start(new).await;
+    until(&mut copy, |it| !it.tasks.is_empty()).await;
+    let opens = until(&mut copy, |it| {
+        it.tasks.iter().any(|it| it.restore_records_left.is_none())
+    });
+    let has_opened = tokio::time::timeout(Duration::from_secs(2), opens).await;
+    drop(release);
+    assert!(has_opened.is_err(), "{:#?}", copy.status());
+    old.stop().await.unwrap();
+    copy.stop().await.unwrap();
+    send(&cluster, 1..2).await;
+    let new = app();
+    total(&by_user(&new), "a");
+    cluster.run(new).await;
+    let counts = cluster.table("a").await;
+    assert_eq!(Vec::from_iter(counts.values()), ["2"; 10]);
 }
 
 macro_rules! upgrades {
