@@ -16,6 +16,8 @@ const KEPT_PLAIN: [u64; 3] = [1307, 1491, 1637];
 const KEPT_MANAGED: [u64; 3] = [49, 57, 58];
 /// Seeds that reach what few do. Others may do so after a change of the simulator.
 const RARE: [u64; 2] = [40, 98];
+/// The same with a cached partition.
+const RARE_CACHED: u64 = 5;
 
 /// Runs seeds that must be clean.
 fn clean(seeds: impl IntoIterator<Item = u64, IntoIter: Send>, options: &Options) -> Counts {
@@ -42,26 +44,34 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
     let distinct = BTreeSet::from_iter(seeds(10, 100).chain(KEPT).chain(RARE));
     let mut counts = clean(distinct, &usual);
     counts += clean(KEPT_PLAIN, &with(|it| it.is_plain = true));
-    counts += clean(seeds(5, 30), &with(|it| it.caches = true));
-    counts += clean(seeds(8, 30), &with(|it| it.clones = true));
-    let managed = with(|it| it.managed = true);
-    counts += clean(seeds(4, 24).chain(KEPT_MANAGED), &managed);
-    let has_all = |counts: &Counts| Counter::ALL.iter().all(|it| counts[*it] > 0);
-    let mut further = 100..500;
-    while let Some(seed) = further.next().filter(|_| !has_all(&counts)) {
-        counts += clean([seed], &usual);
-    }
-    assert!(has_all(&counts), "{counts}");
     for (counter, least) in [
         (Counter::AckedBatches, 1_600),
         (Counter::AgedBatches, 80),
         (Counter::Transactions, 32),
         (Counter::CompactedRecords, 1_600),
+        (Counter::CompactedTransactionalRecords, 0),
         (Counter::Leaders, 80),
-        (Counter::Handovers, 80),
     ] {
         assert!(counts[counter] > least, "{counter:?} of\n{counts}");
     }
+    let cached = BTreeSet::from_iter(seeds(5, 30).chain([RARE_CACHED]));
+    counts += clean(cached, &with(|it| it.caches = true));
+    counts += clean(seeds(8, 30), &with(|it| it.clones = true));
+    let managed = with(|it| it.managed = true);
+    counts += clean(seeds(4, 24).chain(KEPT_MANAGED), &managed);
+    assert!(
+        counts[Counter::BalancedMoves] > counts[Counter::ReplacingMoves],
+        "{counts}"
+    );
+    // Few seeds get there, and which ones changes with the simulator.
+    for seed in 100..500 {
+        if counts[Counter::RepairedWhileFilling] > 0 {
+            break;
+        }
+        counts += clean([seed], &usual);
+    }
+    assert!(Counter::ALL.iter().all(|it| counts[*it] > 0), "{counts}");
+    assert!(counts[Counter::Handovers] > 80, "{counts}");
 }
 
 #[test]
