@@ -12,6 +12,7 @@ use std::time::SystemTime;
 use highwater_proto::batch::{BatchBuilder, Compression, NewRecord};
 
 use crate::checkpoint::Checkpoint;
+use crate::likeness::{Likeness, Side, compare};
 use crate::offset_map::Anchor;
 use crate::repack::find_record;
 use crate::{Cluster, Error, Partition, Result, Topic};
@@ -101,6 +102,42 @@ impl CheckpointLog<'_> {
             found = before;
         }
         Ok(found)
+    }
+
+    /// The checkpoint up to `last` that describes the copy before the target offset `end`, if that
+    /// is of the same round and the checkpoint still there.
+    pub(crate) async fn describing(
+        &self,
+        last: &Checkpoint,
+        end: u64,
+    ) -> Result<Option<Checkpoint>> {
+        let (start, mut found) = (self.offsets().await?.start, last.clone());
+        while found.is_final || found.map.first().target >= end {
+            match self.find((start..found.offset).rev()).await? {
+                Some(it) if (it.target_topic, it.round) == (last.target_topic, last.round) => {
+                    found = it;
+                }
+                _ => return Ok(None),
+            }
+        }
+        Ok(Some(found))
+    }
+
+    /// Compares the `target`'s last copies with their originals, as of the `last` checkpoint.
+    pub(crate) async fn compare(
+        &self,
+        last: &Checkpoint,
+        source: Side<'_>,
+        target: &Partition,
+    ) -> Result<Likeness> {
+        let end = match last.is_final {
+            true => last.map.first().target,
+            false => self.cluster.bounds(target).await?.end,
+        };
+        match self.describing(last, end).await? {
+            Some(found) => compare(source, (self.cluster, target), &found, end).await,
+            None => Ok(Likeness::Unknown),
+        }
     }
 
     /// Whether anything was appended at `offset`.

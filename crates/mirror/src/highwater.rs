@@ -134,8 +134,9 @@ impl Cluster for HighwaterCluster {
         let Partition { topic, index, .. } = partition;
         let find = |start| self.admin.find_offset(topic, *index, start);
         let start = find(StartOffset::Earliest).await?.offset.0;
-        let stable_end = find(StartOffset::Latest).await?.offset.0;
+        // In this order, records that arrive in between do not look like an open transaction.
         let end = self.admin.high_watermark(topic, *index).await?.0;
+        let stable_end = find(StartOffset::Latest).await?.offset.0.min(end);
         Ok(Bounds {
             start,
             stable_end,

@@ -35,6 +35,7 @@ mod finish;
 mod groups;
 mod highwater;
 mod kafka_client;
+mod likeness;
 mod mirror;
 mod offset_map;
 mod options;

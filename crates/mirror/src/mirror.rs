@@ -5,7 +5,7 @@ mod trust;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::future::LocalBoxFuture;
 use futures::lock::Mutex;
@@ -24,6 +24,9 @@ use crate::way_back::finished;
 use crate::{Cluster, Error, ErrorKind, Event, Options, Result, Topic, TopicStatus};
 
 const PARALLEL_LOOKS: usize = 16;
+/// A topic counts as deleted when its cluster has denied it for so many intervals. A broker that
+/// has just started may not know it yet.
+const MISSING_INTERVALS: u32 = 6;
 
 /// The configs of a source topic as they were copied last. `None` if they are not followed.
 type KnownConfigs = Mutex<Option<BTreeMap<String, String>>>;
@@ -336,7 +339,8 @@ impl<'a> Mirror<'a> {
         }
     }
 
-    /// Copies changes of the `configs` meanwhile. Fails if one of the route's topics is replaced.
+    /// Copies changes of the `configs` meanwhile. Fails if one of the route's topics is deleted
+    /// or replaced.
     async fn wait_for_new_partitions(
         &self,
         route: &Route,
@@ -346,9 +350,12 @@ impl<'a> Mirror<'a> {
         if context.options.dry_run {
             return std::future::pending().await;
         }
+        let patience = context.options.interval.saturating_mul(MISSING_INTERVALS);
+        let source = Watched::new(context.source, &route.source, "source");
+        let target = Watched::new(context.target, &route.target, "target");
         let check = async || {
-            let source = look_again(context.source, &route.source, "source").await?;
-            look_again(context.target, &route.target, "target").await?;
+            let source = source.look_again(patience).await?;
+            target.look_again(patience).await?;
             if source.partitions <= route.source.partitions {
                 return Ok(None);
             }
@@ -373,16 +380,46 @@ impl<'a> Mirror<'a> {
     }
 }
 
-async fn look_again(cluster: &dyn Cluster, known: &Topic, side: &str) -> Result<Topic> {
-    let name = &known.name;
-    match cluster.topic(name).await? {
-        Some(topic) if topic.id == known.id => Ok(topic),
-        Some(_) => Err(Error::permanent(format!(
-            "it was deleted and created again in the {side}"
-        ))),
-        // A broker that has just started may not know it yet.
-        None => Err(Error::transient(format!(
-            "the {side} has no topic \"{name}\""
-        ))),
+/// A topic of a copy that runs.
+struct Watched<'a> {
+    cluster: &'a dyn Cluster,
+    known: &'a Topic,
+    side: &'a str,
+    /// Since when every look has been answered with "no such topic".
+    missing_since: Cell<Option<Instant>>,
+}
+
+impl<'a> Watched<'a> {
+    fn new(cluster: &'a dyn Cluster, known: &'a Topic, side: &'a str) -> Self {
+        Self {
+            cluster,
+            known,
+            side,
+            missing_since: Cell::default(),
+        }
+    }
+
+    async fn look_again(&self, patience: Duration) -> Result<Topic> {
+        let (name, side) = (&self.known.name, self.side);
+        let since = self.missing_since.take().unwrap_or_else(Instant::now);
+        let missing_for = since.elapsed();
+        match self.cluster.topic(name).await? {
+            Some(topic) if topic.id == self.known.id => Ok(topic),
+            Some(_) => Err(Error::permanent(format!(
+                "it was deleted and created again in the {side}"
+            ))),
+            None if missing_for >= patience => {
+                let problem = format!("it was deleted in the {side}, or is hidden from this user");
+                Err(Error::permanent(problem).remedy(
+                    "what was copied is left as it is. A new run takes up the topics that the \
+                     source has then",
+                ))
+            }
+            None => {
+                self.missing_since.set(Some(since));
+                let problem = format!("the {side} has no topic \"{name}\"");
+                Err(Error::transient(problem))
+            }
+        }
     }
 }

@@ -15,7 +15,7 @@ use crate::offset_map::{Anchor, OffsetMap};
 use crate::{Error, Fetched, Result};
 
 /// The most that the records of one fetched batch may take when decompressed.
-const MAX_DECOMPRESSED_BYTES: usize = 128 << 20;
+pub(crate) const MAX_DECOMPRESSED_BYTES: usize = 128 << 20;
 /// Larger batches gain nothing, and consumers must hold them whole.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 /// Keeps the checkpoint of a batch at about 256 KiB.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
 use crate::context::Context;
+use crate::likeness::Likeness;
 use crate::way_back::{Origin, finished, unless_refused};
 use crate::{Cluster, Config, Error, ErrorKind, NewTopic, Partition, Result, Topic};
 
@@ -190,10 +191,11 @@ pub(crate) async fn standing(context: &Context<'_>, source: &Topic) -> Result<St
     let own = own.filter(|own| own.target_topic == target.id);
     let [from, to] = [source, target].map(|topic| topic.partition(0));
     let origins = origins_of(context, source).await?.map(|it| it.partition(0));
-    let turns = match Origin::find(context, origins.as_ref(), &from, &to).await? {
+    let turns = match Origin::find(context, origins.as_ref(), [&from, &to], own.as_ref()).await? {
         Some(origin) => origin.is_after(own.as_ref())?,
         None => false,
     };
+    let mut is_copy = turns;
     if let Some((own, checkpoints)) = own.as_ref().zip(checkpoints.as_ref()).filter(|_| !turns) {
         match own.is_final {
             true if !context.options.resume => return Err(finished()),
@@ -201,6 +203,8 @@ pub(crate) async fn standing(context: &Context<'_>, source: &Topic) -> Result<St
             true => check_untouched(cluster, target, checkpoints).await?,
             false => {}
         }
+        is_copy =
+            !own.source_topic.0.is_nil() || is_alike(context, source, target, checkpoints).await?;
     }
     // On the way back, the target may have grown while the source did not follow it.
     let is_way_back = turns || own.as_ref().is_some_and(|own| own.round > 0);
@@ -227,12 +231,43 @@ pub(crate) async fn standing(context: &Context<'_>, source: &Topic) -> Result<St
             }
         }
     }
-    Ok(
-        match turns || own.is_some_and(|own| own.source_topic == source.id) {
-            true => Standing::Copy,
-            false => Standing::Blank,
-        },
-    )
+    Ok(match is_copy {
+        true => Standing::Copy,
+        false => Standing::Blank,
+    })
+}
+
+/// Whether the records show that a copy which names no topic is one of `source`.
+///
+/// # Errors
+/// They show that it is not.
+async fn is_alike(
+    context: &Context<'_>,
+    source: &Topic,
+    target: &Topic,
+    checkpoints: &Topic,
+) -> Result<bool> {
+    let (cluster, mut differs) = (context.target, false);
+    for index in 0..(source.partitions.min(target.partitions)).min(checkpoints.partitions) {
+        let [from, to, partition] = &[source, target, checkpoints].map(|it| it.partition(index));
+        let log = CheckpointLog { cluster, partition };
+        let last = log.last().await?.0;
+        let Some(last) = last.filter(|last| last.target_topic == target.id) else {
+            continue;
+        };
+        match log.compare(&last, (context.source, from), to).await? {
+            Likeness::Same => return Ok(true),
+            Likeness::Unknown => {}
+            Likeness::Differs(_) | Likeness::Shorter => differs = true,
+        }
+    }
+    match differs {
+        true => Err(conflict(
+            &target.name,
+            format!("{OF_ANOTHER_TOPIC}, or the source has lost records"),
+        )),
+        false => Ok(false),
+    }
 }
 
 /// Checks that no partition of a finished copy has got records of its own.

@@ -8,6 +8,7 @@ use highwater_proto::batch::BatchHeader;
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
 use crate::context::Context;
+use crate::likeness::Likeness;
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::topic::conflict;
 use crate::{Error, ErrorKind, Partition, Result};
@@ -21,11 +22,12 @@ pub(crate) struct Origin {
 
 impl Origin {
     /// `None` if `source` is no copy of `target`, or the user may not read its `checkpoints`.
+    /// `own` is the target's last checkpoint.
     pub(crate) async fn find(
         context: &Context<'_>,
         checkpoints: Option<&Partition>,
-        source: &Partition,
-        target: &Partition,
+        [source, target]: [&Partition; 2],
+        own: Option<&Checkpoint>,
     ) -> Result<Option<Self>> {
         let Some(partition) = checkpoints else {
             return Ok(None);
@@ -34,10 +36,39 @@ impl Origin {
         let last = unless_refused(CheckpointLog { cluster, partition }.last().await)?.0;
         let last = last
             .filter(|last| last.target_topic == source.topic_id && last.is_from(target.topic_id));
-        Ok(last.map(|last| Self {
-            checkpoints: partition.clone(),
-            last,
-        }))
+        let Some(last) = last else {
+            return Ok(None);
+        };
+        let checkpoints = partition.clone();
+        let origin = Self { checkpoints, last };
+        let is_named = !origin.last.source_topic.0.is_nil();
+        let is_it = is_named || origin.may_be(context, [source, target], own).await?;
+        Ok(is_it.then_some(origin))
+    }
+
+    /// Whether the copy may have come from the `target`, if it names no topic: Kafka before 2.8 has
+    /// no ids.
+    async fn may_be(
+        &self,
+        context: &Context<'_>,
+        [source, target]: [&Partition; 2],
+        own: Option<&Checkpoint>,
+    ) -> Result<bool> {
+        let last = &self.last;
+        // A copy to a third cluster comes to hold the same records, but it is no later round.
+        if let Some(own) = own {
+            return Ok(
+                own.round > last.round || own.round < last.round && target.topic_id.0.is_nil()
+            );
+        }
+        let end = context.target.bounds(target).await?.end;
+        if end < last.map.first().source || end == 0 && !last.is_final {
+            return Ok(false);
+        }
+        let (cluster, partition) = (context.source, &self.checkpoints);
+        let log = CheckpointLog { cluster, partition };
+        let likeness = log.compare(last, (context.target, target), source).await?;
+        Ok(matches!(likeness, Likeness::Same | Likeness::Unknown))
     }
 
     /// The offset at which the source's own records begin.

@@ -9,6 +9,8 @@ use highwater_proto::batch::BatchHeader;
 
 use super::{PartitionCopy, Position};
 use crate::checkpoint::Checkpoint;
+use crate::context::Context;
+use crate::likeness::{Likeness, compare};
 use crate::offset_map::Anchor;
 use crate::repack::{find_record, find_record_in};
 use crate::topic::{OF_ANOTHER_TOPIC, foreign_records, is_compacted, open_transaction};
@@ -22,9 +24,10 @@ impl PartitionCopy<'_> {
         let source = self.context.source.bounds(&self.source).await?;
         self.source_end.set(source.stable_end);
         let (mut checkpoint, mut next_checkpoint_offset, target) = self.read_target().await?;
-        let origins = self.origins.as_ref();
-        let origin = Origin::find(&self.context, origins, &self.source, &self.target).await?;
         let (last, at) = (checkpoint.as_ref(), next_checkpoint_offset);
+        let origins = self.origins.as_ref().filter(|_| self.has_target);
+        let origin = Origin::find(&self.context, origins, [&self.source, &self.target], last);
+        let origin = origin.await?;
         if let Some(opening) = self.opening(last, origin.as_ref(), target, at).await? {
             if !self.context.options.dry_run {
                 self.log().append(&opening).await?;
@@ -149,8 +152,8 @@ impl PartitionCopy<'_> {
         Ok(())
     }
 
-    /// Checks that the target's record before `end` is the one that `checkpoint` says, as far as
-    /// both sides still hold it.
+    /// Checks that the target's records before `end` are those that `checkpoint` says, as far as
+    /// both sides still hold them.
     pub(super) async fn verify(&self, checkpoint: &Checkpoint, end: u64) -> Result<()> {
         let first = checkpoint.map.first().target;
         if !checkpoint.is_from(self.source.topic_id) {
@@ -160,7 +163,7 @@ impl PartitionCopy<'_> {
             return Err(self.conflict("the target has lost records that were copied"));
         }
         if end == first {
-            return Ok(());
+            return self.verify_earlier(checkpoint, end).await;
         }
         let fetched = match self
             .context
@@ -192,23 +195,47 @@ impl PartitionCopy<'_> {
         if !is_own {
             return Err(foreign_records());
         }
-        let offset = checkpoint.map.to_source(end - 1);
-        let originals = self.context.source.batch_at(&self.source, offset).await?;
-        let find = |batch: Option<Bytes>, at| batch.map_or(Ok(None), |it| find_record(it, at));
-        let Some(original) = find(originals, offset)? else {
-            return Ok(());
+        self.check_likeness(checkpoint, end, copies).await
+    }
+
+    /// The same for a checkpoint that begins at `end`.
+    async fn verify_earlier(&self, checkpoint: &Checkpoint, end: u64) -> Result<()> {
+        if self.has_checkpoints
+            && let Some(earlier) = self.log().describing(checkpoint, end).await?
+        {
+            return Box::pin(self.verify(&earlier, end)).await;
+        }
+        Ok(())
+    }
+
+    /// Compares the last copies with their originals. `copies` is the target's batch before `end`.
+    async fn check_likeness(
+        &self,
+        checkpoint: &Checkpoint,
+        end: u64,
+        copies: Option<Bytes>,
+    ) -> Result<()> {
+        let differs = |offset| {
+            self.conflict(&format!(
+                "the source's record at offset {offset} differs from its copy"
+            ))
         };
-        let has_batch = copies.is_some();
-        match find(copies, end - 1)? {
-            Some(copy) if (&original.key, &original.value) == (&copy.key, &copy.value) => Ok(()),
-            // Compaction takes nothing but a tombstone from the end of a log.
-            None if original.value.is_none() => Ok(()),
-            None if !has_batch => Err(foreign_records()),
-            _ => {
-                let problem =
-                    format!("the source's record at offset {offset} differs from its copy");
-                Err(self.conflict(&problem))
-            }
+        let Context { source, target, .. } = *self.context;
+        let (source, target) = ((source, &self.source), (target, &self.target));
+        if let Likeness::Differs(offset) = compare(source, target, checkpoint, end).await? {
+            return Err(differs(offset));
+        }
+        let find = |batch: Option<Bytes>, at| batch.map_or(Ok(None), |it| find_record(it, at));
+        let (offset, has_batch) = (checkpoint.map.to_source(end - 1), copies.is_some());
+        if find(copies, end - 1)?.is_some() {
+            return Ok(());
+        }
+        let originals = self.context.source.batch_at(&self.source, offset).await?;
+        // Compaction takes nothing but a tombstone from the end of a log.
+        match find(originals, offset)?.and_then(|original| original.value) {
+            None => Ok(()),
+            Some(_) if has_batch => Err(differs(offset)),
+            Some(_) => Err(foreign_records()),
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use highwater_mirror::{Event, Mirror, Options};
 
-use crate::memory::Memory;
+use crate::memory::{Log, Memory};
 use crate::way_back::{produce, quick};
 use crate::{END, OFFSETS, Pair, TOPIC, commit, copy, options};
 
@@ -133,6 +133,66 @@ async fn a_follower_notices_that_the_source_has_reused_offsets() {
         assert!(errors.contains("differs from its copy"), "{errors}");
         assert_eq!(pair.target.log(TOPIC).values(), OFFSETS);
     }
+}
+
+#[tokio::test]
+async fn reused_offsets_are_noticed_whatever_the_last_one_holds() {
+    async fn said_after(policy: &str, change: impl Fn(&mut Log)) -> String {
+        let pair = Pair::default();
+        configure(&pair.source, "cleanup.policy", policy);
+        produce(&pair.source, &[0, 1, 2, 3]);
+        assert_eq!(pair.run().await, "");
+        change(&mut pair.source.log(TOPIC));
+        pair.source.log(TOPIC).put(4, 4);
+        pair.run().await
+    }
+    let other_before = said_after("delete", |log| log.put(2, 9)).await;
+    assert!(other_before.contains("offset 2 differs"), "{other_before}");
+    let sent_again = said_after("delete", |log| {
+        log.time_ms = 1;
+        log.put(3, 3);
+    });
+    assert!(sent_again.await.contains("offset 3 differs"));
+    let no_record = |log: &mut Log| drop(log.batches.remove(&3));
+    assert!(
+        said_after("delete", no_record)
+            .await
+            .contains("offset 3 differs")
+    );
+    assert_eq!(said_after("compact", no_record).await, "");
+    assert_eq!(said_after("delete", |log| log.start = 4).await, "");
+}
+
+#[tokio::test]
+async fn a_follower_reports_a_deleted_topic_but_not_one_that_a_broker_denies_for_a_moment() {
+    let pair = Pair::new();
+    let deleting = || pair.source.denials.set(u32::MAX);
+    let errors = follow(&pair, Duration::from_millis(1), usize::MAX, deleting).await;
+    assert!(errors.contains("deleted in the source"), "{errors}");
+
+    let pair = Pair::new();
+    let following = Options {
+        follow: true,
+        ..quick()
+    };
+    let mirror = Mirror::new(&pair.source, &pair.target, following, &drop);
+    let denying = pin!(async {
+        until(|| mirror.status().iter().any(|it| it.lag == Some(0))).await;
+        pair.source.groups.take();
+        for _ in 0..10 {
+            pair.source.denials.set(1);
+            until(|| pair.source.denials.get() == 0).await;
+            // Configs are copied after a look that has found the topic.
+            let value = uuid::Uuid::new_v4().to_string();
+            configure(&pair.source, "segment.ms", &value);
+            until(|| pair.target.log(TOPIC).configs.get("segment.ms") == Some(&value)).await;
+        }
+    });
+    let topics = [TOPIC.into()];
+    assert!(matches!(
+        select(mirror.run(&topics), denying).await,
+        Either::Right(_)
+    ));
 }
 
 #[tokio::test]

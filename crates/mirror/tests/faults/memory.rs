@@ -42,6 +42,8 @@ pub(crate) struct Memory {
     pub(crate) fault: Cell<Option<Fault>>,
     pub(crate) batches_per_fetch: Cell<usize>,
     pub(crate) is_down: Cell<bool>,
+    /// Looks for a topic that are still answered with "no such topic".
+    pub(crate) denials: Cell<u32>,
     producers: Cell<i64>,
 }
 
@@ -54,6 +56,8 @@ pub(crate) struct Log {
     pub(crate) open_from: Option<u64>,
     /// The leader epoch of the next batches.
     pub(crate) epoch: i32,
+    /// The timestamp of the next records.
+    pub(crate) time_ms: i64,
     pub(crate) configs: BTreeMap<String, String>,
     /// By last offset.
     pub(crate) batches: BTreeMap<u64, Bytes>,
@@ -67,6 +71,7 @@ impl Log {
     pub(crate) fn put(&mut self, offset: u64, value: u64) {
         let mut builder = BatchBuilder::new();
         let record = NewRecord {
+            timestamp_ms: self.time_ms,
             value: Some(&value.to_be_bytes()),
             ..NewRecord::default()
         };
@@ -158,6 +163,10 @@ impl Cluster for Memory {
     }
 
     async fn topic(&self, name: &str) -> Result<Option<Topic>> {
+        if let Some(left) = self.denials.get().checked_sub(1) {
+            self.denials.set(left);
+            return Ok(None);
+        }
         Ok(self.logs.borrow().get(name).map(|log| Topic {
             name: name.into(),
             id: log.id,

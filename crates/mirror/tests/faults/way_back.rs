@@ -265,3 +265,67 @@ async fn the_way_back_refuses_a_target_that_has_lost_what_it_gave() {
     let said = copy(&pair.target, &pair.source, options()).await;
     assert!(said.contains("the target has lost records"), "{said}");
 }
+
+#[tokio::test]
+async fn a_resumed_copy_notices_that_the_source_has_reused_offsets() {
+    let pair = Pair::copied().await;
+    finish(None, &pair.target).await;
+    pair.source.log(TOPIC).end = 29;
+    produce(&pair.source, &[40, 41, 42]);
+    let resuming = Options {
+        resume: true,
+        ..options()
+    };
+    let said = copy(&pair.source, &pair.target, resuming).await;
+    assert!(said.contains("offset 29 differs"), "{said}");
+}
+
+/// A copy from Kafka before 2.8.
+async fn copied_without_id() -> Pair {
+    let pair = Pair::new();
+    pair.source.groups.take();
+    pair.source.log(TOPIC).id = uuid::Uuid::nil().into();
+    assert_eq!(pair.run().await, "");
+    pair
+}
+
+#[tokio::test]
+async fn a_copy_of_a_topic_without_an_id_goes_back_to_that_topic_only() {
+    let (pair, third, stranger) = (
+        copied_without_id().await,
+        Memory::default(),
+        Memory::default(),
+    );
+    let said = copy(&pair.target, &pair.source, options()).await;
+    assert!(said.contains("that copy is not finished"), "{said}");
+    assert_eq!(copy(&pair.target, &third, options()).await, "");
+    finish(None, &pair.target).await;
+    produce(&pair.target, &[50]);
+    let all = [&OFFSETS[..], &[50]].concat();
+    for target in [&pair.source, &third, &Memory::default()] {
+        for _ in 0..2 {
+            assert_eq!(copy(&pair.target, target, options()).await, "");
+            assert_eq!(target.log(TOPIC).values(), all);
+        }
+    }
+    produce(&stranger, &[99; 40]);
+    let said = copy(&pair.target, &stranger, options()).await;
+    assert!(said.contains("already holds other records"), "{said}");
+}
+
+#[tokio::test]
+async fn a_copy_of_a_topic_without_an_id_is_continued_from_that_topic_only() {
+    let pair = copied_without_id().await;
+    for records in [3, 40] {
+        let other = Memory::default();
+        other.log(TOPIC).id = uuid::Uuid::nil().into();
+        produce(&other, &vec![99; records]);
+        let said = copy(&other, &pair.target, options()).await;
+        assert!(said.contains("a copy of another topic"), "{said}");
+    }
+    // An upgrade gives the topic an id.
+    pair.source.log(TOPIC).id = uuid::Uuid::new_v4().into();
+    produce(&pair.source, &[40]);
+    assert_eq!(pair.run().await, "");
+    assert_eq!(pair.target.log(TOPIC).values().last(), Some(&40));
+}
