@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use highwater_access::{
-    Actor, Change, Delta, Effect, Explanation, Login, Method, Outcome, Policy, Quota, QuotaEntity,
-    Rule, RuleFilter, User, UserAction, Verifier,
+    Actor, Change, Delta, Effect, Explanation, Login, Outcome, Policy, Quota, QuotaEntity, Rule,
+    RuleFilter, User, UserAction, Verifier,
 };
 use highwater_cluster::api_error;
 use highwater_cluster::peer::{Peers, describe};
@@ -19,10 +19,11 @@ use highwater_consensus::Clock;
 use highwater_controller::{Command, Feature, Response};
 use highwater_net::access::{Authorizer, Caller, Permission, Resource};
 use highwater_net::audit::{Audit, Event};
-use highwater_net::login::session_expired;
 use highwater_proto::{ApiError, BrokerId, Reason};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+
+use crate::confirmation::{await_newest, has_shown_password};
 
 /// The longest wait before a failed confirmation of the rules is tried again.
 const RETRY_CONFIRMATION: Duration = Duration::from_millis(500);
@@ -37,21 +38,6 @@ const NO_ADMINISTRATOR: &str = "this leaves the cluster without an administrator
 fn named<'a>(policy: &'a Policy, name: Option<&'a str>) -> impl Iterator<Item = &'a User> {
     let is_named = move |user: &&User| name.is_none_or(|name| user.name == name);
     policy.users().filter(is_named)
-}
-
-fn has_shown_password(login: &Login) -> bool {
-    matches!(login.method, Method::Scram | Method::Plain)
-}
-
-/// Whether the `later` policy removes a password of the user, or changes when it ends.
-fn loses_password(earlier: &Policy, later: &Policy, name: &str) -> bool {
-    let [earlier, later] =
-        [earlier, later].map(|policy| policy.user(name).map_or(&[][..], |it| &it.verifiers[..]));
-    let is_kept = |old: &Verifier| {
-        let mut kept = later.iter().filter(|new| new.stored_key == old.stored_key);
-        kept.any(|new| new.valid_until_ms == old.valid_until_ms)
-    };
-    !earlier.iter().all(is_kept)
 }
 
 /// The administration of users, access rules and quotas.
@@ -167,16 +153,9 @@ impl AccessControl {
     /// Waits until this broker has the cluster's newest policy.
     ///
     /// # Errors
-    /// `SESSION_EXPIRED` if that ends a password of a caller who has logged in with one, and
-    /// those of the controller.
+    /// `SESSION_EXPIRED` if that ends the caller's password, and those of the controller.
     pub async fn confirm_login(&self, caller: &Caller) -> Result<(), ApiError> {
-        let (login, known) = (caller.login(), self.authorizer.policy());
-        let newest = self.controller.newest_image(caller.deadline()).await?;
-        let name = login.principal.name();
-        match has_shown_password(login) && loses_password(&known, newest.policy(), name) {
-            true => Err(session_expired()),
-            false => Ok(()),
-        }
+        await_newest(&self.controller, caller, &self.authorizer.policy()).await
     }
 
     /// As [`alter`](Self::alter), for each change of a request that has passed

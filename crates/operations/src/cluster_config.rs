@@ -8,6 +8,7 @@ use highwater_proto::{ApiError, Reason};
 use highwater_topic::config_keys::Overrides;
 
 use super::Cluster;
+use super::confirmation::confirm;
 use super::limits::within;
 
 impl Cluster {
@@ -32,7 +33,13 @@ impl Cluster {
         unset: Vec<String>,
         validate_only: bool,
     ) -> Result<(), ApiError> {
-        caller.may(Permission::AlterConfigs, Resource::Cluster)?;
+        confirm(
+            &self.controller,
+            caller,
+            Permission::AlterConfigs,
+            Resource::Cluster,
+        )
+        .await?;
         self.check_config_change(&mut set, &unset)?;
         if validate_only {
             return match set.is_empty() {

@@ -3,7 +3,7 @@
 //! Each operation takes the caller, checks what it may do before it looks anything up, and answers
 //! in types of its own. Records are appended by a partition's shard; everything that is read comes
 //! from what shards publish and from the log, without asking a shard. Group requests go to the
-//! group's coordinator.
+//! group's coordinator. An operation that administers is authorized through `confirmation`.
 
 #![expect(missing_docs, reason = "only the broker's own crates use it")]
 
@@ -12,6 +12,7 @@ mod admission;
 mod batch_intake;
 mod cluster;
 mod cluster_config;
+mod confirmation;
 mod coordinators;
 mod findings;
 mod gaps;

@@ -28,6 +28,7 @@ pub use partition::Election;
 use tokio::time::Instant;
 use tracing::info;
 
+use super::confirmation::confirm_by;
 use super::limits::within;
 use super::metadata::replica_brokers;
 
@@ -71,7 +72,7 @@ impl Placement {
         moves: Vec<PartitionMove>,
         validate_only: bool,
     ) -> Result<Vec<PlannedMove>, ApiError> {
-        may_alter(caller)?;
+        self.confirm(caller).await?;
         let most = self.config.admin.max_items;
         within(moves.len(), "partitions", "admin.max_items", most)?;
         let command = MoveReplicas {
@@ -91,7 +92,7 @@ impl Placement {
         caller: &Caller,
         change: SetReplicationFactor,
     ) -> Result<Vec<PlannedMove>, ApiError> {
-        may_alter(caller)?;
+        self.confirm(caller).await?;
         self.change(caller, Command::SetReplicationFactor(change))
             .await
     }
@@ -106,7 +107,7 @@ impl Placement {
         topic: Option<String>,
         partition: Option<PartitionIndex>,
     ) -> Result<Vec<PlannedMove>, ApiError> {
-        may_alter(caller)?;
+        self.confirm(caller).await?;
         if topic.is_none() && partition.is_some() {
             let problem = "a partition is named without its topic";
             return Err(ApiError::new(Reason::InvalidRequest, problem));
@@ -131,7 +132,7 @@ impl Placement {
         caller: &Caller,
         broker: BrokerId,
     ) -> Result<Vec<PlannedMove>, ApiError> {
-        may_alter(caller)?;
+        self.confirm(caller).await?;
         self.change(caller, Command::CancelDecommission { broker })
             .await
     }
@@ -146,7 +147,7 @@ impl Placement {
         broker: BrokerId,
         validate_only: bool,
     ) -> Result<(), ApiError> {
-        may_alter(caller)?;
+        self.confirm(caller).await?;
         let command = Command::AllowReplacement {
             broker,
             avoid: BTreeSet::new(),
@@ -204,6 +205,11 @@ impl Placement {
         audited([audit], self.hand_over(&here, to)).await?;
         info!(partition = ?here, "leadership was handed over");
         Ok(())
+    }
+
+    /// Authorizes a change that the controller stores.
+    async fn confirm(&self, caller: &Caller) -> Result<(), ApiError> {
+        confirm_by(&self.controller, caller, || may_alter(caller)).await
     }
 
     /// Asks the controller to reassign replicas, and returns the planned changes.
@@ -325,6 +331,7 @@ impl Placement {
     }
 }
 
+/// Enough for moving a leader, which must work without a controller.
 fn may_alter(caller: &Caller) -> Result<(), ApiError> {
     caller.may(Permission::Alter, Resource::Cluster)
 }

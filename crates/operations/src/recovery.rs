@@ -23,6 +23,7 @@ use highwater_storage::Offset;
 use tracing::warn;
 pub use transactions::{Fate, InterruptedTransaction};
 
+use super::confirmation::confirm;
 use super::limits::within;
 use super::metadata::replica_brokers;
 
@@ -138,7 +139,13 @@ impl Recovery {
         caller: &Caller,
         recover: RecoverPartition,
     ) -> Result<(), ApiError> {
-        caller.may(Permission::Alter, Resource::Cluster)?;
+        confirm(
+            &self.controller,
+            caller,
+            Permission::Alter,
+            Resource::Cluster,
+        )
+        .await?;
         if recover.lost.len() > MAX_BROKERS {
             let message = format!("`lost_broker_ids` names more than {MAX_BROKERS} brokers");
             return Err(ApiError::new(Reason::InvalidRequest, message));

@@ -19,6 +19,8 @@ pub use store::SchemaStore;
 use tokio::time::Instant;
 pub(crate) use validation::{Refusal, Validator};
 
+use crate::confirmation::{confirm, confirm_by};
+
 /// The longest that a request waits for a leader: longer than an election.
 const PATIENCE: Duration = Duration::from_secs(8);
 
@@ -54,7 +56,13 @@ impl Schemas {
         may(caller, Permission::Write, &asked.subject)?;
         // Ids belong to all subjects.
         if asked.id.is_some() {
-            caller.may(Permission::Alter, Resource::Cluster)?;
+            confirm(
+                self.0.controller(),
+                caller,
+                Permission::Alter,
+                Resource::Cluster,
+            )
+            .await?;
         }
         let asked = Arc::new(asked);
         let allow = |registry: &Registry| may_refer(caller, registry, &asked.definition);
@@ -188,7 +196,8 @@ impl Schemas {
         version: Option<u32>,
         is_permanent: bool,
     ) -> Result<Vec<u32>, ApiError> {
-        may(caller, Permission::Alter, &subject)?;
+        let check = || may(caller, Permission::Alter, &subject);
+        confirm_by(self.0.controller(), caller, check).await?;
         let audit = |numbers: &Vec<u32>| {
             caller.change("schemas_deleted", |event| {
                 (event.with("subject", &subject))
@@ -219,10 +228,11 @@ impl Schemas {
 
     /// Changes the settings of a subject or of the registry.
     pub async fn alter(&self, caller: &Caller, change: SettingsChange) -> Result<(), ApiError> {
-        match change.subject.is_empty() || change.set.mode == Some(Mode::Import) {
-            true => caller.may(Permission::Alter, Resource::Cluster)?,
-            false => may(caller, Permission::Alter, &change.subject)?,
-        }
+        let check = || match change.subject.is_empty() || change.set.mode == Some(Mode::Import) {
+            true => caller.may(Permission::Alter, Resource::Cluster),
+            false => may(caller, Permission::Alter, &change.subject),
+        };
+        confirm_by(self.0.controller(), caller, check).await?;
         let audit =
             |(): &()| caller.change("schema_settings_altered", |it| with_settings(it, &change));
         let held = change.clone();

@@ -31,6 +31,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 use uuid::Uuid;
 
+use super::confirmation::{confirm, confirm_by};
 use super::limits::within;
 use super::named::{self, Named};
 use super::ownership::Ownership;
@@ -78,7 +79,8 @@ impl Topics {
     /// # Errors
     /// What the controller refuses.
     pub async fn create(&self, caller: &Caller, topic: NewTopic) -> Result<CreatedTopic, ApiError> {
-        caller.may_for_whole_topic(Permission::Create, &topic.name)?;
+        let may = || caller.may_for_whole_topic(Permission::Create, &topic.name);
+        confirm_by(&self.controller, caller, may).await?;
         self.check_configs(topic.configs.len())?;
         self.check_assignments(&topic.assignments).await?;
         let create = |validate_only| {
@@ -140,7 +142,8 @@ impl Topics {
         ownership: Ownership,
     ) -> Result<(), ApiError> {
         let deadline = self.in_force_by(caller);
-        caller.may(Permission::AlterConfigs, Resource::Topic(&change.name))?;
+        let topic = Resource::Topic(&change.name);
+        confirm(&self.controller, caller, Permission::AlterConfigs, topic).await?;
         self.check_owner(&change.name, ownership)?;
         self.check_configs(change.set.len())?;
         self.check_configs(change.unset.len())?;
@@ -185,7 +188,8 @@ impl Topics {
         topic: DeleteTopic,
         ownership: Ownership,
     ) -> Result<TopicId, ApiError> {
-        caller.may_for_whole_topic(Permission::Delete, &topic.name)?;
+        let may = || caller.may_for_whole_topic(Permission::Delete, &topic.name);
+        confirm_by(&self.controller, caller, may).await?;
         self.check_owner(&topic.name, ownership)?;
         let name = topic.name.clone();
         if caller.has_quota(QuotaKind::Mutations) {
@@ -229,7 +233,8 @@ impl Topics {
         add: AddPartitions,
         ownership: Ownership,
     ) -> Result<(), ApiError> {
-        caller.may(Permission::Alter, Resource::Topic(&add.name))?;
+        let topic = Resource::Topic(&add.name);
+        confirm(&self.controller, caller, Permission::Alter, topic).await?;
         self.check_owner(&add.name, ownership)?;
         self.check_assignments(&add.assignments).await?;
         let (name, total) = (add.name.clone(), add.total);
@@ -270,7 +275,8 @@ impl Topics {
     /// the new log start offsets, in order.
     ///
     /// # Errors
-    /// For the request as a whole: `LIMIT_EXCEEDED`, and a partition that it names twice.
+    /// For the request as a whole: `LIMIT_EXCEEDED`, a partition that it names twice, and no
+    /// controller to confirm the rules.
     pub async fn trim(
         &self,
         caller: &Caller,
@@ -279,13 +285,14 @@ impl Topics {
     ) -> Result<Vec<Result<Offset, ApiError>>, ApiError> {
         let most = self.config.admin.max_items;
         within(items.len(), "partitions", "admin.max_items", most)?;
+        let find = |(named, _): &(Named<'_>, _)| {
+            named::partition(&self.partitions, caller, Permission::Delete, named.clone()?)
+        };
+        let find_all = || Ok(Vec::from_iter(items.iter().map(find)));
+        let partitions = confirm_by(&self.controller, caller, find_all).await?;
         let mut seen = HashSet::new();
         let mut found = Vec::with_capacity(items.len());
-        for (named, before) in items {
-            let partition = match named {
-                Ok(named) => named::partition(&self.partitions, caller, Permission::Delete, *named),
-                Err(error) => Err(error.clone()),
-            };
+        for (partition, (_, before)) in partitions.into_iter().zip(items) {
             if let Ok(partition) = &partition
                 && !seen.insert(partition.group)
             {

@@ -1,5 +1,6 @@
 //! A revocation while a broker reaches its clients but not the other brokers.
 
+use futures::future::{LocalBoxFuture, join_all};
 use highwater_client::access::{
     Mechanism, Operation, Outcome, Principal, Resource, Rule, UserAction, Verifier,
 };
@@ -7,7 +8,7 @@ use highwater_client::{Admin, Client, NewTopic};
 use highwater_kit::cluster::Cluster;
 use highwater_kit::eventually;
 use highwater_kit::process::Setup;
-use highwater_proto::v1::access_service_client::AccessServiceClient;
+use highwater_proto::v1::admin_service_client::AdminServiceClient;
 use highwater_proto::v1::alter_user_request::Action;
 use highwater_proto::v1::fetch_service_client::FetchServiceClient;
 use highwater_proto::v1::produce_service_client::ProduceServiceClient;
@@ -172,34 +173,104 @@ async fn assert_never_served(ada: &Ada) {
     .await;
 }
 
-/// Makes `ada` an administrator, and has her ask broker 3 for the same when it has missed `taking`.
-async fn promote_after_missing(cluster: &Cluster, taking: UserAction) -> Reason {
+type Asking<'a> = LocalBoxFuture<'a, (&'static str, Reason)>;
+
+/// Sends a request until it is refused for good.
+macro_rules! asking {
+    (
+        $ada:ident,
+        $service:ident :: $client:ident . $method:ident,
+        $request:ident { $($fields:tt)* }
+    ) => {
+        Box::pin(eventually(async || {
+            let mut request = $ada.0.request();
+            *request.get_mut() = v1::$request { $($fields)* ..Default::default() };
+            let mut service = v1::$service::$client::new($ada.0.0.clone());
+            let answer = service.$method(request).await;
+            let error = ApiError::from(answer.expect_err(stringify!($method)));
+            (!error.is_retriable()).then_some((stringify!($method), error.reason))
+        })) as Asking<'_>
+    };
+}
+
+/// A change of each kind that only the newest policy may allow.
+#[rustfmt::skip]
+fn changes(ada: &Ada) -> Vec<Asking<'_>> {
+    vec![
+        asking!(ada, access_service_client::AccessServiceClient.alter_user,
+            AlterUserRequest { name: "ada".to_owned(), action: Some(Action::SetAdmin(true)), }),
+        asking!(ada, admin_service_client::AdminServiceClient.create_topic,
+            CreateTopicRequest { name: "new".to_owned(), }),
+        asking!(ada, admin_service_client::AdminServiceClient.alter_topic,
+            AlterTopicRequest { name: "t".to_owned(), }),
+        asking!(ada, admin_service_client::AdminServiceClient.add_partitions,
+            AddPartitionsRequest { name: "t".to_owned(), total_partitions: 2, }),
+        asking!(ada, admin_service_client::AdminServiceClient.delete_topic,
+            DeleteTopicRequest { name: "t".to_owned(), }),
+        asking!(ada, groups_service_client::GroupsServiceClient.delete_group,
+            DeleteGroupRequest { group_id: "g".to_owned(), }),
+        asking!(ada, groups_service_client::GroupsServiceClient.delete_offsets,
+            DeleteOffsetsRequest { group_id: "g".to_owned(), }),
+        asking!(ada, placement_service_client::PlacementServiceClient.cancel_moves,
+            CancelMovesRequest {}),
+        asking!(ada, placement_service_client::PlacementServiceClient.decommission_broker,
+            DecommissionBrokerRequest { broker_id: 2, }),
+        asking!(ada, recovery_service_client::RecoveryServiceClient.recover_partition,
+            RecoverPartitionRequest { partition: Some(partition()), }),
+        asking!(ada, schema_service_client::SchemaServiceClient.delete_schema_versions,
+            DeleteSchemaVersionsRequest { subject: "t-value".to_owned(), }),
+        asking!(ada, schema_service_client::SchemaServiceClient.alter_schema_settings,
+            AlterSchemaSettingsRequest {}),
+        asking!(ada, upkeep_service_client::UpkeepServiceClient.alter_cluster_config,
+            AlterClusterConfigRequest {}),
+        asking!(ada, upkeep_service_client::UpkeepServiceClient.set_maintenance,
+            SetMaintenanceRequest { broker_id: 2, }),
+        Box::pin(eventually(async || trim(ada).await)),
+    ]
+}
+
+/// Its refusal is that of an item, unless the login has ended.
+async fn trim(ada: &Ada) -> Option<(&'static str, Reason)> {
+    let mut request = ada.0.request::<v1::TrimPartitionsRequest>();
+    request.get_mut().items.push(v1::TrimItem {
+        partition: Some(partition()),
+        ..Default::default()
+    });
+    let mut service = AdminServiceClient::new(ada.0.0.clone());
+    let error = match service.trim_partitions(request).await {
+        Ok(answer) => {
+            let error = answer.into_inner().outcomes.remove(0).error.unwrap();
+            assert_eq!(error.reason, REFUSED);
+            return Some(("trim", Reason::TopicAuthorizationFailed));
+        }
+        Err(status) => ApiError::from(status),
+    };
+    (!error.is_retriable()).then_some(("trim", error.reason))
+}
+
+/// Makes `ada` an administrator, and has her ask broker 3 for changes when it has missed `taking`.
+async fn change_after_missing(
+    cluster: &Cluster,
+    taking: UserAction,
+) -> Vec<(&'static str, Reason)> {
     let (admin, ada) = (admin_at(cluster, 1).await, Ada::at(cluster, 3));
     let alter = async |action: &UserAction, brokers: usize| {
         let is_done = |outcome: &Outcome| outcome.in_force_on.len() == brokers;
         let altering = async || admin.alter_user("ada", action.clone()).await.ok();
         eventually(async || altering().await.filter(is_done)).await;
     };
-    alter(&password("old"), 3).await;
+    populate(&admin).await;
     alter(&UserAction::SetAdmin(true), 3).await;
     ada.0.principal().await.unwrap();
     cluster.network().isolate(3);
     alter(&taking, 2).await;
 
-    let promoting = async || {
-        let mut request = ada.0.request::<v1::AlterUserRequest>();
-        request.get_mut().name = "ada".to_owned();
-        request.get_mut().action = Some(Action::SetAdmin(true));
-        let mut service = AccessServiceClient::new(ada.0.0.clone());
-        ApiError::from(service.alter_user(request).await.unwrap_err())
-    };
     let healing = async {
-        // The answer to a later call on its connection shows that the change has arrived.
+        // The answer to a later call on its connection shows that the changes have arrived.
         ada.0.principal().await.unwrap();
         cluster.network().heal();
     };
-    let refused = eventually(async || Some(promoting().await).filter(|it| !it.is_retriable()));
-    tokio::join!(biased; refused, healing).0.reason
+    tokio::join!(biased; join_all(changes(&ada)), healing).0
 }
 
 fn start(max_rule_age_ms: u32) -> Cluster {
@@ -227,16 +298,14 @@ fn with_a_limit_on_the_age_of_rules_it_serves_no_reads_until_it_has_caught_up() 
 }
 
 #[test]
-fn a_broker_that_has_missed_a_revocation_lets_nobody_undo_it() {
+fn a_broker_that_has_missed_a_revocation_makes_no_change_by_its_old_rules() {
     let (cluster, runtime) = (start(0), tokio::runtime::Runtime::new().unwrap());
-    for (taking, reason) in [
-        (
-            UserAction::SetAdmin(false),
-            Reason::ClusterAuthorizationFailed,
-        ),
-        (password("new"), Reason::AuthenticationFailed),
-    ] {
-        let refusal = runtime.block_on(promote_after_missing(&cluster, taking));
-        assert_eq!(refusal, reason);
+    let demoted = change_after_missing(&cluster, UserAction::SetAdmin(false));
+    for (method, reason) in runtime.block_on(demoted) {
+        let is_refused = reason.name().ends_with("_AUTHORIZATION_FAILED");
+        assert!(is_refused, "{method}: {reason}");
+    }
+    for (method, reason) in runtime.block_on(change_after_missing(&cluster, password("new"))) {
+        assert_eq!(reason, Reason::AuthenticationFailed, "{method}");
     }
 }

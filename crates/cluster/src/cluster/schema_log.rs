@@ -59,6 +59,10 @@ impl SchemaLog {
         }
     }
 
+    pub fn controller(&self) -> &ControllerClient {
+        &self.controller
+    }
+
     /// Whether the registry has ever changed. "No" needs the controller's word.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ use highwater_net::audit::{Change, audited};
 use highwater_proto::{ApiError, TopicIdPartition};
 
 use super::{Asker, GroupList, Groups, allowed, intake, results_of};
+use crate::confirmation::confirm_by;
 use crate::coordinators::{LocalCoordinator, hint_of, unexpected};
 use crate::named::Named;
 
@@ -67,7 +68,8 @@ impl Groups {
     /// # Errors
     /// What the coordinator refuses.
     pub async fn delete(&self, caller: &Caller, group: &str) -> Result<(), ApiError> {
-        let group = allowed(caller, group, Permission::Delete)?;
+        let may = || allowed(caller, group, Permission::Delete);
+        let group = confirm_by(&self.coordinators.controller, caller, may).await?;
         let place = self.coordinators.place_of(&group).await?;
         let bytes = group.len();
         let audit = caller.change("group_deleted", |event| event.with("group", &group));
@@ -90,7 +92,8 @@ impl Groups {
     ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
         let coordinators = &self.coordinators;
         intake::check_items(partitions.len(), &coordinators.config.groups)?;
-        let group = allowed(caller, asker.group, Permission::Delete)?;
+        let may = || allowed(caller, asker.group, Permission::Delete);
+        let group = confirm_by(&coordinators.controller, caller, may).await?;
         let place = coordinators.place_of(&group).await?;
         let identified = self.identities(caller, Permission::Read, partitions);
         let partitions = Vec::from_iter(identified.iter().flatten().copied());

@@ -4,7 +4,7 @@ use highwater_controller::{Cause, ClusterImage, Obstacle, PartitionMove, Planned
 use highwater_net::access::Caller;
 use highwater_proto::{ApiError, Reason};
 
-use super::{Placement, may_alter};
+use super::Placement;
 use crate::metadata::replica_brokers;
 
 /// The outcome of a call to balance the cluster.
@@ -21,7 +21,7 @@ impl Placement {
     /// # Errors
     /// `POLICY_VIOLATION` while a broker is down or leaving; what the controller refuses.
     pub async fn balance(&self, caller: &Caller, dry_run: bool) -> Result<Balancing, ApiError> {
-        may_alter(caller)?;
+        self.confirm(caller).await?;
         let image = self.controller.image_to_change().await?;
         let absence = self.controller.absence();
         let refusal = |it: Obstacle| ApiError::new(Reason::PolicyViolation, it.to_string());

@@ -8,8 +8,8 @@ use highwater_net::access::Caller;
 use highwater_net::audit::audited;
 use highwater_proto::{ApiError, BrokerId};
 
+use super::Placement;
 use super::audit::audits;
-use super::{Placement, may_alter};
 
 impl Placement {
     /// Moves everything off a broker, so that it can be removed.
@@ -22,7 +22,7 @@ impl Placement {
         broker: BrokerId,
         validate_only: bool,
     ) -> Result<Vec<PlannedMove>, ApiError> {
-        may_alter(caller)?;
+        self.confirm(caller).await?;
         let command = Command::Decommission(Decommission {
             broker,
             avoid: BTreeSet::new(),

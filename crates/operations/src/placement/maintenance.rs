@@ -6,7 +6,7 @@ use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::audited;
 use highwater_proto::{ApiError, BrokerId, Reason};
 
-use super::{Placement, may_alter};
+use super::Placement;
 
 impl Placement {
     /// Begins or ends the maintenance of a broker. It hands its leaderships over by itself.
@@ -19,7 +19,7 @@ impl Placement {
         broker: BrokerId,
         enabled: bool,
     ) -> Result<(), ApiError> {
-        may_alter(caller)?;
+        self.confirm(caller).await?;
         let name = match enabled {
             true => "maintenance_started",
             false => "maintenance_ended",

@@ -38,7 +38,7 @@ impl Placement {
         target: Option<Vec<BrokerId>>,
         allow_resize: bool,
     ) -> Result<(), ApiError> {
-        may_alter(caller)?;
+        self.confirm(caller).await?;
         self.controller.newest_image(caller.deadline()).await?;
         let (place, partition) = self.find(named)?;
         let topic = named.topic.to_owned();

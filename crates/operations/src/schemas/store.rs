@@ -64,6 +64,10 @@ impl SchemaStore {
         })
     }
 
+    pub(super) fn controller(&self) -> &highwater_cluster::ControllerClient {
+        self.log.controller()
+    }
+
     /// What this broker knows now, which may be old or nothing.
     pub(super) fn known(&self) -> Snapshot {
         lock(&self.snapshot).clone()

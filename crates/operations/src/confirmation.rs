@@ -1,0 +1,83 @@
+//! Authorizes changes by the cluster's newest policy. A broker that is behind would otherwise let a
+//! user go on with a right or a password that was taken away.
+
+use std::sync::Arc;
+
+use highwater_access::{Login, Method, Policy, Verifier};
+use highwater_cluster::ControllerClient;
+use highwater_net::access::{Caller, Permission, Resource};
+use highwater_net::login::session_expired;
+use highwater_proto::ApiError;
+
+/// Checks that the caller has `permission` by the newest policy.
+///
+/// # Errors
+/// As [`confirm_by`].
+pub(crate) async fn confirm(
+    controller: &ControllerClient,
+    caller: &Caller,
+    permission: Permission,
+    resource: Resource<'_>,
+) -> Result<(), ApiError> {
+    confirm_by(controller, caller, || caller.may(permission, resource)).await
+}
+
+/// Passes `check` by this broker's policy, so that a refusal needs no controller, and again if the
+/// cluster has a newer one.
+///
+/// # Errors
+/// Those of `check` and of [`await_newest`].
+pub(crate) async fn confirm_by<T>(
+    controller: &ControllerClient,
+    caller: &Caller,
+    check: impl Fn() -> Result<T, ApiError>,
+) -> Result<T, ApiError> {
+    let authorizer = caller.authorizer();
+    let known = authorizer.policy();
+    let checked = check()?;
+    // No policy binds a local client.
+    if !authorizer.is_enforcing() || caller.login().method == Method::Local {
+        return Ok(checked);
+    }
+    await_newest(controller, caller, &known).await?;
+    match Arc::ptr_eq(&known, &authorizer.policy()) {
+        true => Ok(checked),
+        false => check(),
+    }
+}
+
+/// Waits until this broker has the cluster's newest policy.
+///
+/// # Errors
+/// `SESSION_EXPIRED` if that ends a `known` password of a caller who has logged in with one, and
+/// those of the controller.
+pub(crate) async fn await_newest(
+    controller: &ControllerClient,
+    caller: &Caller,
+    known: &Policy,
+) -> Result<(), ApiError> {
+    let (login, newest) = (
+        caller.login(),
+        controller.newest_image(caller.deadline()).await?,
+    );
+    let name = login.principal.name();
+    match has_shown_password(login) && loses_password(known, newest.policy(), name) {
+        true => Err(session_expired()),
+        false => Ok(()),
+    }
+}
+
+pub(crate) fn has_shown_password(login: &Login) -> bool {
+    matches!(login.method, Method::Scram | Method::Plain)
+}
+
+/// Whether the `later` policy removes a password of the user, or changes when it ends.
+fn loses_password(earlier: &Policy, later: &Policy, name: &str) -> bool {
+    let [earlier, later] =
+        [earlier, later].map(|policy| policy.user(name).map_or(&[][..], |it| &it.verifiers[..]));
+    let is_kept = |old: &Verifier| {
+        let mut kept = later.iter().filter(|new| new.stored_key == old.stored_key);
+        kept.any(|new| new.valid_until_ms == old.valid_until_ms)
+    };
+    !earlier.iter().all(is_kept)
+}
