@@ -19,6 +19,9 @@ settings! {
         /// as `broker-1` to brokers only: the holder of such a certificate is trusted as that
         /// broker.
         pub peer_ca: PathBuf = PathBuf::new();
+        /// PEM file with revocation lists (CRLs) of those authorities; empty: none. Open
+        /// connections with a broker end when its certificate is revoked.
+        pub peer_revoked: PathBuf = PathBuf::new();
         /// PEM file with the authorities that issue client certificates; empty: clients need none.
         pub client_ca: PathBuf = PathBuf::new();
         /// PEM file with revocation lists (CRLs) of those authorities; empty: none.
@@ -49,6 +52,12 @@ impl TlsConfig {
             let is_file = path.as_os_str().is_empty() || path.file_name().is_some();
             check.that(key, path.display(), is_file, "empty, or the path of a file");
         }
+        check.that(
+            "server.tls.peer_revoked",
+            self.peer_revoked.display(),
+            self.peer_revoked.as_os_str().is_empty() || !self.peer_ca.as_os_str().is_empty(),
+            "empty unless `server.tls.peer_ca` is set",
+        );
         check.that(
             "server.tls.client_revoked",
             self.client_revoked.display(),

@@ -15,7 +15,7 @@ pub(super) fn findings(tls: &Tls, now: u64) -> Vec<HealthFinding> {
     let mut findings = Vec::from_iter(tls.certificate_end().and_then(|end| expiry(end, now)));
     for (part, problem) in tls.unused() {
         let (state, effect) = match part {
-            Part::Revocations => (
+            Part::Revocations | Part::PeerRevocations => (
                 HealthState::Critical,
                 "The previous lists stay in use, so a certificate that was revoked since is \
                  accepted",
@@ -42,15 +42,7 @@ pub(super) fn findings(tls: &Tls, now: u64) -> Vec<HealthFinding> {
             message,
         ));
     }
-    for list in tls.overdue_lists(now) {
-        let late = now.saturating_sub(list.next_update.try_into().unwrap_or_default());
-        let message = format!(
-            "the revocation list of {} expired {} ago. It stays in use, so a certificate that was \
-             revoked since is accepted. Put a new list into the file that \
-             server.tls.client_revoked names",
-            list.issuer,
-            Age(Duration::from_secs(late))
-        );
+    for message in tls.overdue_lists(now) {
         findings.push(finding(
             HealthState::Warning,
             FindingReason::RevocationListExpired,

@@ -24,13 +24,13 @@ use super::stall::ConnectionCut;
 use crate::access::Caller;
 use crate::clients::{Client, Listing, Protocol};
 use crate::login::Origin;
-use crate::tls::brokers_named;
+use crate::tls::{Revocable, brokers_named};
 
 /// What carries the bytes of a connection.
 #[derive(Debug)]
 pub(super) enum Transport {
     Socket(TcpStream, SocketAddr),
-    Secured(Box<TlsStream<TcpStream>>, SocketAddr),
+    Secured(Box<Revocable<TlsStream<TcpStream>>>, SocketAddr),
     /// From a process of the broker's own user, or of root.
     Local(UnixStream),
     Memory(DuplexStream),
@@ -60,10 +60,10 @@ impl Transport {
     }
 
     fn certificate(&self) -> Option<&CertificateDer<'static>> {
-        let Self::Secured(stream, _) = self else {
+        let Self::Secured(secured, _) = self else {
             return None;
         };
-        stream.get_ref().1.peer_certificates()?.first()
+        secured.stream.get_ref().1.peer_certificates()?.first()
     }
 }
 

@@ -408,7 +408,7 @@ async fn begun(
     let mut transport = match tls {
         Some(acceptor) if !acceptor.is_optional() || begins_with_tls(&stream, patience).await? => {
             let stream = shake_hands(&acceptor, stream, peer, listener.as_str()).await?;
-            Transport::Secured(Box::new(stream), peer)
+            Transport::Secured(Box::new(acceptor.revocable(stream)), peer)
         }
         _ => Transport::Socket(stream, peer),
     };

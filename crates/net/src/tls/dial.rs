@@ -23,7 +23,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::{Tls, broker_name};
+use super::{Revocable, Tls, broker_name};
+
+type Secured = Revocable<TlsStream<TcpStream>>;
 
 /// Addresses of one name that are tried. Brokers have one or two.
 const MAX_ADDRESSES: usize = 8;
@@ -121,7 +123,7 @@ impl Dial {
         Self { tls, broker }
     }
 
-    async fn connect(self, address: Uri) -> io::Result<TlsStream<TcpStream>> {
+    async fn connect(self, address: Uri) -> io::Result<Secured> {
         let host = address.host().unwrap_or_default();
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let port = address.port_u16().unwrap_or_default();
@@ -134,7 +136,7 @@ impl Dial {
     }
 
     /// Connects to the first address of the host at which the broker is.
-    async fn find(&self, host: &str, port: u16) -> io::Result<(TlsStream<TcpStream>, SocketAddr)> {
+    async fn find(&self, host: &str, port: u16) -> io::Result<(Secured, SocketAddr)> {
         let directory = &self.tls.directory;
         let limits = &directory.limits;
         let mut looking_up = (directory.resolver)(host.to_owned(), port);
@@ -170,7 +172,7 @@ impl Dial {
         Err(problem)
     }
 
-    async fn connect_to(&self, address: SocketAddr) -> io::Result<TlsStream<TcpStream>> {
+    async fn connect_to(&self, address: SocketAddr) -> io::Result<Secured> {
         let limits = &self.tls.directory.limits;
         let what = || format!("connecting to {address}");
         let stream = in_time(limits.connect, what, TcpStream::connect(address)).await?;
@@ -180,7 +182,12 @@ impl Dial {
         let config = Arc::clone(&self.tls.current.load().dial);
         let shaking_hands = TlsConnector::from(config).connect(name, stream);
         let what = || format!("the TLS handshake with {address}");
-        in_time(limits.handshake, what, shaking_hands).await
+        let stream = in_time(limits.handshake, what, shaking_hands).await?;
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let chain = chain.to_vec();
+        let checked = self.tls.current.load().check_broker(&chain);
+        checked.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        Ok(Revocable::of_broker(&self.tls, stream, chain))
     }
 }
 
@@ -200,7 +207,7 @@ async fn in_time<T>(
 }
 
 impl tower::Service<Uri> for Dial {
-    type Response = TokioIo<TlsStream<TcpStream>>;
+    type Response = TokioIo<Secured>;
     type Error = io::Error;
     type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
 

@@ -1,12 +1,11 @@
 //! Builds the TLS configurations from the configured files.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_auth::certificate::Names;
 use highwater_auth::file::Content;
-use highwater_auth::revocation::RevocationLists;
+use highwater_auth::revocation::{Refusal, RevocationLists};
 use highwater_auth::tls::{Form, Identity, certificates};
 use highwater_config::{AuthMethod, Config};
 use highwater_proto::BrokerId;
@@ -18,15 +17,17 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 
 use super::error::{Error, Problem};
+use super::lists::{Lists, OF_BROKERS, OF_CLIENTS};
 use super::names::{broker_name, dns_names};
 use super::validity;
-use super::verifier::Verifier;
+use super::verifier::{self, Verifier};
 
 const CERTIFICATE: &str = "server.tls.certificate";
 const KEY: &str = "server.tls.key";
-const CLIENT_CA: &str = "server.tls.client_ca";
-const CLIENT_REVOKED: &str = "server.tls.client_revoked";
-const PEER_CA: &str = "server.tls.peer_ca";
+const CLIENT_CA: &str = OF_CLIENTS.authorities;
+const CLIENT_REVOKED: &str = OF_CLIENTS.revoked;
+const PEER_CA: &str = OF_BROKERS.authorities;
+const PEER_REVOKED: &str = OF_BROKERS.revoked;
 
 const HTTP_2: &[u8] = b"h2";
 const HTTP_1: &[u8] = b"http/1.1";
@@ -44,6 +45,7 @@ pub(super) struct Source {
     is_certificate_optional: bool,
     /// Present where other brokers come in with TLS.
     peer_ca: Option<PathBuf>,
+    peer_revoked: Option<PathBuf>,
     broker: BrokerId,
 }
 
@@ -55,13 +57,16 @@ pub(super) struct Files {
     client_ca: Option<Content>,
     client_revoked: Option<Content>,
     peer_ca: Option<Content>,
+    peer_revoked: Option<Content>,
 }
 
 /// Files that must fit each other, and are taken up together. A bad file holds back only its part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// The revocation lists.
+    /// The revocation lists for clients.
     Revocations,
+    /// Those for brokers.
+    PeerRevocations,
     /// The authorities of clients.
     ClientAuthorities,
     /// This broker's certificate and key, and the authorities of brokers.
@@ -70,7 +75,12 @@ pub enum Part {
 
 impl Part {
     /// Lists come first, so that a new authority and its list take effect together.
-    pub(super) const ALL: [Self; 3] = [Self::Revocations, Self::ClientAuthorities, Self::Own];
+    pub(super) const ALL: [Self; 4] = [
+        Self::Revocations,
+        Self::PeerRevocations,
+        Self::ClientAuthorities,
+        Self::Own,
+    ];
 }
 
 /// The TLS configurations for new connections.
@@ -81,11 +91,8 @@ pub(super) struct Material {
     pub(super) probes: Arc<ServerConfig>,
     pub(super) web: Arc<ServerConfig>,
     pub(super) dial: Arc<ClientConfig>,
-    pub(super) lists: Arc<RevocationLists>,
-    /// The authorities of clients that have signed none of the lists in their name.
-    unverified: BTreeSet<String>,
-    /// The names in the lists, if none is that of an authority of clients.
-    unrelated: BTreeSet<String>,
+    pub(super) client_lists: Lists,
+    pub(super) peer_lists: Lists,
     /// The last second in which the certificate is valid, since the Unix epoch.
     pub(super) certificate_end: Option<u64>,
     /// The certificate of this broker, followed by those between it and its authority.
@@ -108,8 +115,13 @@ impl Source {
             client_revoked: named(&tls.client_revoked),
             is_certificate_optional: tls.optional || is_one_of_several,
             peer_ca: named(&tls.peer_ca).filter(|_| config.server.peer.tls),
+            peer_revoked: named(&tls.peer_revoked).filter(|_| config.server.peer.tls),
             broker: BrokerId(config.broker_id),
         }
+    }
+
+    pub(super) fn has_lists_of_brokers(&self) -> bool {
+        self.peer_revoked.is_some()
     }
 
     /// Reads all files.
@@ -128,6 +140,9 @@ impl Source {
             Part::Revocations => {
                 files.client_revoked = optional(CLIENT_REVOKED, &self.client_revoked)?;
             }
+            Part::PeerRevocations => {
+                files.peer_revoked = optional(PEER_REVOKED, &self.peer_revoked)?;
+            }
             Part::ClientAuthorities => files.client_ca = optional(CLIENT_CA, &self.client_ca)?,
             Part::Own => {
                 files.certificate = read(CERTIFICATE, &self.certificate)?;
@@ -144,6 +159,7 @@ impl Source {
             CLIENT_CA => self.client_ca.as_ref(),
             CLIENT_REVOKED => self.client_revoked.as_ref(),
             PEER_CA => self.peer_ca.as_ref(),
+            PEER_REVOKED => self.peer_revoked.as_ref(),
             _ => Some(&self.certificate),
         };
         let path = path.cloned().unwrap_or_default();
@@ -181,25 +197,25 @@ impl Material {
                 };
                 source.wrong(key, error.into())
             })?;
-        let (lists, issuers) = lists_and_issuers(previous, &files, source)?;
+        let (client_lists, peer_lists) = lists(previous, &files, source)?;
         let clients = files
             .client_ca
             .as_ref()
-            .map(|pem| authorities(pem, &lists))
+            .map(|pem| authorities(pem, &client_lists.all))
             .transpose();
         let clients = clients.map_err(wrong(CLIENT_CA))?;
         let of_brokers = files
             .peer_ca
             .as_ref()
-            .map(|pem| authorities(pem, &RevocationLists::default()))
+            .map(|pem| authorities(pem, &peer_lists.all))
             .transpose();
         let of_brokers = of_brokers.map_err(wrong(PEER_CA))?;
         if of_brokers.is_some() {
             check_name(&identity, source.broker).map_err(wrong(CERTIFICATE))?;
         }
-        let of_clients = verifier(clients, Arc::clone(&lists), source.is_certificate_optional);
+        let of_clients = verifier(clients, &client_lists, source.is_certificate_optional);
         let of_clients = of_clients.map_err(wrong(CLIENT_CA))?;
-        let of_peers = verifier(of_brokers.clone(), Arc::default(), false);
+        let of_peers = verifier(of_brokers.clone(), &peer_lists, false);
         let server = |versions, verifier, protocol| {
             let config = server_config(&identity, versions, verifier, protocol);
             config.map(Arc::new).map_err(wrong(CERTIFICATE))
@@ -213,9 +229,8 @@ impl Material {
             peers: server(BETWEEN_BROKERS, of_peers.map_err(wrong(PEER_CA))?, HTTP_2)?,
             probes: server(WITH_OTHERS, nobody(), HTTP_1)?,
             dial: Arc::new(client_config(&identity, trusted).map_err(wrong(CERTIFICATE))?),
-            unverified: lists.unverified(&issuers),
-            unrelated: lists.unrelated(&issuers),
-            lists,
+            client_lists,
+            peer_lists,
             certificate_end: names.and_then(|names| names.not_after.try_into().ok()),
             chain: identity.chain,
             of_brokers,
@@ -237,53 +252,75 @@ impl Material {
         self.of_brokers.is_some()
     }
 
-    /// A message for each authority whose clients are refused for want of a list that it signed.
-    pub(super) fn unverified_lists(&self) -> Vec<String> {
-        let message = |name| {
-            format!(
-                "an authority {name} in {CLIENT_CA} has signed none of the lists in its name in \
-                 {CLIENT_REVOKED}, so all its clients are refused. Add a list that it has signed: \
-                 authorities with one name and different keys need a list each"
-            )
-        };
-        self.unverified.iter().map(message).collect()
+    /// The lists for clients, and those for brokers.
+    pub(super) fn lists(&self) -> [&Lists; 2] {
+        [&self.client_lists, &self.peer_lists]
     }
 
-    /// Those messages, and one if the lists may revoke nothing.
+    /// What may be a mistake in the revocation lists.
     pub(super) fn doubts_about_lists(&self) -> Vec<String> {
-        let mut doubts = self.unverified_lists();
-        if !self.unrelated.is_empty() {
-            let names = Vec::from_iter(self.unrelated.iter().map(String::as_str)).join("; ");
+        let mut doubts = self.lists().map(Lists::doubts).concat();
+        if self.revocation_of_broker(&self.chain, UnixTime::now()) == Some(Err(Refusal::Revoked)) {
             doubts.push(format!(
-                "no list in {CLIENT_REVOKED} is of an authority in {CLIENT_CA}. They are of \
-                 {names}, and revoke nothing unless clients present that as an intermediate \
-                 authority. Add the lists of the trusted authorities"
+                "{PEER_REVOKED} revokes the certificate of this broker, so other brokers refuse \
+                 it. Replace the files that {CERTIFICATE} and {KEY} name"
             ));
         }
         doubts
     }
+
+    /// Checks the certificate of a broker that was dialled against the lists.
+    pub(super) fn check_broker(&self, chain: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
+        verifier::check(self.revocation_of_broker(chain, UnixTime::now()))
+    }
+
+    /// Whether a certificate that was accepted `then` has been revoked, or has lost its authority.
+    /// A list that cannot be verified ends no connection: all brokers would lose theirs at once.
+    pub(super) fn disowns_broker(&self, chain: &[CertificateDer<'_>], then: UnixTime) -> bool {
+        let revocation = self.revocation_of_broker(chain, then);
+        matches!(revocation, None | Some(Err(Refusal::Revoked)))
+    }
+
+    fn revocation_of_broker(
+        &self,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Option<Result<(), Refusal>> {
+        let (certificate, intermediates) = chain.split_first()?;
+        let trust = (self.of_brokers.as_ref()?, &*self.peer_lists.all);
+        verifier::revocation_of(trust, certificate, intermediates, now)
+    }
 }
 
-/// The revocation lists, and the authorities of clients that they do not revoke.
-fn lists_and_issuers(
+/// The revocation lists for clients, and those for brokers.
+fn lists(
     previous: Option<&Material>,
     files: &Files,
     source: &Source,
-) -> Result<(Arc<RevocationLists>, Vec<CertificateDer<'static>>), Error> {
-    let (Some(revoked), Some(trusted)) = (&files.client_revoked, &files.client_ca) else {
-        return Ok((Arc::default(), Vec::new()));
-    };
-    let lists = RevocationLists::parse(revoked);
-    let mut lists = lists.map_err(|error| source.wrong(CLIENT_REVOKED, error.into()))?;
-    let trusted = certificates(trusted).map_err(|error| source.wrong(CLIENT_CA, error.into()))?;
+) -> Result<(Lists, Lists), Error> {
     if let Some(previous) = previous {
         if previous.files.client_ca != files.client_ca {
-            previous.lists.forget_signers();
+            previous.client_lists.all.forget_signers();
         }
-        lists.keep(&previous.lists, &trusted);
+        if previous.files.peer_ca != files.peer_ca {
+            previous.peer_lists.all.forget_signers();
+        }
     }
-    let issuers = lists.unrevoked(&trusted);
-    Ok((Arc::new(lists), issuers))
+    let read = |previous, keys, revoked: &Option<Content>, trusted: &Option<Content>| {
+        let [revoked, trusted] = [revoked, trusted].map(|file| file.as_ref().map(|it| &it[..]));
+        let lists = Lists::after(previous, keys, revoked, trusted);
+        lists.map_err(|(key, problem)| source.wrong(key, problem))
+    };
+    let [of_clients, of_brokers] = previous.map_or([None; 2], |it| it.lists().map(Some));
+    Ok((
+        read(
+            of_clients,
+            OF_CLIENTS,
+            &files.client_revoked,
+            &files.client_ca,
+        )?,
+        read(of_brokers, OF_BROKERS, &files.peer_revoked, &files.peer_ca)?,
+    ))
 }
 
 /// Checks that other brokers would accept the certificate as that of `broker`.
@@ -342,11 +379,15 @@ fn authorities(content: &[u8], lists: &RevocationLists) -> Result<RootCertStore,
 /// Without authorities, no certificate is asked for.
 fn verifier(
     authorities: Option<RootCertStore>,
-    lists: Arc<RevocationLists>,
+    lists: &Lists,
     is_optional: bool,
 ) -> Result<Arc<dyn ClientCertVerifier>, Problem> {
     Ok(match authorities {
-        Some(authorities) => Arc::new(Verifier::new(authorities, lists, is_optional)?),
+        Some(authorities) => Arc::new(Verifier::new(
+            authorities,
+            Arc::clone(&lists.all),
+            is_optional,
+        )?),
         None => nobody(),
     })
 }

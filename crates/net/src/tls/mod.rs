@@ -1,18 +1,21 @@
 //! Certificates, keys and trusted authorities.
 //!
 //! Certificates, keys and authorities are files. They are read again when they change:
-//! connections made from then on use the new ones, those that are open stay as they are. Brokers
-//! show each other certificates that say which broker each is ([`broker_name`]).
+//! connections made from then on use the new ones, those that are open stay as they are unless they
+//! are [`Revocable`]. Brokers show each other certificates that say which broker each is
+//! ([`broker_name`]).
 //!
 //! A certificate is validated before use, by the rules that peers apply. Otherwise an expired or
 //! server-only certificate would go unnoticed until connections end.
 
 mod dial;
 mod error;
+mod lists;
 mod material;
 mod names;
 mod refusal;
 mod repeats;
+mod revocable;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod validity;
@@ -27,9 +30,9 @@ use arc_swap::ArcSwap;
 pub use dial::Dial;
 use dial::Directory;
 pub use error::{Age, Error, Problem, Usage};
-use highwater_auth::revocation::Overdue;
 use highwater_config::Config;
 use highwater_proto::BrokerId;
+use lists::Lists;
 pub use material::Part;
 use material::{Material, Source};
 pub use names::broker_name;
@@ -38,9 +41,13 @@ use prometheus::IntCounterVec;
 use refusal::Recorder;
 pub use refusal::Refusal;
 pub(crate) use refusal::noting_certificate;
+pub use revocable::Revocable;
 use rustls::ServerConfig;
 use rustls::pki_types::UnixTime;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
+use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -51,6 +58,8 @@ use crate::audit::Audit;
 pub struct Tls {
     source: Arc<Source>,
     current: Arc<ArcSwap<Material>>,
+    /// Signals each change of `current`.
+    reloads: watch::Sender<()>,
     /// The parts whose files differ from those in use, and why they are not taken up.
     unused: Arc<ArcSwap<Vec<(Part, String)>>>,
     recorder: Arc<OnceLock<Recorder>>,
@@ -109,6 +118,7 @@ impl Tls {
         Ok(Some(Self {
             source: Arc::new(source),
             current: Arc::new(ArcSwap::from_pointee(material)),
+            reloads: watch::Sender::new(()),
             unused: Arc::default(),
             recorder: Arc::default(),
             repeats: Arc::default(),
@@ -138,21 +148,24 @@ impl Tls {
         self.current.load().certificate_end
     }
 
-    /// The revocation lists in use that should have been replaced by `now`, in the same unit.
-    pub(crate) fn overdue_lists(&self, now: u64) -> Vec<Overdue> {
-        self.current.load().lists.overdue(now.cast_signed())
+    /// A message for each revocation list in use that should have been replaced by `now`, in the
+    /// same unit.
+    pub(crate) fn overdue_lists(&self, now: u64) -> Vec<String> {
+        self.about_lists(|lists| lists.overdue(now))
     }
 
     /// A message for each trusted authority whose list the file has dropped or set back.
     pub(crate) fn kept_lists(&self) -> Vec<String> {
-        let material = self.current.load();
-        let names = material.lists.kept_in_force();
-        names.into_iter().map(kept_list).collect()
+        self.about_lists(Lists::kept_in_force)
     }
 
-    /// A message for each authority whose clients are refused for want of a list that it signed.
+    /// A message for each authority that is refused for want of a list that it signed.
     pub(crate) fn unverified_lists(&self) -> Vec<String> {
-        self.current.load().unverified_lists()
+        self.about_lists(Lists::unverified)
+    }
+
+    fn about_lists(&self, messages: impl Fn(&Lists) -> Vec<String>) -> Vec<String> {
+        self.current.load().lists().map(messages).concat()
     }
 
     /// The parts whose changed files are not in use, and why.
@@ -221,25 +234,19 @@ impl Tls {
             return Err(error);
         }
         let mut doubts = material.doubts_about_lists();
-        if part == Part::Revocations {
-            doubts.extend(material.lists.kept().into_iter().map(kept_list));
+        match part {
+            Part::Revocations => doubts.extend(material.client_lists.kept()),
+            Part::PeerRevocations => doubts.extend(material.peer_lists.kept()),
+            Part::ClientAuthorities | Part::Own => {}
         }
         self.current.store(Arc::new(material));
+        self.reloads.send_replace(());
         info!(?part, "changed TLS files are in use");
         for doubt in doubts {
             warn!("{doubt}");
         }
         Ok(())
     }
-}
-
-fn kept_list(authority: &str) -> String {
-    format!(
-        "the file that server.tls.client_revoked names has lost the revocation list of \
-         {authority}, or has an older one. The previous list stays in use until a restart, which \
-         lets in what only that list revokes. Put the authority's newest list into the file; to \
-         drop the list on purpose, restart the broker"
-    )
 }
 
 /// Whether a listener has TLS.
@@ -300,6 +307,19 @@ impl Acceptor {
             Side::Probes => &material.probes,
             Side::Web => &material.web,
         })
+    }
+
+    /// Lets a connection that it has accepted from a broker end with that broker's certificate.
+    pub(crate) fn revocable(
+        &self,
+        stream: TlsStream<TcpStream>,
+    ) -> Revocable<TlsStream<TcpStream>> {
+        if self.side != Side::Peers {
+            return Revocable::never(stream);
+        }
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let chain = chain.to_vec();
+        Revocable::of_broker(&self.tls, stream, chain)
     }
 
     /// Whether connections without TLS are accepted too.

@@ -96,12 +96,14 @@ fn classify(error: &CertificateError) -> (&'static str, Option<&'static str>, St
     }
     match error {
         CertificateError::Revoked => {
-            let problem = "the certificate or its issuer is in server.tls.client_revoked";
+            let problem = "the certificate or its issuer is in server.tls.client_revoked, or for \
+                a broker in server.tls.peer_revoked";
             ("revoked", None, problem.to_owned())
         }
         CertificateError::UnknownRevocationStatus => {
-            let problem = "no list of its issuer in server.tls.client_revoked has that issuer's \
-                signature: get the list again from the authority";
+            let problem = "no list of its issuer in server.tls.client_revoked, or for a broker in \
+                server.tls.peer_revoked, has that issuer's signature: get the list again from the \
+                authority";
             invalid("revocation", problem.to_owned())
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {

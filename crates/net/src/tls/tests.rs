@@ -1,7 +1,10 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
+use rcgen::{
+    CertificateParams, CertificateRevocationListParams, ExtendedKeyUsagePurpose, KeyIdMethod,
+    RevokedCertParams, date_time_ymd,
+};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -104,6 +107,90 @@ async fn a_broker_that_is_another_one_or_of_another_authority_is_not_talked_to()
     let stranger = broker(2, &Authority::new());
     let problem = refused(&stranger, 1, &one).await;
     assert!(problem.starts_with("invalid peer certificate"), "{problem}");
+}
+
+/// A list with the number `serial`, which revokes that certificate.
+fn list(authority: &Authority, serial: u64) -> String {
+    let list = CertificateRevocationListParams {
+        this_update: date_time_ymd(2020, 1, 1),
+        next_update: date_time_ymd(4000, 1, 1),
+        crl_number: serial.into(),
+        issuing_distribution_point: None,
+        revoked_certs: vec![RevokedCertParams {
+            serial_number: serial.into(),
+            revocation_time: date_time_ymd(2020, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        }],
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    list.signed_by(&authority.0).unwrap().pem().unwrap()
+}
+
+/// A broker with revocation lists, whose certificate has its id as the serial number.
+fn revoking(id: u32, authority: &Authority) -> (CertificateFolder, Tls) {
+    let name = broker_name(BrokerId(id));
+    let mut place = CertificateFolder::new(id, &[&name], authority);
+    place.show(authority.issue(&[&name], |it| it.serial_number = Some(u64::from(id).into())));
+    let files = &mut place.config.server.tls;
+    files.peer_revoked = files.peer_ca.with_file_name("revoked.pem");
+    place.write("revoked.pem", &list(authority, 0));
+    let tls = place.tls();
+    (place, tls)
+}
+
+/// Both ends of a connection to broker `id`, whose TLS is `to`.
+async fn open(from: &Tls, id: u32, to: &Tls) -> (Box<dyn Stream>, Box<dyn Stream>) {
+    let (mut listener, address) = listen(to, Side::Peers, 8).await;
+    let dialling = async {
+        let uri = format!("http://{address}").parse().unwrap();
+        let mut stream = from
+            .dial(BrokerId(id))
+            .call(uri)
+            .await
+            .unwrap()
+            .into_inner();
+        stream.write_all(b"x").await.unwrap();
+        stream
+    };
+    let (dialled, accepted) = tokio::join!(dialling, listener.next());
+    let mut accepted = accepted.unwrap().unwrap();
+    accepted.read_u8().await.unwrap();
+    (Box::new(dialled), Box::new(accepted))
+}
+
+trait Stream: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin {}
+
+impl<T: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin> Stream for T {}
+
+#[tokio::test]
+async fn a_revoked_broker_loses_its_connections_in_both_directions_and_gets_no_new_ones() {
+    let authority = Authority::new();
+    let [(place, one), (own_place, two), (_, three)] = [1, 2, 3].map(|id| revoking(id, &authority));
+    let (_dialled, mut from_two) = open(&two, 1, &one).await;
+    let (mut to_two, _accepted) = open(&one, 2, &two).await;
+    let (mut to_three, mut at_three) = open(&one, 3, &three).await;
+
+    place.write("revoked.pem", &list(&authority, 2));
+    let reloading = async { one.reload(UnixTime::now()) };
+    let (incoming, outgoing, ()) =
+        tokio::join!(biased; from_two.read_u8(), to_two.read_u8(), reloading);
+    for ended in [incoming, outgoing] {
+        assert!(ended.unwrap_err().to_string().contains("is revoked"));
+    }
+    to_three.write_u8(7).await.unwrap();
+    assert_eq!(at_three.read_u8().await.unwrap(), 7);
+    for problem in [refused(&two, 1, &one).await, refused(&one, 2, &two).await] {
+        assert!(problem.contains("Revoked"), "{problem}");
+    }
+
+    // A file that is set back lets nobody in again.
+    place.write("revoked.pem", &list(&authority, 0));
+    one.reload(UnixTime::now());
+    assert!(refused(&two, 1, &one).await.contains("Revoked"));
+    assert!(one.kept_lists()[0].contains("server.tls.peer_revoked"));
+    own_place.write("revoked.pem", &list(&authority, 2));
+    assert!(doubts_about_lists(&own_place.config)[0].contains("certificate of this broker"));
 }
 
 /// Connects as a non-broker, with the certificate if there is one, and reads the response.

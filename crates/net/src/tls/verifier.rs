@@ -46,30 +46,40 @@ impl Verifier {
             lists,
         })
     }
+}
 
-    fn check_revocation(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<(), Refusal> {
-        if self.lists.is_empty() {
-            return Ok(());
-        }
-        // The inner verifier does not tell which path it has found.
-        let certificate = EndEntityCert::try_from(certificate).map_err(|_| Refusal::Unknown)?;
-        let path = certificate.verify_for_usage(
-            ring::default_provider()
-                .signature_verification_algorithms
-                .all,
-            &self.authorities.roots,
-            intermediates,
-            now,
-            KeyUsage::client_auth(),
-            None,
-            None,
-        );
-        self.lists.check(&path.map_err(|_| Refusal::Unknown)?)
+/// What `lists` say of a certificate; `None` if it is from none of the authorities.
+pub(super) fn revocation_of(
+    (authorities, lists): (&RootCertStore, &RevocationLists),
+    certificate: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+    now: UnixTime,
+) -> Option<Result<(), Refusal>> {
+    if lists.is_empty() {
+        return Some(Ok(()));
+    }
+    // The verifiers of rustls do not tell which path they have found.
+    let certificate = EndEntityCert::try_from(certificate).ok()?;
+    let path = certificate.verify_for_usage(
+        ring::default_provider()
+            .signature_verification_algorithms
+            .all,
+        &authorities.roots,
+        intermediates,
+        now,
+        KeyUsage::client_auth(),
+        None,
+        None,
+    );
+    Some(lists.check(&path.ok()?))
+}
+
+/// The same as the outcome of a handshake.
+pub(super) fn check(revocation: Option<Result<(), Refusal>>) -> Result<(), Error> {
+    match revocation {
+        Some(Ok(())) => Ok(()),
+        Some(Err(Refusal::Revoked)) => Err(CertificateError::Revoked.into()),
+        None | Some(Err(Refusal::Unknown)) => Err(CertificateError::UnknownRevocationStatus.into()),
     }
 }
 
@@ -84,11 +94,8 @@ impl ClientCertVerifier for Verifier {
         let verified = self
             .inner
             .verify_client_cert(certificate, intermediates, now)?;
-        match self.check_revocation(certificate, intermediates, now) {
-            Ok(()) => Ok(verified),
-            Err(Refusal::Revoked) => Err(CertificateError::Revoked.into()),
-            Err(Refusal::Unknown) => Err(CertificateError::UnknownRevocationStatus.into()),
-        }
+        let trust = (&*self.authorities, &*self.lists);
+        check(revocation_of(trust, certificate, intermediates, now)).map(|()| verified)
     }
 
     fn client_auth_mandatory(&self) -> bool {
