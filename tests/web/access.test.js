@@ -1,6 +1,7 @@
 // Who may do what over HTTP, at three brokers with logins.
 
 import assert from "node:assert/strict";
+import { createHash, generateKeyPairSync, sign, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { connect } from "node:http2";
 import { get } from "node:https";
@@ -318,14 +319,19 @@ test("with TLS, a certificate logs in, and its user is relayed", async (t) => {
       `tls dev-ca ${cluster.folder}/tls --broker 1@localhost,2@localhost --format json`,
     ),
   );
+  const { publicKey, privateKey } = generateKeyPairSync("ed25519");
+  const keys = [{ ...publicKey.export({ format: "jwk" }), kid: "k" }];
   const settings = (id) => ({
+    "auth.token.keys": cluster.write("keys.json", JSON.stringify({ keys })),
+    "auth.token.issuer": "issuer",
+    "auth.token.audience": "highwater",
     "server.web.tls": true,
     "server.peer.tls": true,
     "server.tls.certificate": made.brokers[id - 1].certificate,
     "server.tls.key": made.brokers[id - 1].key,
     "server.tls.peer_ca": made.ca,
     "server.tls.client_ca": made.ca,
-    "auth.methods": "scram,certificate",
+    "auth.methods": "scram,certificate,token",
   });
   const secure = await Cluster.start({ count: 2, logins: true, settings });
   t.after(() => secure.stop());
@@ -340,12 +346,23 @@ test("with TLS, a certificate logs in, and its user is relayed", async (t) => {
   };
   const { principal, method } = await ask("/whoami");
   assert.equal(method, "certificate");
-  // Only a handshake finds out that a certificate is revoked, so its token is no way around one.
-  const { token } = await ask("/session", { method: "POST" });
-  const headers = { authorization: `Bearer ${token}` };
-  assert.equal((await ask("/whoami", { headers })).principal, principal);
-  const without = await ask("/whoami", { headers, cert: undefined, key: undefined });
-  assert.equal(without.reason, "AUTHENTICATION_FAILED");
+  const thumbprint = createHash("sha256").update(new X509Certificate(cert).raw).digest("base64url");
+  const claims = { iss: "issuer", aud: "highwater", sub: "client", exp: 4e9 };
+  const signed = [
+    { alg: "EdDSA", kid: "k" },
+    { ...claims, cnf: { "x5t#S256": thumbprint } },
+  ]
+    .map((it) => Buffer.from(JSON.stringify(it)).toString("base64url"))
+    .join(".");
+  const bound = `${signed}.${sign(null, Buffer.from(signed), privateKey).toString("base64url")}`;
+  // Only a handshake finds out that a certificate is revoked, so a session is no way around one.
+  for (const login of [{}, { authorization: `Bearer ${bound}` }]) {
+    const { token } = await ask("/session", { method: "POST", headers: login });
+    const headers = { authorization: `Bearer ${token}` };
+    assert.equal((await ask("/whoami", { headers })).principal, principal);
+    const without = await ask("/whoami", { headers, cert: undefined, key: undefined });
+    assert.equal(without.reason, "AUTHENTICATION_FAILED");
+  }
   await secure.cli("topic create both -p 2 -r 1");
   for (const partition of [0, 1]) await secure.cli(`produce both -p ${partition}`, "hello\n");
   assert.equal((await ask("/topics/both/records")).reason, "TOPIC_AUTHORIZATION_FAILED");

@@ -51,6 +51,8 @@ pub struct Claims {
     pub groups: Vec<String>,
     /// When it is no longer accepted, in milliseconds since the Unix epoch.
     pub valid_until_ms: i64,
+    /// Whether it holds only with the client's certificate.
+    pub is_bound: bool,
 }
 
 /// Why a token is refused.
@@ -167,6 +169,7 @@ impl Policy {
             Ok(Claims {
                 valid_until_ms: self.valid_until_ms(&claims, now_ms)?,
                 groups: self.groups(&claims)?,
+                is_bound: !claims["cnf"].is_null(),
                 user: user.clone().ok_or_else(|| wrong(&self.user_claim))?,
             })
         };

@@ -211,6 +211,7 @@ impl Authenticator {
         }
         Ok(Identity {
             expiry_ms,
+            needs_certificate: true,
             ..Identity::user(&user)?
         })
     }

@@ -81,7 +81,7 @@ impl Authenticator {
             let session = session.filter(|one| self.is_valid(one));
             let session = session.ok_or_else(session_expired)?;
             if session.misses_certificate_at(origin) {
-                let message = "this token was made from a certificate, and holds only on \
+                let message = "this token was made with a certificate, and holds only on \
                     connections that show it: connect with the certificate";
                 let failure = Failure::new("no_credential", message);
                 let failure = failure.of_user(session.login.principal.name());

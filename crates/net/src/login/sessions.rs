@@ -28,6 +28,8 @@ pub(super) struct Identity {
     pub(super) expiry_ms: i64,
     /// The verifier that the password fitted.
     pub(super) verifier: Option<Verifier>,
+    /// Whether the connection's certificate is the credential, or a part of it.
+    pub(super) needs_certificate: bool,
 }
 
 impl Identity {
@@ -39,6 +41,7 @@ impl Identity {
             groups: Vec::new(),
             expiry_ms: NEVER_MS,
             verifier: None,
+            needs_certificate: false,
         })
     }
 }
@@ -48,7 +51,7 @@ impl Identity {
 pub struct Session {
     pub login: Arc<Login>,
     verifier: Option<Verifier>,
-    /// Present if it is the credential.
+    /// Present if the credential needs it.
     certificate: Option<CertificateDer<'static>>,
     expiry_ms: AtomicI64,
     ended: CancellationToken,
@@ -70,7 +73,7 @@ impl Session {
                 is_admin: method == Method::Local,
             }),
             verifier: identity.verifier,
-            certificate: (origin.certificate.clone()).filter(|_| method == Method::Certificate),
+            certificate: (origin.certificate.clone()).filter(|_| identity.needs_certificate),
             expiry_ms: AtomicI64::new(identity.expiry_ms),
             ended: CancellationToken::new(),
             close_connection: origin.close.clone(),

@@ -105,6 +105,7 @@ impl Tokens {
         Ok(Identity {
             groups: groups.collect(),
             expiry_ms: claims.valid_until_ms,
+            needs_certificate: claims.is_bound,
             ..Identity::user(&claims.user)?
         })
     }
