@@ -205,6 +205,32 @@ test("a cursor tells of deleted records, and fits no other topic", async () => {
   );
 });
 
+test("a forward cursor misses no record of a partition that is added", async () => {
+  await cluster.create("growing", 1);
+  const { cursor } = await cluster.api("GET /topics/growing/records?from=end");
+  await cluster.api("POST /topics/growing/partitions", { body: { partitions: 2 } });
+  await cluster.cli("produce growing -p 1", "new\n");
+  const { records } = await cluster.api(`GET /topics/growing/records?from=end&cursor=${cursor}`);
+  assert.deepEqual(values(records), ["new"]);
+  await cluster.api("DELETE /topics/growing");
+});
+
+test("an empty list does not stand for all", async () => {
+  await cluster.create("spared", 1);
+  await produce("spared", [{ value: "v" }]);
+  await cluster.api("POST /groups/spared/seek", { body: { to: "start", topics: ["spared"] } });
+  for (const [request, body] of [
+    ["POST /topics/spared/trim", { before: "end", partitions: [] }],
+    ["POST /groups/spared/seek", { to: "end", topics: [] }],
+    ["DELETE /topics/spared", { topic_id: [] }],
+  ]) {
+    const { status, json } = await cluster.ask(request, { body });
+    assert.deepEqual([status, /is empty/.test(json.message)], [400, true], request);
+  }
+  await cluster.api("DELETE /groups/spared");
+  assert.equal((await cluster.api("DELETE /topics/spared")).records, 1);
+});
+
 test("topics and groups are what the commands print", async () => {
   const dry = await cluster.create("orders", 2, { dry_run: true });
   assert.equal(dry.topic_id, null);

@@ -103,6 +103,76 @@ test("pages miss no record of partitions that are too large to be kept side by s
   }
 });
 
+/** Creates a user who may read everything, at this rate. */
+async function slowReader(user, rate) {
+  await cluster.cli(`user create ${user} --new-password-file ${cluster.passwordFile}`);
+  await cluster.cli(["grant", user, "read,describe-configs", "topic", "*"]);
+  await cluster.cli(["grant", user, "describe", "group", "*"]);
+  await cluster.cli(`quota set ${user} --consume ${rate}`);
+}
+
+test("pages get ahead under a quota that lets no window be read in time", async () => {
+  await cluster.create("heavy", 1);
+  for (let count = 0; count < 32; count += 1) {
+    await cluster.api("POST /topics/heavy/records?format=text", { body: "x".repeat(MIB / 2) });
+  }
+  for (const backward of [true, false]) {
+    const user = `slow-${backward}`;
+    await slowReader(user, "256KiB/s");
+    const request = `GET /topics/heavy/records?backward=${backward}&contains=y`;
+    const page = await cluster.api(request, { user });
+    assert.ok(page.offsets_left < 32, JSON.stringify(page));
+  }
+});
+
+test("throttled users do not keep others from reading", async (t) => {
+  const control = new AbortController();
+  t.after(() => control.abort());
+  // The commands for apps keep their turn for as long as a request may take.
+  const config = { owner: "slow" };
+  for (const topic of ["slow-plan", "slow-dead"]) await cluster.create(topic, 1, { config });
+  const plan = JSON.stringify({ version: 1, stages: [], state: {}, padding: "x".repeat(MIB / 2) });
+  await cluster.cli("produce slow-plan --override-owner -k plan", plan);
+  const read = "GET /topics/slow-plan/records?limit=1";
+  for (const user of ["slow-1", "slow-2"]) {
+    await slowReader(user, "1KiB/s");
+    await cluster.api(read, { user });
+    for (const _ of [1, 2, 3]) {
+      cluster.ask("GET /apps/slow/dead", { user, signal: control.signal }).catch(() => {});
+    }
+  }
+  const isFull = async () => (await cluster.ask(read, { user: "slow-2" })).status === 429;
+  await until("all turns to be taken", isFull);
+  assert.equal((await cluster.api(read)).records.length, 1);
+});
+
+test("a tail pays for a batch that it has fetched ahead, or fetches it again", async (t) => {
+  // As JSON the small records fill a connection, and as batches not the consumer's buffer.
+  const [topic, count] = ["n".repeat(240), 30_000];
+  await fill(topic, Array(count).fill("v"));
+  await cluster.cli(`produce ${topic}`, `${"x".repeat(5.9 * MIB)}\n`);
+  const path = `/topics/${topic}/tail?from=start`;
+  // With memory for it, this is refused for its size.
+  const isFree = async () => (await post("wild", 3.5 * MIB)) !== 429;
+  await until("free memory", isFree);
+  const stalled = begin(t, `GET /api/v1${path}`, "\r\n");
+  await until("the tail's charge", async () => !(await isFree()));
+  stalled.destroy();
+  await until("free memory", isFree);
+
+  const body = `content-length: ${16 * MIB}\r\n\r\n${"x".repeat(15 * MIB)}`;
+  const filling = begin(t, "POST /api/v1/topics/t/records", body);
+  await until("full memory", async () => (await post("wild", 0.7 * MIB)) === 429);
+  const tail = await cluster.tail(path, { user: "wild" });
+  t.after(tail.close);
+  await cluster.api(`GET /topics/${topic}/records?from=-1&contains=y`);
+  filling.destroy();
+  for (let offset = 0; offset <= count; offset += 1) {
+    assert.equal((await tail.next()).data.offset, offset);
+  }
+  await until("the idle tail's memory", isFree);
+});
+
 test("what an app has written takes bounded time and memory", { timeout: 120_000 }, async () => {
   const config = { owner: "app" };
   const write = async (topic, input, ...options) => {

@@ -303,6 +303,14 @@ impl Consumer {
         received.or_else(|| self.shared.core().started_at(place))
     }
 
+    /// The bytes of the batches that it holds: those fetched ahead, and the open ones decompressed.
+    /// A batch is fetched whole, so this can exceed [`ConsumerBuilder::buffer_bytes`].
+    #[must_use]
+    pub fn buffered_bytes(&self) -> u64 {
+        let open = self.begun.iter().map(|batch| batch.records.body_bytes());
+        self.shared.core().prefetched_bytes() + open.sum::<usize>() as u64
+    }
+
     fn assigned_place(&self, topic: &str, partition: u32) -> Result<usize, Error> {
         let place = self.assigned.place(topic, partition);
         place.ok_or_else(|| Error::NotAssigned {

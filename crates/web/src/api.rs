@@ -204,7 +204,11 @@ async fn act(call: Call<'_>, work: &Work, body: Vec<u8>) -> Result<Answer, Error
         Work::Histogram => share.commands.run(records::histogram(&call)).await?,
         Work::Readers => share.commands.run(readers::list(&call)).await?,
         Work::Run(command) => share.commands.run(command.run(&call)).await?,
-        Work::Scan(command) => share.scans.run(command.run(&call)).await?,
+        Work::Scan(command) => {
+            let turn = share.scans.take().await;
+            let done = turn.recall().run_until_cancelled(command.run(&call)).await;
+            done.ok_or_else(records::no_turn)??
+        }
     };
     paid_for(&share.memory, document, call.route.is_query())
 }

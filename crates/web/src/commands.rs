@@ -15,6 +15,10 @@ const FLAGS: [&str; 3] = ["all", "compact", "dry_run"];
 /// The parameters that select from a list, and that the command does not get.
 const PAGING: [&str; 3] = ["search", "offset", "limit"];
 
+/// The parameters that narrow a change. A command without one takes all, so an empty list must not
+/// become that.
+const NARROWING: [&str; 3] = ["partitions", "topic_id", "topics"];
+
 /// A command line. A parameter that it does not name becomes the option of the same name.
 #[derive(Debug)]
 pub(crate) struct Command {
@@ -64,6 +68,10 @@ impl Command {
                 words.extend(parameters.flag(name)?.then_some(option));
             } else if !operands.contains(name) && !PAGING.contains(name) {
                 let values = parameters.texts(name)?;
+                if values.is_empty() && parameters.has(name) && NARROWING.contains(name) {
+                    let problem = format!("`{name}` is empty: name something, or leave it out");
+                    return Err(Error::invalid(problem));
+                }
                 words.extend(values.iter().map(|value| format!("{option}={value}")));
             }
         }

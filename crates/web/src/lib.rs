@@ -26,6 +26,7 @@ mod server;
 mod sessions;
 mod shares;
 mod stall;
+mod turns;
 
 use std::sync::Arc;
 

@@ -45,6 +45,10 @@ impl Parameters {
         Ok(())
     }
 
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
     /// The texts of a parameter: none, one, those of an array, or `NAME=VALUE` of an object.
     pub(crate) fn texts(&self, name: &str) -> Result<Vec<String>, Error> {
         match self.0.get(name) {

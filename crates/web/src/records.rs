@@ -2,6 +2,7 @@
 
 mod cursor;
 mod decoding;
+mod feed;
 mod filter;
 mod produce;
 mod read;
@@ -20,6 +21,7 @@ use highwater_formats::{Record, json_record};
 use jiff::Timestamp;
 pub(crate) use produce::produce;
 pub(crate) use read::read;
+pub(crate) use scan::no_turn;
 pub(crate) use statistics::{histogram, keys};
 pub(crate) use tail::tail;
 

@@ -4,14 +4,13 @@
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use highwater_access::{Login, Method, Principal};
 use highwater_config::WebListenerConfig;
 use highwater_net::budget::Budget;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::memory::Memory;
+use crate::turns::Turns;
 
 /// Commands at once. Further ones wait, because each may hold a list of all topics.
 const COMMANDS_AT_ONCE: usize = 64;
@@ -29,18 +28,6 @@ pub(crate) struct Share {
     pub(crate) tails: Turns,
     pub(crate) scans: Turns,
     pub(crate) commands: Turns,
-}
-
-/// A limit on what runs at once.
-pub(crate) struct Turns {
-    most: usize,
-    all: Arc<Semaphore>,
-    own: Arc<Semaphore>,
-}
-
-/// Given back when it is dropped.
-pub(crate) struct Turn {
-    _permits: [Option<OwnedSemaphorePermit>; 2],
 }
 
 impl Shares {
@@ -77,48 +64,5 @@ impl Shares {
     pub(crate) fn sweep(&self) {
         let mut users = self.users.borrow_mut();
         users.retain(|_, share| Rc::strong_count(share) > 1 || share.memory.is_in_use());
-    }
-}
-
-impl Turns {
-    fn new(most: usize) -> Self {
-        Self {
-            most,
-            all: Arc::new(Semaphore::new(most)),
-            own: Arc::new(Semaphore::new(most)),
-        }
-    }
-
-    /// The same turns, of which a quarter is left to other users.
-    fn for_one_user(&self) -> Self {
-        let most = (self.most - self.most.div_ceil(4)).max(1);
-        Self {
-            most,
-            all: Arc::clone(&self.all),
-            own: Arc::new(Semaphore::new(most)),
-        }
-    }
-
-    /// Waits behind the user's own requests first, so that these do not queue up before others'.
-    pub(crate) async fn take(&self) -> Turn {
-        let own = Arc::clone(&self.own).acquire_owned().await.ok();
-        let of_all = Arc::clone(&self.all).acquire_owned().await.ok();
-        Turn {
-            _permits: [own, of_all],
-        }
-    }
-
-    pub(crate) fn try_take(&self) -> Option<Turn> {
-        let own = Arc::clone(&self.own).try_acquire_owned().ok()?;
-        let of_all = Arc::clone(&self.all).try_acquire_owned().ok()?;
-        Some(Turn {
-            _permits: [Some(own), Some(of_all)],
-        })
-    }
-
-    /// Does `work` in its turn.
-    pub(crate) async fn run<T>(&self, work: impl Future<Output = T>) -> T {
-        let _turn = self.take().await;
-        work.await
     }
 }

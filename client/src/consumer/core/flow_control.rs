@@ -90,6 +90,10 @@ impl Core {
         })
     }
 
+    pub(crate) fn prefetched_bytes(&self) -> u64 {
+        self.prefetched.bytes()
+    }
+
     /// Whether consuming has freed enough buffer space to notify brokers.
     pub(crate) fn has_room(&self) -> bool {
         let mut subscriptions = self.subscriptions.iter();

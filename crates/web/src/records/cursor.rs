@@ -12,7 +12,7 @@ use crate::error::Error;
 pub(super) struct Cursor {
     /// A checksum of the topic's id: offsets mean nothing in another topic of the same name.
     topic: u32,
-    /// A partition that is missing has not been begun.
+    /// A partition that is missing has not been begun; behind the last one, it was added later.
     pub(super) offsets: BTreeMap<u32, u64>,
 }
 

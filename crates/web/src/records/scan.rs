@@ -1,11 +1,13 @@
 //! Reads partitions side by side, forward or backward, and merges what it finds by timestamp.
 //!
 //! Each partition is a lane, which is read a window of offsets at a time. A record is taken when
-//! no other lane can have an earlier one. When time or bytes run out, what has been found is taken
-//! as it is. The cursor is behind exactly what was taken or passed over, so nothing is missed.
+//! no other lane can have an earlier one. When time or bytes run out, or the turn is recalled, what
+//! has been found is taken as it is. The cursor is behind exactly what was taken or passed over, so
+//! nothing is missed.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -20,6 +22,7 @@ use super::decoding::Decoder;
 use super::{LOOKUPS_AT_ONCE, Selection};
 use crate::api::Call;
 use crate::error::Error;
+use crate::turns::Turn;
 
 /// Partitions of one scan, so that its cursor fits a URL.
 pub(super) const MAX_PARTITIONS: usize = 1024;
@@ -31,9 +34,14 @@ const MAX_SCANNED_BYTES: u64 = 64 << 20;
 const MAX_TAKEN_BYTES: usize = 4 << 20;
 /// No window is begun or read on while the others keep so much.
 const MAX_KEPT_BYTES: usize = 16 << 20;
-/// Offsets of a lane's first window. Nothing is known yet of the size of its records.
+/// No window is read on while the consumers of the others hold so much.
+const MAX_OPEN_BYTES: u64 = 32 << 20;
+/// Offsets of a lane's first window. Nothing is known yet of the size of its records. Backward a
+/// window counts only when it is whole, so there the first has one offset.
 const FIRST_WINDOW: u64 = 16;
 const WINDOW_BYTES: u64 = 2 << 20;
+/// A window that turns out larger is begun again with fewer offsets.
+const MAX_BACKWARD_WINDOW_BYTES: u64 = 4 * WINDOW_BYTES;
 /// What a record counts as beside its key and value.
 const RECORD_BYTES: u64 = 32;
 const WINDOWS_AT_ONCE: usize = 8;
@@ -96,27 +104,38 @@ struct Run<'a> {
     scan: &'a Scan<'a>,
     client: &'a Client,
     decoder: Decoder,
+    turn: Turn,
     deadline: Instant,
     kept_bytes: Cell<usize>,
+    open_bytes: Cell<u64>,
     page: RefCell<Page>,
+}
+
+pub(crate) fn no_turn() -> Error {
+    Error::busy("reads", "server.web.max_scans")
 }
 
 impl Scan<'_> {
     /// Reads on from `cursor`, and moves it.
     pub(super) async fn run(&self, call: &Call<'_>, cursor: &mut Cursor) -> Result<Page, Error> {
         let turn = timeout(PATIENCE, call.share.scans.take()).await;
-        let _turn = turn.map_err(|_| Error::busy("reads", "server.web.max_scans"))?;
-        let run = Run {
+        let mut run = Run {
+            turn: turn.map_err(|_| no_turn())?,
             scan: self,
             client: &call.user.client,
             decoder: Decoder::of(call)?,
             deadline: Instant::now() + TIME,
             kept_bytes: Cell::new(0),
+            open_bytes: Cell::new(0),
             page: RefCell::default(),
         };
         let partitions = self.selection.partitions.iter();
-        let lanes = partitions.map(|at| run.begin(*at, cursor.offsets.get(at).copied()));
-        let lanes: Vec<_> = (stream::iter(lanes).buffered(LOOKUPS_AT_ONCE).try_collect()).await?;
+        let lanes = partitions.map(|at| run.begin(*at, self.place_of(*at, cursor)));
+        let lanes = stream::iter(lanes).buffered(LOOKUPS_AT_ONCE).try_collect();
+        let lanes = run.turn.recall().run_until_cancelled(lanes).await;
+        let lanes: Vec<_> = lanes.ok_or_else(no_turn)??;
+        // Partitions that do not answer must not take all the time of those that do.
+        run.deadline = run.deadline.max(Instant::now() + PATIENCE);
         let mut lanes = Vec::from_iter(lanes.into_iter().flatten());
         run.merge(&mut lanes).await?;
         let mut page = run.page.take();
@@ -130,7 +149,26 @@ impl Scan<'_> {
                 .extend(lane.is_silent.then_some(lane.partition));
         }
         page.unavailable.sort_unstable();
+        // Or a last partition that has not been begun would pass for one that was added.
+        let last = self.selection.partitions.iter().max();
+        if let Some(last) = last.filter(|it| self.follows() && !cursor.offsets.contains_key(it)) {
+            cursor.offsets.insert(last + 1, 0);
+        }
         Ok(page)
+    }
+
+    /// Whether later pages have all records of partitions that are added.
+    fn follows(&self) -> bool {
+        self.selection.is_whole && !self.is_backward
+    }
+
+    fn place_of(&self, partition: u32, cursor: &Cursor) -> OffsetSpec {
+        let last = cursor.offsets.keys().next_back();
+        match cursor.offsets.get(&partition) {
+            Some(offset) => OffsetSpec::At(*offset),
+            None if self.follows() && last.is_some_and(|it| *it < partition) => OffsetSpec::Start,
+            None => self.from,
+        }
     }
 
     fn rank(&self, record: &ConsumedRecord) -> i64 {
@@ -143,9 +181,8 @@ impl Scan<'_> {
 
 impl Run<'_> {
     /// `None` if the partition does not answer.
-    async fn begin(&self, partition: u32, resumed: Option<u64>) -> Result<Option<Lane>, Error> {
+    async fn begin(&self, partition: u32, from: OffsetSpec) -> Result<Option<Lane>, Error> {
         let (scan, admin) = (self.scan, self.client.admin());
-        let from = resumed.map_or(scan.from, OffsetSpec::At);
         let finding = positions::find_one(&admin, &scan.selection.topic, partition, from);
         let deadline = self.deadline.min(Instant::now() + PATIENCE);
         let position = match timeout_at(deadline, finding).await {
@@ -171,7 +208,7 @@ impl Run<'_> {
                 held.end
             },
             edge_rank: i64::MIN,
-            window: FIRST_WINDOW,
+            window: if scan.is_backward { 1 } else { FIRST_WINDOW },
             found: VecDeque::new(),
             has_answered: false,
             is_silent: false,
@@ -208,6 +245,7 @@ impl Run<'_> {
 
     fn may_read(&self) -> bool {
         Instant::now() < self.deadline
+            && !self.turn.recall().is_cancelled()
             && self.page.borrow().scanned_bytes < MAX_SCANNED_BYTES
             && self.kept_bytes.get() < MAX_KEPT_BYTES
     }
@@ -221,36 +259,39 @@ impl Run<'_> {
             true => self.deadline,
             false => Instant::now() + PATIENCE,
         };
-        match timeout_at(deadline, self.read_window(lane)).await {
-            Ok(Ok(())) => lane.has_answered = true,
-            Ok(Err(error)) if !error.is_retriable() => return Err(error.into()),
-            Err(_) if lane.has_answered => {}
-            _ => lane.is_silent = true,
+        let mut window = Window::new(self.scan, lane);
+        let reading = timeout_at(deadline, self.read_window(lane.partition, &mut window));
+        match self.turn.recall().run_until_cancelled(reading).await {
+            Some(Ok(Ok(()))) => lane.has_answered = true,
+            Some(Ok(Err(error))) if !error.is_retriable() => return Err(error.into()),
+            Some(Err(_)) if lane.has_answered || window.records > 0 => lane.has_answered = true,
+            Some(_) => lane.is_silent = true,
+            None => {}
         }
+        let mut page = self.page.borrow_mut();
+        page.scanned_records += window.records;
+        page.scanned_bytes += window.bytes;
+        self.open_bytes.update(|all| all - window.open_bytes);
+        let dropped_bytes = window.finish(lane);
+        self.kept_bytes.update(|all| all - dropped_bytes);
         Ok(())
     }
 
-    /// Changes the lane only when the window has been read.
-    async fn read_window(&self, lane: &mut Lane) -> Result<(), highwater_client::Error> {
-        let (scan, topic) = (self.scan, &self.scan.selection.topic);
-        let (start, end) = match scan.is_backward {
-            true => (
-                lane.bound.max(lane.edge.saturating_sub(lane.window)),
-                lane.edge,
-            ),
-            false => (
-                lane.edge,
-                lane.bound.min(lane.edge.saturating_add(lane.window)),
-            ),
-        };
-        let fetch_bytes = if lane.window > 64 * FIRST_WINDOW {
+    /// Leaves the window unfinished if it takes too much.
+    async fn read_window(
+        &self,
+        partition: u32,
+        window: &mut Window<'_>,
+    ) -> Result<(), highwater_client::Error> {
+        let (topic, Range { start, end }) = (&self.scan.selection.topic, window.offsets.clone());
+        let fetch_bytes = if end - start > 64 * FIRST_WINDOW {
             1 << 20
         } else {
             64 << 10
         };
         let builder = super::consumer(self.client, fetch_bytes);
-        let builder = builder.assign(topic, lane.partition, StartOffset::at(start));
-        let (mut consumer, mut window) = (builder.build().await?, Window::new(scan, start, end));
+        let builder = builder.assign(topic, partition, StartOffset::at(start));
+        let mut consumer = builder.build().await?;
         loop {
             let mut record = match consumer.next_until_end().await {
                 Ok(Some(record)) if record.offset < end => record,
@@ -261,29 +302,35 @@ impl Run<'_> {
                         .borrow_mut()
                         .notes
                         .push(format!("skipped: {error}"));
-                    consumer.seek(topic, lane.partition, StartOffset::at(next))?;
+                    consumer.seek(topic, partition, StartOffset::at(next))?;
                     continue;
                 }
             };
+            // A batch can take 16 MiB, and a record a hundred as JSON. Of the windows that are read
+            // side by side, the last one goes on.
+            let open_in_others = self.open_bytes.get() - window.open_bytes;
+            window.open_bytes = consumer.buffered_bytes();
+            self.open_bytes.set(open_in_others + window.open_bytes);
+            if open_in_others >= MAX_OPEN_BYTES {
+                return Ok(());
+            }
             let decoded = self.decoder.apply(&mut record).await;
-            // A record can take a hundred MiB as JSON, and windows are read side by side.
             let of_others = self.kept_bytes.get() - window.kept_bytes;
             if of_others >= MAX_KEPT_BYTES {
-                self.kept_bytes.set(of_others);
                 return Ok(());
             }
             let wants_more = window.add(&record, decoded);
             self.kept_bytes.set(of_others + window.kept_bytes);
-            if !wants_more || record.offset + 1 == end {
+            if record.offset + 1 == end {
                 break;
+            }
+            if !wants_more {
+                return Ok(());
             }
             // A batch can hold a million records, and other requests share the thread.
             tokio::task::consume_budget().await;
         }
-        let mut page = self.page.borrow_mut();
-        page.scanned_records += window.records;
-        page.scanned_bytes += window.bytes;
-        window.finish(lane);
+        window.is_whole = true;
         Ok(())
     }
 }
@@ -291,23 +338,35 @@ impl Run<'_> {
 /// The records of one window, which arrive in the order of their offsets.
 struct Window<'a> {
     scan: &'a Scan<'a>,
-    /// Where the lane stands after it.
+    offsets: Range<u64>,
+    /// Where the lane stands after it, unless it is read forward to its end.
     edge: u64,
     edge_rank: Option<i64>,
+    is_whole: bool,
     found: VecDeque<Found>,
     kept_bytes: usize,
+    /// Of the batches that its consumer holds.
+    open_bytes: u64,
     records: u64,
     bytes: u64,
 }
 
 impl<'a> Window<'a> {
-    fn new(scan: &'a Scan<'a>, start: u64, end: u64) -> Self {
+    /// The next one of a lane.
+    fn new(scan: &'a Scan<'a>, lane: &Lane) -> Self {
+        let offsets = match scan.is_backward {
+            true => lane.bound.max(lane.edge.saturating_sub(lane.window))..lane.edge,
+            false => lane.edge..lane.bound.min(lane.edge.saturating_add(lane.window)),
+        };
         Self {
             scan,
-            edge: if scan.is_backward { start } else { end },
+            edge: offsets.start,
+            offsets,
             edge_rank: None,
+            is_whole: false,
             found: VecDeque::new(),
             kept_bytes: 0,
+            open_bytes: 0,
             records: 0,
             bytes: 0,
         }
@@ -326,9 +385,9 @@ impl<'a> Window<'a> {
             self.kept_bytes += kept.len();
             self.found.push_back(Found { offset, rank, kept });
         }
-        if !scan.is_backward && (self.is_full() || self.bytes >= MAX_SCANNED_BYTES) {
+        if !scan.is_backward {
             self.edge = offset + 1;
-            return false;
+            return !self.is_full() && self.bytes < MAX_SCANNED_BYTES;
         }
         // Backward the last ones come first, and the others are read again by a later window.
         while self.is_full()
@@ -338,21 +397,30 @@ impl<'a> Window<'a> {
             self.kept_bytes -= dropped.kept.len();
             (self.edge, self.edge_rank) = (dropped.offset + 1, Some(dropped.rank));
         }
-        true
+        self.bytes < MAX_BACKWARD_WINDOW_BYTES
     }
 
     fn is_full(&self) -> bool {
         self.found.len() > self.scan.limit || self.kept_bytes > MAX_TAKEN_BYTES
     }
 
-    fn finish(mut self, lane: &mut Lane) {
-        if self.scan.is_backward {
-            self.found.make_contiguous().reverse();
-        }
+    /// Moves the lane over what was read, and returns the kept bytes that are of no use: backward,
+    /// the beginning of a window does not touch the lane's edge.
+    fn finish(mut self, lane: &mut Lane) -> usize {
         let fitting = (WINDOW_BYTES * self.records).checked_div(self.bytes);
-        let grown = lane.window.saturating_mul(8);
-        lane.window = fitting.map_or(grown, |fitting| fitting.clamp(1, grown));
+        let most = match self.is_whole {
+            true => lane.window.max(FIRST_WINDOW).saturating_mul(8),
+            false => lane.window,
+        };
+        lane.window = fitting.map_or(most, |fitting| fitting.clamp(1, most));
+        match (self.scan.is_backward, self.is_whole) {
+            (true, false) => return self.kept_bytes,
+            (true, true) => self.found.make_contiguous().reverse(),
+            (false, true) => self.edge = self.offsets.end,
+            (false, false) => {}
+        }
         lane.edge_rank = self.edge_rank.unwrap_or(lane.edge_rank);
         (lane.edge, lane.found) = (self.edge, self.found);
+        0
     }
 }

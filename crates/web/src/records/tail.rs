@@ -1,42 +1,44 @@
 //! Records as they come, as server-sent events. The id of each is the cursor behind it.
 
 use std::io::Write as _;
+use std::mem::take;
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
-use highwater_client::{ConsumedRecord, Consumer, OffsetReset, Reason, StartOffset};
+use highwater_client::{ConsumedRecord, Reason};
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_commands::positions;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::spawn_local;
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::cursor::Cursor;
 use super::decoding::Decoder;
+use super::feed::{Feed, MEMORY_PAUSE};
 use super::filter::Filter;
 use super::{LOOKUPS_AT_ONCE, Selection, place};
 use crate::answer::{self, Answer};
 use crate::api::Call;
-use crate::clients::User;
 use crate::error::Error;
 use crate::memory::Paid;
 use crate::sessions::Visitor;
-use crate::shares::{Share, Turn};
+use crate::turns::Turn;
 
 /// So that a cursor fits the headers that proxies take.
 const MAX_PARTITIONS: usize = 256;
 /// Proxies close a connection that is silent for longer.
 const KEEPALIVE: Duration = Duration::from_secs(15);
-const FETCH_BYTES: u32 = 512 << 10;
 /// Events that are there already are sent together, up to this size.
 const PIECE_BYTES: usize = 64 << 10;
-/// How long a larger record waits for memory, and how often it looks.
-const MEMORY_PATIENCE: Duration = Duration::from_secs(10);
-const MEMORY_PAUSE: Duration = Duration::from_millis(50);
+/// After this time without a record, a tail gives back the memory of its large batches.
+const IDLE: Duration = Duration::from_secs(2);
 
 struct Tail {
-    topic: String,
-    consumer: Consumer,
+    feed: Feed,
     decoder: Decoder,
     filter: Filter,
     cursor: Cursor,
@@ -44,22 +46,20 @@ struct Tail {
     events: Vec<u8>,
     /// For its large records.
     paid: Paid,
-    user: Rc<User>,
-    share: Rc<Share>,
     _place: Turn,
 }
 
+/// The connection has room for the next piece.
+type Demand = oneshot::Sender<Bytes>;
+
 pub(crate) async fn tail(call: &Call<'_>) -> Result<Answer, Error> {
-    let begun = Some((Tail::begin(call).await?, call.visitor.clone()));
-    let pieces = stream::unfold(begun, async |state: Option<(Tail, Visitor)>| {
-        let (mut tail, visitor) = state?;
-        let failure = visitor.during_login(tail.gather()).await;
-        let failure = failure.map_err(Error::without_effect);
-        if let Err(error) = &failure {
-            tail.tell("failure", &error.to_json());
-        }
-        let piece = std::mem::take(&mut tail.paid).holding(std::mem::take(&mut tail.events));
-        Some((piece, failure.is_ok().then_some((tail, visitor))))
+    let (tail, (demand, demands)) = (Tail::begin(call).await?, mpsc::channel(1));
+    // A task, because batches also arrive while the client reads nothing.
+    let task = AbortOnDropHandle::new(spawn_local(tail.run(call.visitor.clone(), demands)));
+    let pieces = stream::unfold((demand, task), async |(demand, task)| {
+        let (reply, piece) = oneshot::channel();
+        demand.send(reply).await.ok()?;
+        Some((piece.await.ok()?, (demand, task)))
     });
     let stopping = call.api.sources.stop.clone().cancelled_owned();
     Ok(answer::events(pieces.take_until(stopping)))
@@ -96,47 +96,73 @@ impl Tail {
             .buffered(LOOKUPS_AT_ONCE)
             .try_collect())
         .await?;
-        let mut builder = super::consumer(client, FETCH_BYTES).offset_reset(OffsetReset::Fail);
+        if selection.is_whole {
+            (cursor.offsets).retain(|partition, _| selection.partitions.contains(partition));
+        }
         for position in found {
             // One below the start is kept, so that the loss is told.
             let offset = position.offset.min(position.held.end);
             cursor.offsets.insert(position.partition, offset);
-            builder = builder.assign(&topic, position.partition, StartOffset::at(offset));
         }
-        if selection.is_whole {
-            builder = builder.follow(&topic);
-        }
+        let named = (!selection.is_whole).then(|| selection.partitions.clone());
         let mut tail = Self {
-            consumer: builder.build().await?,
-            topic,
+            feed: Feed::new(call, (topic, selection.id), named),
             decoder: Decoder::of(call)?,
             filter,
             cursor,
             events: Vec::new(),
             paid: Paid::default(),
-            user: Rc::clone(&call.user),
-            share: Rc::clone(&call.share),
             _place,
         };
+        tail.feed.consumer(&tail.cursor).await?;
         tail.tell("begin", &json!({"partitions": selection.partitions}));
         Ok(tail)
+    }
+
+    async fn run(mut self, visitor: Visitor, mut demands: mpsc::Receiver<Demand>) {
+        loop {
+            let reply = match timeout(MEMORY_PAUSE, demands.recv()).await {
+                Ok(Some(reply)) => reply,
+                Ok(None) => return,
+                Err(_) => {
+                    self.feed.settle();
+                    continue;
+                }
+            };
+            let outcome = visitor.during_login(self.gather()).await;
+            let failure = outcome.map_err(Error::without_effect).err();
+            if let Some(error) = &failure {
+                self.tell("failure", &error.to_json());
+            }
+            let piece = take(&mut self.paid).holding(take(&mut self.events));
+            if reply.send(piece).is_err() || failure.is_some() {
+                return;
+            }
+        }
     }
 
     /// Waits until there is something to send, and adds what else is there.
     async fn gather(&mut self) -> Result<(), Error> {
         let keepalive_at = Instant::now() + KEEPALIVE;
-        while self.events.len() < PIECE_BYTES {
+        while self.events.len() < PIECE_BYTES && Instant::now() < keepalive_at {
             // A filter may pass over a million records, and other requests share the thread.
             tokio::task::consume_budget().await;
-            let received = match self.events.is_empty() {
-                true if Instant::now() >= keepalive_at => None,
-                true => timeout_at(keepalive_at, self.consumer.recv()).await.ok(),
-                false => self.consumer.recv().now_or_never(),
+            let has_events = !self.events.is_empty();
+            if has_events && !self.feed.is_open() {
+                break;
+            }
+            let consumer = self.feed.consumer(&self.cursor).await?;
+            let idle_at = keepalive_at.min(Instant::now() + IDLE);
+            let received = match has_events {
+                true => consumer.recv().now_or_never(),
+                false => timeout_at(idle_at, consumer.recv()).await.ok(),
             };
             match received {
-                Some(Ok(record)) => self.add(record).await?,
+                Some(Ok(record)) => self.add(record).await,
                 Some(Err(error)) => self.go_on_after(error).await?,
-                None => break,
+                None if has_events => break,
+                None if self.feed.has_paid() => self.feed.close(0),
+                None => {}
             }
         }
         if self.events.is_empty() {
@@ -145,48 +171,35 @@ impl Tail {
         Ok(())
     }
 
-    /// Moves the cursor only when nothing is left to wait for.
-    async fn add(&mut self, mut record: ConsumedRecord) -> Result<(), Error> {
+    /// Leaves the cursor before a record for which there is no memory.
+    async fn add(&mut self, mut record: ConsumedRecord) {
+        if !self.feed.settle() {
+            return;
+        }
         let decoded = self.decoder.apply(&mut record).await;
         let (partition, next) = (record.partition, record.offset + 1);
         if !self.filter.passes(&record) {
             self.cursor.offsets.insert(partition, next);
-            return Ok(());
+            return;
         }
-        let render = || {
-            let mut line = Vec::new();
-            super::write(&record, decoded, &mut line);
-            line
-        };
-        let mut line = render();
-        let bytes = line.len();
-        if bytes > self.share.memory.most_bytes() {
-            self.skip(partition, next, Reason::MessageTooLarge);
-            return Ok(());
+        let mut line = Vec::new();
+        super::write(&record, decoded, &mut line);
+        let (bytes, share) = (line.len(), Rc::clone(&self.feed.share));
+        if bytes > share.memory.most_bytes() {
+            return self.skip(partition, next, Reason::MessageTooLarge);
         }
-        if bytes > PIECE_BYTES && self.share.memory.pay(bytes, &mut self.paid).is_err() {
-            drop(line);
-            self.await_memory(bytes).await?;
-            line = render();
+        if bytes > PIECE_BYTES && share.memory.pay(bytes, &mut self.paid).is_err() {
+            // It may fit in the place of the batches.
+            self.feed.close(0);
+            if share.memory.pay(bytes, &mut self.paid).is_err() {
+                return self.feed.close(bytes);
+            }
         }
         self.cursor.offsets.insert(partition, next);
         drop(write!(self.events, "id: {}\ndata: ", self.cursor));
         self.events.reserve(bytes + 1);
         self.events.append(&mut line);
         self.events.push(b'\n');
-        Ok(())
-    }
-
-    /// Waits outside the budget's queue, where it would hold up the broker's other clients.
-    async fn await_memory(&mut self, bytes: usize) -> Result<(), Error> {
-        let end = Instant::now() + MEMORY_PATIENCE;
-        loop {
-            sleep(MEMORY_PAUSE).await;
-            let paid = self.share.memory.pay(bytes, &mut self.paid);
-            if paid.is_ok() || Instant::now() >= end {
-                return paid;
-            }
-        }
     }
 
     /// Tells of records that are gone or cannot be read, and goes on behind them.
@@ -196,13 +209,13 @@ impl Tail {
             (BadBatch { partition, .. }, Some(unreadable)) => (*partition, unreadable.end.0),
             (Partition { partition, .. }, _) if error.reason() == Reason::OffsetOutOfRange => {
                 let at = self.cursor.offsets.get(partition).copied().unwrap_or(0);
-                let (admin, at) = (self.user.client.admin(), OffsetSpec::At(at));
-                let found = positions::find_one(&admin, &self.topic, *partition, at).await?;
+                let (admin, at) = (self.feed.user.client.admin(), OffsetSpec::At(at));
+                let found = positions::find_one(&admin, &self.feed.topic, *partition, at).await?;
                 (*partition, found.nearest_held())
             }
             _ => return Err(error.into()),
         };
-        (self.consumer).seek(&self.topic, partition, StartOffset::at(next))?;
+        self.feed.seek(partition, next)?;
         self.skip(partition, next, error.reason());
         Ok(())
     }
