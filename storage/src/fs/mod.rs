@@ -31,6 +31,7 @@ mod real;
 mod sendfile;
 mod sim;
 mod spares;
+mod unwritten;
 mod write_back;
 
 use std::fmt::Debug;
@@ -43,7 +44,6 @@ use bytes::Bytes;
 
 use crate::SlowLog;
 
-#[doc(hidden)] // Its name in the first release.
 pub use error::FsOperation as Operation;
 pub use error::{Error, FsOperation, Shortage};
 pub use memory::MemoryFs;
@@ -53,6 +53,8 @@ pub use real::RealFs;
 #[cfg(target_os = "linux")]
 pub use sendfile::FileRegion;
 pub use sim::{CrashMode, Fault, Image, SimFs};
+#[doc(hidden)] // Its name in the first release.
+pub use unwritten::Unwritten;
 
 /// What files are padded and filled with.
 pub(crate) static ZEROS: [u8; 128 << 10] = [0; _];
@@ -194,11 +196,9 @@ pub trait File: Debug + Send + Sync {
         Ok(())
     }
 
-    /// Where the first block is that was allocated but never written, or the size if none is known.
-    /// A hint that writing ahead makes later syncs cheaper. Copy-on-write file systems give none:
-    /// there it would only use up the allocation.
-    fn first_unwritten(&self) -> u64 {
-        self.len()
+    /// The blocks that were never written, if it pays to write them ahead.
+    fn unwritten(&self) -> Unwritten {
+        Unwritten::starting_at(self.len())
     }
 
     /// Maps the whole file for reading. The map shows what is written later, too.

@@ -368,14 +368,8 @@ impl File for RealFile {
     }
 
     #[cfg(target_os = "linux")]
-    fn first_unwritten(&self) -> u64 {
-        const EXT4: rustix::fs::FsWord = 0xef53;
-        const XFS: rustix::fs::FsWord = 0x5846_5342;
-        let hole = match rustix::fs::fstatfs(&self.file).map(|stat| stat.f_type) {
-            Ok(EXT4 | XFS) => rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Hole(0)).ok(),
-            _ => None,
-        };
-        hole.unwrap_or(self.len)
+    fn unwritten(&self) -> super::Unwritten {
+        super::Unwritten::of(&self.file).unwrap_or(super::Unwritten::starting_at(self.len))
     }
 
     fn map(&self) -> Result<Arc<dyn Map>> {

@@ -20,6 +20,7 @@ mod reference;
 mod supply;
 mod turn;
 mod writer;
+mod zeros;
 
 pub(crate) use file::{DIRECTORY, Location};
 pub(crate) use reader::{FrameSource, Scan, scan, scan_closed};

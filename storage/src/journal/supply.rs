@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::file::{DIRECTORY, FILES};
+use super::zeros::ZerosAhead;
 use crate::config::BLOCK_BYTES;
 use crate::fs::{self, File, Fs};
 use crate::mutex::lock;
@@ -37,8 +38,7 @@ struct Next {
 pub(super) struct JournalFile {
     pub(super) number: u64,
     pub(super) file: Arc<dyn File>,
-    /// Blocks below this position were written, perhaps in a former life of the file.
-    pub(super) initialized: u64,
+    pub(super) zeros: ZerosAhead,
     is_name_durable: bool,
 }
 
@@ -143,7 +143,7 @@ impl Supply {
         let file = self.pool.take(&FILES.path(number), bytes)?;
         Ok(JournalFile {
             number,
-            initialized: file.first_unwritten(),
+            zeros: ZerosAhead::new(file.unwritten()),
             file,
             is_name_durable: false,
         })

@@ -19,10 +19,6 @@ use crate::poison::Poison;
 use crate::pool::Pool;
 use crate::sync::{AtomicBool, AtomicU64, Mutex, Ordering};
 
-/// Bytes that are zeroed at once ahead of small groups.
-const ZERO_AHEAD_LEN: usize = 128 << 10;
-/// The largest group for which zeroing ahead saves more than it costs.
-const SMALL_GROUP_BYTES: u64 = 16 << 10;
 /// Buffers kept for later turns.
 const SPARE_BUFFERS: usize = 64;
 /// The largest buffer kept; an unusually large turn must not hold its memory for ever.
@@ -437,20 +433,15 @@ impl Writer {
 }
 
 impl Current {
-    /// Writes zeros after the next group, of `bytes`, if it reaches blocks that were never written.
-    /// The first sync of a block must write metadata too, which more than doubles its time. This
-    /// way one sync pays for the next thirty.
+    /// Writes zeros after the next group, of `bytes`, if that pays.
     fn zero_ahead(&mut self, bytes: u64) -> fs::Result<()> {
-        let (open, from) = (&mut self.open, self.position + bytes);
-        if from <= open.initialized || bytes > SMALL_GROUP_BYTES {
+        let (open, end) = (&mut self.open, self.position + bytes);
+        let room = second_header_position(open.file.len()) - end;
+        let len = usize::try_from(open.zeros.behind(bytes, end, room)).expect("a few blocks");
+        if len == 0 {
             return Ok(());
         }
-        let left = second_header_position(open.file.len()) - from;
-        let len = usize::try_from(left)
-            .unwrap_or(usize::MAX)
-            .min(ZERO_AHEAD_LEN);
-        open.initialized = from + len as u64;
-        match open.file.write_all_at(&ZEROS[..len], from) {
+        match open.file.write_all_at(&ZEROS[..len], end) {
             // There may still be room for the group itself.
             Err(error) if error.shortage().is_some() => Ok(()),
             written => written,

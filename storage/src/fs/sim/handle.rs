@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::inode::{Inode, to_usize};
 use super::names::{FileId, Name};
 use super::{Machine, SimFs};
-use crate::fs::{File, FsOperation, Map, Result};
+use crate::fs::{File, FsOperation, Map, Result, Unwritten};
 use crate::mutex::lock;
 use crate::sync::MutexGuard;
 
@@ -140,12 +140,11 @@ impl File for Handle {
     }
 
     /// The hint may be wrong. This one has each file used in both ways.
-    fn first_unwritten(&self) -> u64 {
-        if self.fs.machine().disk.is_copy_on_write {
-            self.len
-        } else {
-            self.len / 2
-        }
+    fn unwritten(&self) -> Unwritten {
+        Unwritten::starting_at(match self.fs.machine().disk.is_copy_on_write {
+            true => self.len,
+            false => self.len / 2,
+        })
     }
 
     fn map(&self) -> Result<Arc<dyn Map>> {
