@@ -5,6 +5,7 @@
 //! topic, not to the cluster.
 
 mod broker;
+mod check;
 mod events;
 mod moves;
 mod new_cluster_id;
@@ -305,6 +306,7 @@ impl ClusterImage {
         for topic in &parts.topics {
             image.insert_topic(topic)?;
         }
+        image.check()?;
         Ok(image)
     }
 }

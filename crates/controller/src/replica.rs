@@ -178,6 +178,10 @@ impl Machine for ControllerReplica {
             .map_err(|error| error.to_string())
     }
 
+    fn check(&self) -> Result<(), String> {
+        self.machine.image().check()
+    }
+
     fn snapshot_replaces_log(&self) -> bool {
         true
     }

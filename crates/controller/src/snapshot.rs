@@ -226,4 +226,17 @@ mod tests {
         assert_eq!(found, expected);
         assert_eq!(decode(&bytes), Ok(image()));
     }
+
+    #[test]
+    fn an_image_that_would_use_an_id_again_is_neither_stored_nor_read() {
+        for (group, replica, reason) in [
+            (18, 29, "group id 18 would be used again"),
+            (19, 28, "replica id 28 would be used again"),
+        ] {
+            let mut image = image();
+            (image.next.group, image.next.replica) = (GroupId(group), ReplicaId(replica));
+            assert_eq!(image.check().unwrap_err(), reason);
+            assert_eq!(decode(&encode(&image)).unwrap_err().reason, reason);
+        }
+    }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use highwater_proto::TopicId;
 
 use super::classic::group::ClassicGroup;
-use super::consumer::group::{Change as ConsumerChange, ConsumerGroup};
+use super::consumer::group::{Change as ConsumerChange, ConsumerGroup, consumers};
 use super::event::Change;
 
 /// A counter of a group's changes, starting at 0. A member's epoch is the group epoch at which it
@@ -84,6 +84,18 @@ impl Group {
         match &self.kind {
             Kind::Consumer(group) => group.sessions().collect(),
             Kind::Classic(group) => group.sessions().collect(),
+        }
+    }
+
+    /// Checks the invariants: before a snapshot is stored, and after one is read.
+    pub(super) fn check(&self) -> Result<(), String> {
+        if self.is_empty() != self.empty_since_ms.is_some() {
+            return Err("its member list contradicts whether it is marked as empty".to_owned());
+        }
+        let mut records = consumers(self).records.iter();
+        match records.find(|(_, record)| record.held.epoch > self.epoch) {
+            Some((id, _)) => Err(format!("member {id} is ahead of epoch {}", self.epoch)),
+            None => Ok(()),
         }
     }
 

@@ -459,6 +459,10 @@ impl CoordinatorMachine {
         encode(&self.applied)
     }
 
+    pub(super) fn check(&self) -> Result<(), String> {
+        self.applied.check()
+    }
+
     /// Copies the state, which shares its groups and offsets until they change.
     pub(super) fn lazy_snapshot(&self) -> LazySnapshot {
         let state = self.applied.clone();

@@ -419,6 +419,10 @@ impl Machine for CoordinatorReplica {
         self.machine.retire_producers()
     }
 
+    fn check(&self) -> Result<(), String> {
+        self.machine.check()
+    }
+
     fn snapshot_replaces_log(&self) -> bool {
         true
     }

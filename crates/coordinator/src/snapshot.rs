@@ -114,9 +114,7 @@ fn decode_group(wire: wire::CoordinatedGroup) -> Result<Entry, String> {
         empty_since_ms: wire.empty_since_ms,
         kind,
     };
-    if group.is_empty() != group.empty_since_ms.is_some() {
-        return Err("its member list contradicts whether it is marked as empty".to_owned());
-    }
+    group.check()?;
     let offsets = wire.offsets.into_iter().map(codec::decode_committed);
     Ok(Entry {
         group: Arc::new(group),

@@ -53,6 +53,14 @@ impl State {
         latest.unwrap_or_default()
     }
 
+    /// Checks the invariants of each group.
+    pub(super) fn check(&self) -> Result<(), String> {
+        self.groups.iter().try_for_each(|(id, entry)| {
+            let checked = entry.group.check();
+            checked.map_err(|reason| format!("group {id}: {reason}"))
+        })
+    }
+
     /// Applies an event. The error says why it is invalid.
     pub(super) fn apply(&mut self, event: &Event) -> Result<(), String> {
         self.transactions.supersede(event);

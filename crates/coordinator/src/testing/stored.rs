@@ -1,5 +1,9 @@
 //! The bytes of every kind of event, and of the snapshots of a group that changes its kind.
 
+use std::sync::Arc;
+
+use crate::consumer::group::consumers;
+use crate::group::Epoch;
 use crate::state::State;
 use crate::{snapshot, wire};
 
@@ -23,4 +27,23 @@ fn a_stored_log_gives_the_stored_snapshots() {
             assert_eq!(snapshot::decode(&stored).unwrap(), state, "line {number}");
         }
     }
+}
+
+#[test]
+fn a_group_that_would_issue_an_epoch_again_is_neither_stored_nor_read() {
+    let lines = include_str!("../testdata/log.hex").lines();
+    let stored = lines.filter_map(|line| line.strip_prefix("snapshot ").map(unhex));
+    let mut states = stored.map(|stored| snapshot::decode(&stored).unwrap());
+    let set_back = |mut state: State| {
+        let group = Arc::make_mut(&mut state.groups.values_mut().next()?.group);
+        let records = consumers(group).records.values();
+        let epoch = records.map(|record| record.held.epoch).max()?;
+        group.epoch = Epoch(epoch.0.checked_sub(1)?);
+        Some(state)
+    };
+    let state = states.find_map(set_back).unwrap();
+    let reason = state.check().unwrap_err();
+    assert!(reason.contains("is ahead of epoch"), "{reason}");
+    let unread = snapshot::decode(&snapshot::encode(&state)).unwrap_err();
+    assert_eq!(unread.reason, reason);
 }
