@@ -3,6 +3,8 @@
 use std::time::{Duration, Instant};
 
 use highwater_broker::{Broker, Config};
+use highwater_client::{Client, Credentials, Record};
+use highwater_streams::{App, Backend, Topic};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
@@ -330,4 +332,44 @@ async fn a_refusal_names_the_permission_that_the_command_needs() {
         let advice = format!("highwater explain USER {permission} topic secret");
         assert!(told.contains(&advice), "{told}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_app_starts_after_a_reset_only_if_that_did_all_or_nothing() {
+    let guarded = Guarded::start().await;
+    let client = Client::builder().credentials(Credentials::scram("admin", PASSWORD));
+    let client = client.connect(guarded.broker.address()).await.unwrap();
+    let producer = client.producer().build().unwrap();
+    let sent = producer.send(Record::to("orders").key("k").value("v"));
+    sent.await.unwrap().await.unwrap();
+    let records_read = async || {
+        let app = App::new("counts").workers(1).state(Backend::Memory);
+        app.stream(&Topic::<String, _>::text("orders"))
+            .count()
+            .to(&Topic::json("secret"));
+        let summary = app.run_to_end_on(&client).await;
+        summary.map(|it| it.records).map_err(|it| it.to_string())
+    };
+    let reset = "app reset counts --to earliest";
+    let adas_reset_fails_after = |grants: &[&str]| {
+        for grant in grants {
+            assert_eq!(guarded.run(&format!("grant ada {grant}")).0, 0, "{grant}");
+        }
+        let (status, _, said) = guarded.run_as("ada", &guarded.adas_password, reset);
+        assert!(
+            status != 0 && said.contains("run the command again"),
+            "{said}"
+        );
+    };
+    assert_eq!(records_read().await, Ok(1));
+
+    adas_reset_fails_after(&["all topic *", "describe group counts"]);
+    assert_eq!(records_read().await, Ok(0), "no offset was set");
+
+    adas_reset_fails_after(&["all group counts", "delete topic * --deny"]);
+    let refusal = records_read().await.unwrap_err();
+    assert!(refusal.contains("has not finished"), "{refusal}");
+
+    assert_eq!(guarded.run(reset).0, 0);
+    assert_eq!(records_read().await, Ok(1));
 }

@@ -88,8 +88,8 @@ pub mod headers {
 /// The version of [`Plan`] and of the records in an app's other topics.
 pub const VERSION: u32 = 1;
 
-/// The [`Plan::version`] while a savepoint is restored. No program starts on it.
-pub const RESTORING: u32 = u32::MAX;
+/// The [`Plan::version`] while an app is reset or a savepoint is restored. No program starts on it.
+pub const UNFINISHED: u32 = u32::MAX;
 
 /// The key of the [`Plan`]. Without this record the app starts as a new one.
 pub const PLAN_KEY: &str = "plan";
@@ -109,6 +109,12 @@ pub const TASK_KEY_PREFIX: &str = "task/";
 /// The key of a [`TaskStatus`].
 pub fn task_key(stage: &str, partition: u32) -> String {
     format!("{TASK_KEY_PREFIX}{stage}/{partition}")
+}
+
+/// The stage and the partition of a [`task_key`].
+pub fn task_of_key(key: &str) -> Option<(&str, u32)> {
+    let (stage, partition) = key.strip_prefix(TASK_KEY_PREFIX)?.rsplit_once('/')?;
+    Some((stage, partition.parse().ok()?))
 }
 
 /// The [`Input::moved_format`] of the value of a record in a moved topic. `None` if it is no event.

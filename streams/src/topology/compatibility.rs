@@ -14,9 +14,11 @@ impl Plan {
     /// Gives each stage the name that its state is stored under, and checks that the state fits.
     /// Inputs that are new have no id and no starts in the result.
     pub(crate) fn succeed(&mut self, old: &stored::Plan) -> Result<stored::Plan> {
-        if old.version == stored::RESTORING {
+        if old.version == stored::UNFINISHED {
             return Err(Error::Incompatible(
-                "`highwater app restore` has not finished. Wait for it, or run it again".into(),
+                "`highwater app reset` or `app restore` has not finished. Wait for it, or run it \
+                 again"
+                    .into(),
             ));
         }
         if old.version > stored::VERSION {

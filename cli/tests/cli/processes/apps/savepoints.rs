@@ -228,3 +228,21 @@ async fn a_savepoint_of_version_1_is_restored() {
     );
     scene.assert_twenty_rounds().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_that_returns_after_a_restore_does_not_read_its_input_again() {
+    let scene = Scene::new().await;
+    let (address, file) = (scene.broker.address(), scene.file("saved"));
+    run(address, &["topic", "create", "other"]);
+    let counting = |input: &str| {
+        let app = App::new("sums").workers(1).state(Backend::Memory);
+        let events = app.stream(&Topic::<u64, u64>::json(input));
+        events.count().named(input);
+        app.run_to_end_on(&scene.client)
+    };
+    assert_eq!(counting("in").await.unwrap().records, 10 * KEYS);
+    counting("other").await.unwrap();
+    run(address, &["app", "savepoint", "sums", &file]);
+    run(address, &["app", "restore", "sums", &file]);
+    assert_eq!(counting("in").await.unwrap().records, 0);
+}

@@ -25,7 +25,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let what = format!("cannot delete app \"{}\"", options.app);
     let failure = |error| explain(&what, &error);
     let client = context.connect(&what).await?;
-    let mut app = StoredApp::get(&client, &options.app, &what).await?;
+    let mut app = StoredApp::get(context, &client, &options.app, &what).await?;
     app.require_stopped(&what)?;
     let owned = counted(app.topics.len() as u64, "topic");
     let deed = format!("delete app {} with its offsets and {owned}", app.name);

@@ -33,10 +33,11 @@ struct Described {
 pub(super) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot describe app \"{}\"", options.app);
     let client = context.connect(&what).await?;
-    let app = StoredApp::get_in(context, &client, &options.app, &what).await?;
+    let app = StoredApp::get(context, &client, &options.app, &what).await?;
     let plan = app.plan(&what)?;
-    if app.is_being_restored() {
-        context.note("`app restore` has not finished, so no copy starts. Run it again");
+    if app.is_unfinished() {
+        context
+            .note("`app reset` or `app restore` has not finished, so no copy starts. Run it again");
     }
     let tasks = app.reports(&plan);
     let unused = plan.state.into_iter().filter(|(_, state)| !state.is_used);

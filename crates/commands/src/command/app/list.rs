@@ -28,7 +28,7 @@ pub(super) async fn run(context: &CommandContext) -> Result<(), Failure> {
         let Some(name) = topic.name.strip_suffix(&topics::plan("")) else {
             continue;
         };
-        let found = StoredApp::find_in(context, &client, name).await;
+        let found = StoredApp::find(context, &client, name).await;
         if let Some(app) = found.map_err(failure)? {
             let stages = app.plan(WHAT)?.stages;
             apps.push(Listed {

@@ -90,7 +90,7 @@ struct Replay<'a> {
 pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot replay the dead records of app \"{name}\"");
     let client = context.connect(&what).await?;
-    let app = StoredApp::get(&client, name, &what).await?;
+    let app = StoredApp::get(context, &client, name, &what).await?;
     let mut replay = Replay {
         client: &client,
         app: &app,

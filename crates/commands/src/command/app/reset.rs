@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use highwater_client::{Admin, Client, Error, Offset, Record, TopicSummary};
-use highwater_streams_plan::{TABLES_KEY, topics};
+use highwater_client::{Admin, Client, Error, Offset, Producer, Record, TopicSummary};
+use highwater_streams_plan::{PLAN_KEY, TABLES_KEY, UNFINISHED, topics};
 use highwater_terminal::Table;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -51,7 +51,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let what = format!("cannot reset app \"{}\"", options.app);
     let client = context.connect(&what).await?;
     let admin = client.admin();
-    let app = StoredApp::get(&client, &options.app, &what).await?;
+    let app = StoredApp::get(context, &client, &options.app, &what).await?;
     app.require_stopped(&what)?;
     let (tables, mut starts) = (app.tables(&what)?, Vec::new());
     let (mut reread, mut has_events) = (BTreeMap::new(), false);
@@ -91,9 +91,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     options.consent.ask_of_cluster(context, &what, &deed)?;
     reset(&client, &app, &starts, &left)
         .await
-        .map_err(|error| {
-            explain(&what, &error).remedy("run the command again before the app starts")
-        })?;
+        .map_err(|error| explain(&what, &error).remedy("run the command again"))?;
     let mut table = Table::new(["TOPIC", "PARTITION", "OFFSET"]);
     for start in &starts {
         table.row([&start.topic, &start.partition, &start.offset]);
@@ -130,11 +128,33 @@ async fn reset(
     left: &[(&str, Value)],
 ) -> Result<(), Error> {
     let admin = client.admin().override_owner();
-    // This comes first because it fails if a copy has started meanwhile.
+    let producer = client.producer().override_owner().build()?;
+    // A copy that started between the next steps would read its events again into the old state.
+    let plan = app.records.get(PLAN_KEY).filter(|plan| plan.is_object());
+    if let Some(mut unfinished) = plan.cloned() {
+        unfinished["version"] = UNFINISHED.into();
+        write_plan(&producer, &app.name, &unfinished).await?;
+    }
+    // This fails if a copy has started meanwhile, which must then keep its state.
     let offset = |start: &Start| (start.topic.clone(), start.partition, Offset(start.offset));
     let offsets: Vec<_> = starts.iter().map(offset).collect();
-    admin.set_group_offsets(&app.name, &offsets).await?;
+    if let Err(error) = admin.set_group_offsets(&app.name, &offsets).await {
+        if let Some(plan) = plan.filter(|_| error.is_definite()) {
+            write_plan(&producer, &app.name, plan).await?;
+        }
+        return Err(error);
+    }
     discard_state(client, app, left).await
+}
+
+pub(super) async fn write_plan(
+    producer: &Producer,
+    app: &str,
+    plan: &impl Serialize,
+) -> Result<(), Error> {
+    let (topic, json) = (topics::plan(app), json!(plan).to_string());
+    let sending = producer.send(Record::to(&topic).key(PLAN_KEY).value(&json));
+    sending.await?.await.map(drop)
 }
 
 /// Deletes the topics with an app's state, and leaves only `left` in its plan topic.

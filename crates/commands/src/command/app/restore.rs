@@ -7,12 +7,12 @@ use clap::Args;
 use highwater_client::{
     Admin, Client, Error, Header, NewTopic, Offset, OffsetCommit, Producer, Record, TopicPartition,
 };
-use highwater_streams_plan::{PLAN_KEY, Plan, RESTORING, topics};
+use highwater_streams_plan::{PLAN_KEY, Plan, UNFINISHED, topics};
 use serde_json::json;
 
 use super::rereading::{REREADINGS_KEY, Reread, Rereading};
 use super::rescale::Rescaling;
-use super::reset::discard_state;
+use super::reset::{discard_state, write_plan};
 use super::savepoint_file::{Head, Reader, SavedRecord, SavedTopic};
 use super::stored::{StoredApp, or_no_group};
 use crate::confirm::Consent;
@@ -59,7 +59,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         Failure::new(&what, why).remedy("start the rebuilt app once, and make a new savepoint")
     })?;
     let client = context.connect(&what).await?;
-    let found = StoredApp::find(&client, &head.app).await;
+    let found = StoredApp::find(context, &client, &head.app).await;
     let app = found.map_err(|error| explain(&what, &error))?;
     app.as_ref()
         .map_or(Ok(()), |it| it.require_stopped(&what))?;
@@ -153,7 +153,7 @@ async fn clear(
 ) -> Result<(), Error> {
     let (admin, plan_topic) = (client.admin().override_owner(), topics::plan(&head.app));
     let unfinished = Plan {
-        version: RESTORING,
+        version: UNFINISHED,
         ..Plan::default()
     };
     let (plans, others): (Vec<_>, Vec<_>) =
@@ -208,7 +208,11 @@ async fn send(
 
 async fn finish(client: &Client, producer: &Producer, head: &Head) -> Result<(), Error> {
     producer.flush().await?;
-    let offsets = head.offsets.iter().map(|saved| OffsetCommit {
+    let existing = client.admin().topics().await?;
+    let exists = |id: &String| existing.iter().any(|topic| topic.id.to_string() == *id);
+    let offsets = head.offsets.iter();
+    let offsets = offsets.filter(|saved| saved.former_input.as_ref().is_none_or(exists));
+    let offsets = offsets.map(|saved| OffsetCommit {
         partition: TopicPartition {
             topic: saved.topic.as_str().into(),
             partition: saved.partition,
@@ -224,10 +228,4 @@ async fn finish(client: &Client, producer: &Producer, head: &Head) -> Result<(),
             .await?;
     }
     write_plan(producer, &head.app, &head.plan).await
-}
-
-async fn write_plan(producer: &Producer, app: &str, plan: &Plan) -> Result<(), Error> {
-    let (topic, json) = (topics::plan(app), json!(plan).to_string());
-    let sending = producer.send(Record::to(&topic).key(PLAN_KEY).value(&json));
-    sending.await?.await.map(drop)
 }

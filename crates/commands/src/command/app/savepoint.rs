@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use highwater_client::{
     Client, ConsumedRecord, Consumer, Error, GroupCommits, StartOffset, TopicDescription,
+    TopicSummary,
 };
 use highwater_streams_plan::{Plan, VERSION, topics};
 use highwater_terminal::counted;
@@ -39,12 +40,12 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         return Err(Failure::new(&what, why).remedy("name a new file"));
     }
     let client = context.connect(&what).await?;
-    let app = StoredApp::get(&client, &options.app, &what).await?;
+    let app = StoredApp::get(context, &client, &options.app, &what).await?;
     app.require_stopped(&what)?;
     let plan = app.plan(&what)?;
     if plan.version != VERSION {
         let why = match plan.version {
-            _ if app.is_being_restored() => "`app restore` has not finished",
+            _ if app.is_unfinished() => "`app reset` or `app restore` has not finished",
             0 => "it has not started since its reset",
             _ => "its library is newer than this highwater",
         };
@@ -52,7 +53,8 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
     let commits = async || or_no_group(client.admin().commits(&app.name).await).map_err(failure);
     let before = commits().await?;
-    let head = head(&app, plan, &before);
+    let existing = client.admin().topics().await.map_err(failure)?;
+    let head = head(&app, plan, &before, &existing);
     let mut file = Writer::beside(path).map_err(unwritable)?;
     file.line(&head).map_err(unwritable)?;
     let mut records = 0;
@@ -90,7 +92,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     )
 }
 
-fn head(app: &StoredApp, plan: Plan, commits: &GroupCommits) -> Head {
+fn head(app: &StoredApp, plan: Plan, commits: &GroupCommits, existing: &[TopicSummary]) -> Head {
     let logs = plan.stages.iter().filter_map(|it| it.state_topic.clone());
     let of_steps = plan
         .state
@@ -101,6 +103,12 @@ fn head(app: &StoredApp, plan: Plan, commits: &GroupCommits) -> Head {
         plan.input(topic)
             .is_some_and(|it| it.moved_format.is_some())
     };
+    // The state of a removed step is saved, so the step must not read its input again.
+    let former_input = |name: &str| {
+        let is_former = plan.input(name).is_none() && app.topic(name).is_none();
+        let topic = existing.iter().find(|it| is_former && it.name == name)?;
+        Some(topic.id.to_string())
+    };
     let offsets = commits.offsets.iter().map(|(of, commit)| SavedOffset {
         topic: of.topic.to_string(),
         partition: of.partition,
@@ -110,6 +118,7 @@ fn head(app: &StoredApp, plan: Plan, commits: &GroupCommits) -> Head {
             commit.offset.0
         },
         metadata: commit.metadata.clone(),
+        former_input: former_input(&of.topic),
     });
     let topics = app.topics.iter();
     let topics = topics.filter(|topic| names.contains(&topic.name) || is_moved(&topic.name));
@@ -117,7 +126,7 @@ fn head(app: &StoredApp, plan: Plan, commits: &GroupCommits) -> Head {
         savepoint: savepoint_file::VERSION,
         app: app.name.clone(),
         offsets: offsets
-            .filter(|it| plan.input(&it.topic).is_some())
+            .filter(|it| plan.input(&it.topic).is_some() || it.former_input.is_some())
             .collect(),
         topics: topics.map(saved_topic).collect(),
         plan,

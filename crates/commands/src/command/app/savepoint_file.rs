@@ -38,6 +38,9 @@ pub(super) struct SavedOffset {
     pub(super) partition: u32,
     pub(super) offset: u64,
     pub(super) metadata: String,
+    /// The id of a topic that the plan does not name, because only an earlier program has read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) former_input: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -100,7 +100,7 @@ pub(super) async fn run(
     let topic = topic_of(&options.app);
     let what = format!("cannot read \"{topic}\"");
     let client = context.connect(&what).await?;
-    let app = StoredApp::get_in(context, &client, &options.app, &what).await?;
+    let app = StoredApp::get(context, &client, &options.app, &what).await?;
     let field_bytes = match context.embedded {
         Some(_) => EMBEDDED_FIELD_BYTES,
         None => usize::MAX,

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 
 use highwater_client::{Admin, ApiError, Client, Error, Reason, StartOffset, TopicDescription};
-use highwater_streams_plan::{PLAN_KEY, Plan, RESTORING, TABLES_KEY, TaskReport, task_key, topics};
+use highwater_streams_plan::{
+    PLAN_KEY, Plan, TABLES_KEY, TaskReport, UNFINISHED, task_of_key, topics,
+};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -28,21 +30,13 @@ pub(super) struct StoredApp {
 
 impl StoredApp {
     /// Looks up an app that must exist, in order to do `what`.
-    pub(super) async fn get(client: &Client, name: &str, what: &str) -> Result<Self, Failure> {
-        Self::required(Self::find(client, name).await, what)
-    }
-
-    /// As [`get`](Self::get), for a command that may run inside a broker.
-    pub(super) async fn get_in(
+    pub(super) async fn get(
         context: &CommandContext,
         client: &Client,
         name: &str,
         what: &str,
     ) -> Result<Self, Failure> {
-        Self::required(Self::find_in(context, client, name).await, what)
-    }
-
-    fn required(found: Result<Option<Self>, Error>, what: &str) -> Result<Self, Failure> {
+        let found = Self::find(context, client, name).await;
         found
             .map_err(|error| explain(what, &error))?
             .ok_or_else(|| {
@@ -53,34 +47,26 @@ impl StoredApp {
     }
 
     /// Looks up an app. It exists if it owns its plan topic.
-    pub(super) async fn find(client: &Client, name: &str) -> Result<Option<Self>, Error> {
-        Self::read(client, name, false).await
-    }
-
-    /// As [`find`](Self::find), for a command that may run inside a broker.
-    pub(super) async fn find_in(
+    pub(super) async fn find(
         context: &CommandContext,
         client: &Client,
         name: &str,
     ) -> Result<Option<Self>, Error> {
-        Self::read(client, name, context.embedded.is_some()).await
-    }
-
-    async fn read(client: &Client, name: &str, is_bounded: bool) -> Result<Option<Self>, Error> {
         let admin = client.admin();
         let (topics, plan_topic) = (owned_topics(&admin, name).await?, topics::plan(name));
         if topics.iter().all(|topic| topic.name != plan_topic) {
             return Ok(None);
         }
         let members = or_no_group(admin.group(name).await.map(|group| group.members))?;
+        let max_bytes = match context.embedded {
+            Some(_) => MAX_EMBEDDED_BYTES,
+            None => usize::MAX,
+        };
         Ok(Some(Self {
             name: name.to_owned(),
             topics,
             copies: members.into_iter().map(|member| member.id).collect(),
-            records: match is_bounded {
-                true => read_bounded(client, &plan_topic).await?,
-                false => client.read_table(&plan_topic).await?,
-            },
+            records: read_rows(client, &plan_topic, max_bytes).await?,
         }))
     }
 
@@ -98,10 +84,11 @@ impl StoredApp {
             })
     }
 
-    pub(super) fn is_being_restored(&self) -> bool {
+    /// Whether a reset or a restore has begun and not ended.
+    pub(super) fn is_unfinished(&self) -> bool {
         self.records
             .get(PLAN_KEY)
-            .is_some_and(|plan| plan["version"] == RESTORING)
+            .is_some_and(|plan| plan["version"] == UNFINISHED)
     }
 
     /// The inputs that it reads as tables.
@@ -128,12 +115,11 @@ impl StoredApp {
     pub(super) fn reports(&self, plan: &Plan) -> Vec<TaskReport> {
         let stages = plan.stages.iter().enumerate();
         let stages: HashMap<_, _> = stages
-            .map(|(at, stage)| (task_key(&stage.name, 0), (at, stage.tasks)))
+            .map(|(at, stage)| (stage.name.as_str(), (at, stage.tasks)))
             .collect();
         let report = |(key, value): (&String, &Value)| {
-            let (stage, partition) = key.rsplit_once('/')?;
-            let (at, tasks) = stages.get(&format!("{stage}/0"))?;
-            let partition = partition.parse::<u32>().ok().filter(|it| it < tasks)?;
+            let (stage, partition) = task_of_key(key)?;
+            let (at, _) = stages.get(stage).filter(|(_, tasks)| partition < *tasks)?;
             Some(((*at, partition), TaskReport::deserialize(value).ok()?))
         };
         let reports = BTreeMap::from_iter(self.records.iter().filter_map(report));
@@ -168,8 +154,12 @@ pub(super) fn or_no_group<T: Default>(answer: Result<T, Error>) -> Result<T, Err
     }
 }
 
-/// As [`Client::read_table`], within [`MAX_EMBEDDED_BYTES`].
-async fn read_bounded(client: &Client, topic: &str) -> Result<HashMap<String, Value>, Error> {
+/// The last value of each key, if they take no more than `max_bytes` of memory together.
+async fn read_rows(
+    client: &Client,
+    topic: &str,
+    max_bytes: usize,
+) -> Result<HashMap<String, Value>, Error> {
     let consumer = client.consumer().topic(topic, StartOffset::Earliest);
     let (mut consumer, mut rows, mut bytes) = (consumer.build().await?, HashMap::new(), 0);
     while let Some(record) = consumer.next_until_end().await? {
@@ -184,7 +174,7 @@ async fn read_bounded(client: &Client, topic: &str) -> Result<HashMap<String, Va
         };
         let cost = key.len() + parsed_bytes(value);
         bytes += cost;
-        if bytes > MAX_EMBEDDED_BYTES {
+        if bytes > max_bytes {
             let message = format!("topic {topic} is too large to be read here: use highwater");
             return Err(Error::Api(ApiError::new(Reason::LimitExceeded, message)));
         }
