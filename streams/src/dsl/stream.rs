@@ -177,9 +177,20 @@ impl<K: Key, V: Value> Stream<K, V> {
         &self,
         convert: impl Fn(Old) -> New + Send + Sync + 'static,
     ) -> Self {
+        let upgrades = Upgrade::all(convert);
+        let problem = || {
+            format!(
+                "`state_from` cannot tell a stored `{}` from a `{}`, and would convert nothing. \
+                 Make the new type a struct whose fields have other names, or remove the call",
+                std::any::type_name::<Old>(),
+                std::any::type_name::<New>()
+            )
+        };
+        let is_same = upgrades[0].from == upgrades[0].to;
+        self.graph.refuse(is_same.then(problem));
         self.graph.lock().nodes[self.subject]
             .upgrades
-            .extend(Upgrade::all(convert));
+            .extend(upgrades);
         self.clone()
     }
 

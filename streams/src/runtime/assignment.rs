@@ -45,6 +45,11 @@ impl<'a> Assignment<'a> {
         self.session.plan().tasks().all(|task| self.owns(task))
     }
 
+    pub(super) fn has_tasks_to_start(&self) -> bool {
+        let mut tasks = self.session.plan().tasks();
+        tasks.any(|task| self.owns(task) && !self.started.contains(&task))
+    }
+
     /// Starts the tasks of which all partitions have arrived.
     pub(super) async fn start_tasks(&mut self) {
         for task in Vec::from_iter(self.session.plan().tasks()) {

@@ -15,6 +15,7 @@ use std::time::Duration;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use highwater_client::TopicId;
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::deployment::DELETE_RETENTION;
 use super::{Backend, wall_clock};
@@ -246,7 +247,34 @@ fn open_database(path: &Path) -> fjall::Result<Database> {
     if path.join("keyspaces").try_exists()? && !path.join("0.jnl").try_exists()? {
         return Err(io::Error::other("the file 0.jnl is missing").into());
     }
+    if path.join("keyspaces").try_exists()? {
+        for keyspace in fs::read_dir(path.join("keyspaces"))? {
+            check_manifest(&keyspace?.path())?;
+        }
+    }
     Database::builder(path).worker_threads(1).open()
+}
+
+/// A manifest says which tables a keyspace has, and which of them are newer. fjall writes its number
+/// and its checksum to the file `current`, but does not compare them.
+fn check_manifest(keyspace: &Path) -> io::Result<()> {
+    let current = keyspace.join("current");
+    if !current.is_file() {
+        // fjall deletes such a keyspace.
+        return Ok(());
+    }
+    let current = fs::read(current)?;
+    if let Some((number, rest)) = current.split_first_chunk() {
+        let manifest = fs::read(keyspace.join(format!("v{}", u64::from_le_bytes(*number))))?;
+        if rest.starts_with(&xxh3_128(&manifest).to_le_bytes()) {
+            return Ok(());
+        }
+    }
+    let problem = format!(
+        "the manifest of {} has a wrong checksum",
+        keyspace.display()
+    );
+    Err(io::Error::other(problem))
 }
 
 fn is_recent(written_at: Time) -> bool {

@@ -1,15 +1,20 @@
 //! Checks what earlier runs left on the brokers, so that a start loses and repeats nothing.
 
-use highwater_client::{BatchEvent, GroupCommits, Reason, StartOffset};
+use std::sync::Arc;
+
+use highwater_client::{BatchEvent, GroupCommits, Reason, StartOffset, partition_of_key};
 use highwater_proto::batch::Record;
 use highwater_streams_plan as stored;
+use highwater_streams_plan::state_log::{Owner, owner};
 
 use super::deployment::Catalog;
 use super::{Delivery, Instance};
 use crate::error::{Error, Result};
 use crate::steps::moved;
-use crate::task::read_records;
-use crate::topology::Plan;
+use crate::task::{Progress, read_records};
+use crate::topology::{FillRole, Plan};
+
+const SAMPLED_KEYS: usize = 1000;
 
 pub(super) async fn check(
     instance: &Instance,
@@ -17,6 +22,9 @@ pub(super) async fn check(
     old: &stored::Plan,
     existing: &Catalog,
 ) -> Result<()> {
+    if old.fills.last().map_or(0, |fill| fill.epoch) < plan.epoch {
+        check_fill(instance, plan, existing).await?;
+    }
     for stage in &old.stages {
         let Some(log) = &stage.state_topic else {
             continue;
@@ -32,6 +40,16 @@ pub(super) async fn check(
                  input twice. To keep the state, set the offsets with `highwater group`"
                     .to_owned(),
             ));
+        }
+        if gets_first_moved_topic(plan, stage)
+            && is_misplaced(instance, old, log, stage.tasks).await?
+        {
+            return Err(Error::Incompatible(format!(
+                "stage `{}` has keys in other tasks than murmur2 gives for them, and a moved topic \
+                 would lead their events past their state. To move the state, run `highwater app \
+                 savepoint`, and `restore --tasks` with another number than {}",
+                stage.name, stage.tasks
+            )));
         }
         for input in &stage.inputs {
             let topic = &input.topic;
@@ -52,6 +70,76 @@ pub(super) async fn check(
         }
     }
     Ok(())
+}
+
+/// A task knows from the metadata of its offsets that it has yet to fill a new step. One without
+/// any would leave the step without its old records.
+async fn check_fill(instance: &Instance, plan: &Plan, existing: &Catalog) -> Result<()> {
+    let offsets = commits(instance).await?.offsets;
+    for task in plan.tasks() {
+        let stage = &plan.stages[task.stage];
+        let roles = stage
+            .steps
+            .iter()
+            .filter_map(|it| it.fills.get(&plan.epoch));
+        let roles = Vec::from_iter(roles);
+        let commit = |topic: &Arc<str>| offsets.iter().find(|(at, _)| at.is(topic, task.partition));
+        let own = Vec::from_iter(stage.topics_of(task.partition).filter_map(commit));
+        let is_set = (own.iter()).any(|(_, at)| Progress::parse(0, &at.metadata).is_none());
+        let log = plan.state_topic(task.stage).filter(|log| {
+            own.is_empty() && roles.contains(&&FillRole::GiveRows) && existing.contains_key(&**log)
+        });
+        let has_rows = match log {
+            Some(log) => has_unread(instance, &log, stage.tasks, |_| true).await?,
+            None => false,
+        };
+        if has_rows || (is_set && !roles.is_empty()) {
+            return Err(Error::Incompatible(format!(
+                "a new step needs old records of stage `{}`, whose inputs are new or whose offsets \
+                 a command has set. Run the program without the new step first",
+                stage.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Whether events that the stage has read where their producers put them are moved from now on.
+fn gets_first_moved_topic(plan: &Plan, old: &stored::Stage) -> bool {
+    let is_new_move = |topic: &Arc<str>| {
+        plan.is_moved(topic) && old.inputs.iter().all(|input| *input.topic != **topic)
+    };
+    let mut next = plan.stages.iter().filter(|stage| stage.name == old.name);
+    old.inputs.iter().any(|input| input.moved_format.is_none())
+        && next.any(|stage| stage.topics_of(0).any(is_new_move))
+}
+
+/// Whether the producers place keys by another rule, to judge by the first entries of each task. A
+/// few stray keys do not count.
+async fn is_misplaced(
+    instance: &Instance,
+    old: &stored::Plan,
+    log: &str,
+    tasks: u32,
+) -> Result<bool> {
+    let (mut keys, mut misplaced) = (0, 0);
+    for partition in 0..tasks {
+        let consumer = instance.client.consumer();
+        let consumer = consumer.assign(log, partition, StartOffset::Earliest);
+        let (mut consumer, enough) = (consumer.build_batches().await?, keys + SAMPLED_KEYS);
+        while keys < enough
+            && let BatchEvent::Batch { bytes, .. } = consumer.recv_batch().await?
+        {
+            read_records(log, bytes, |record| {
+                if let Some(Owner::Key(Some(key))) = record.key.and_then(|key| owner(old, &key)) {
+                    keys += 1;
+                    misplaced += usize::from(partition_of_key(&key, tasks) != partition);
+                }
+                Ok(())
+            })?;
+        }
+    }
+    Ok(misplaced * 10 > keys)
 }
 
 /// The offsets are fetched twice, because another copy may be making its first commit.

@@ -15,7 +15,7 @@ use super::housekeeping::Housekeeping;
 use super::published::{Publisher, follow_writers};
 use super::stores::Stores;
 use super::watchdog::Watchdog;
-use super::{Instance, Until, bounded, topic_times, worker};
+use super::{Instance, Until, bounded, plan_topic, topic_times, worker};
 use crate::error::Result;
 use crate::host::Host;
 use crate::task::TaskId;
@@ -190,8 +190,31 @@ async fn follow_group(
         if let Some(end) = next_change(member, assignment).await? {
             return Ok(end);
         }
-        assignment.start_tasks().await;
+        if assignment.has_tasks_to_start() && !is_superseded(session).await? {
+            assignment.start_tasks().await;
+        }
     }
+}
+
+/// Whether a later program has a step with state that would miss what this copy reads. The group
+/// gives the tasks of that program to an earlier one while none of its copies is a member.
+async fn is_superseded(session: &Session) -> Result<bool> {
+    let stored = plan_topic::read(&session.instance).await?;
+    let own = &session.deployment.stored.state;
+    let is_lacking = |step: &String| own.get(step).is_none_or(|state| !state.is_used);
+    let mut used = stored.state.iter().filter(|(_, state)| state.is_used);
+    let lacking = used.find(|(step, _)| is_lacking(step));
+    if let Some((step, _)) = lacking {
+        session.instance.warn(
+            "superseded",
+            format_args!(
+                "this copy begins no further task, because the program that started last has the \
+                 step `{step}`, which would miss events. Start a copy of that program, or restart \
+                 this one to go back"
+            ),
+        );
+    }
+    Ok(lacking.is_some())
 }
 
 /// Applies the group's next decision, unless that ends the session.

@@ -286,3 +286,12 @@ fn a_failure_on_a_moved_change_of_a_table_ends_the_app() {
         assert!(error.contains("is a change of a table"), "{error}");
     }
 }
+
+/// No sample gets past the first field, so the second is not a part of the shape.
+#[test]
+#[should_panic = "`state_from` cannot tell a stored"]
+fn a_conversion_between_types_of_one_shape_is_refused() {
+    type Account<T> = (std::num::NonZeroU8, T);
+    let euros = |(id, cents): Account<u32>| (id, f64::from(cents) / 100.0);
+    Fixture::new(|events| events.count().state_from(euros).changes()).take();
+}

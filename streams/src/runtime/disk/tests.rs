@@ -163,3 +163,35 @@ fn the_header_keeps_its_bytes_with_and_without_a_landmark() {
         assert_eq!((as_released.offset, offset, found), (7, 7, last));
     }
 }
+
+#[test]
+fn a_changed_bit_in_a_manifest_is_damage_and_brings_no_old_value_back() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = || Disk::lock(folder.path()).unwrap().unwrap();
+    let (mut saved, ..) = open().checkpoint("task").unwrap();
+    let change = |value: &[u8]| vec![(b"key"[..].into(), Some(value.into()))];
+    saved.write(change(b"old"), 1, None).unwrap();
+    saved.write(change(b"new"), 2, None).unwrap();
+    let (keyspace, newest) = (saved.keyspace.path().to_owned(), saved.database.seqno());
+    drop(saved);
+    let number = fs::read(keyspace.join("current")).unwrap()[0];
+    let manifest = keyspace.join(format!("v{number}"));
+    let mut bytes = fs::read(&manifest).unwrap();
+    // The table with the id 0 is followed by its checksum and by the number of its write.
+    let is_first_table = |entry: &[u8]| {
+        let write = u64::from_le_bytes(entry[29..].try_into().unwrap());
+        entry.starts_with(&[1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]) && (1..newest).contains(&write)
+    };
+    let at = bytes.windows(37).position(is_first_table).unwrap();
+    bytes[at + 30] ^= 1;
+    fs::write(manifest, bytes).unwrap();
+
+    let read = open().checkpoint("task").and_then(|(saved, ..)| {
+        saved.keyspace.major_compact().unwrap();
+        saved.get(b"key")
+    });
+    assert!(
+        matches!(read, Err(Error::Store { is_damaged, .. }) if is_damaged),
+        "{read:?}"
+    );
+}

@@ -1,7 +1,9 @@
 //! Programs and topics that change between runs.
 
-use highwater_client::Record;
-use highwater_streams::aggregate::sum;
+use std::time::Duration;
+
+use highwater_client::{Offset, Record};
+use highwater_streams::aggregate::{count, sum};
 use highwater_streams::{Topic, Tumbling};
 
 use super::{Cluster, app, runs, until, word_count, words};
@@ -122,4 +124,80 @@ async fn an_input_may_grow() {
         .unwrap();
     cluster.run(direct()).await;
     assert_eq!(cluster.shown("direct").await, "a=2");
+}
+
+#[tokio::test]
+async fn an_old_copy_does_not_read_past_a_new_step_while_the_new_copy_is_away() {
+    let new = || {
+        let app = app();
+        let events = app.stream(&text("in"));
+        events.count().to(&Topic::json("out"));
+        events.count().named("added").to(&Topic::json("added"));
+        app
+    };
+    let (cluster, old) = (Cluster::new(1).await, app());
+    old.stream(&text("in")).count().to(&Topic::json("out"));
+    let mut old = cluster.start(old).await;
+    until(&mut old, runs(1)).await;
+    let mut copy = cluster.start(new()).await;
+    until(&mut copy, runs(1)).await;
+    copy.stop().await.unwrap();
+    cluster.send(&["a"]).await;
+    let reads = until(&mut old, |status| status.summary.records > 0);
+    drop(tokio::time::timeout(Duration::from_secs(3), reads).await);
+    old.stop().await.unwrap();
+    cluster.send(&["a"]).await;
+    cluster.run(new()).await;
+    assert_eq!(cluster.shown("out").await, "a=2");
+    assert_eq!(cluster.shown("added").await, "a=2");
+}
+
+#[tokio::test]
+async fn a_new_step_is_refused_where_no_offset_would_tell_its_task_to_fill_it() {
+    let program = |is_moved: bool, has_total: bool| {
+        let app = app();
+        let mut events = app.stream(&text("in"));
+        if is_moved {
+            events = events.key_by(String::clone);
+        }
+        let counts = events.count();
+        if has_total {
+            let rows = counts.regroup(|_, _| ("rows".to_owned(), ()));
+            rows.aggregate(count()).to(&Topic::json("out"));
+        }
+        app
+    };
+    for is_moved in [true, false] {
+        let cluster = Cluster::new(1).await;
+        cluster.send(&["a", "b"]).await;
+        cluster.run(program(false, false)).await;
+        if !is_moved {
+            let (admin, offsets) = (cluster.client.admin(), [("in".to_owned(), 0, Offset(2))]);
+            admin
+                .override_owner()
+                .set_group_offsets("app", &offsets)
+                .await
+                .unwrap();
+        }
+        let reason = "a new step needs old records of stage `count`";
+        cluster
+            .assert_refused(program(is_moved, true), reason)
+            .await;
+        cluster.run(program(is_moved, false)).await;
+        cluster.run(program(is_moved, true)).await;
+        assert_eq!(cluster.shown("out").await, "rows=2");
+    }
+}
+
+#[tokio::test]
+async fn events_are_not_moved_away_from_state_that_another_hash_has_placed() {
+    let (cluster, [old, new]) = (Cluster::new(2).await, [app(), app()]);
+    let elsewhere = 1 - highwater_client::partition_of_key(b"a", 2);
+    let record = Record::to("in").partition(elsewhere).key("a").value("a");
+    cluster.producer.send(record).await.unwrap().await.unwrap();
+    old.stream(&text("in")).count();
+    cluster.run(old).await;
+    new.stream(&text("in").repartition()).count();
+    let reason = "stage `count` has keys in other tasks than murmur2 gives";
+    cluster.assert_refused(new, reason).await;
 }
