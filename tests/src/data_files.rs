@@ -62,7 +62,7 @@ fn is_unused(journal: &Path) -> io::Result<bool> {
     Ok(name_of(journal) != format!("{:012}.journal", u64::from_le_bytes(number)))
 }
 
-/// Copies a folder and all that is in it.
+/// Copies a folder and all that is in it, but for sockets.
 ///
 /// # Errors
 /// When something cannot be read or written.
@@ -72,7 +72,7 @@ pub fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
         let target = to.join(name_of(&path));
         if path.is_dir() {
             copy_folder(&path, &target)?;
-        } else {
+        } else if path.is_file() {
             fs::copy(&path, &target)?;
         }
     }

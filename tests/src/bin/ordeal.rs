@@ -1,4 +1,4 @@
-//! Everything that can happen to three brokers, one fault after the other: see
+//! Everything that can happen to a cluster, one fault after the other: see
 //! `highwater_tests::ordeal`.
 
 use std::path::{Path, PathBuf};
@@ -8,16 +8,32 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use highwater_tests::ordeal::{self, Options};
 
-const USAGE: &str = "usage: ordeal [--minutes N] [--seed N] [--only PART-OF-A-FAULT'S-NAME]... \
-                     [--highwater PROGRAM] [--broker PROGRAM]";
+const USAGE: &str = "\
+usage: ordeal [OPTION]...
+  --minutes N          begin no fault after this time; 60 unless a count is given
+  --records N          run until so many acknowledged records are checked
+  --faults N           and so many faults are got over
+  --brokers 3|5        3 by default
+  --kafka-clients DIR  add clients of Java and librdkafka, from tests/kafka-clients/setup
+  --rate N             records a second; 20000 by default
+  --seed N             decides the order of the faults
+  --only TEXT          only faults whose names contain it; may be repeated
+  --highwater PROGRAM  the command line to use
+  --broker PROGRAM     the broker to use; only broker-under-test has a clock that can be wrong";
 
 fn main() -> Result<ExitCode> {
-    let Some(options) = parse(std::env::args().skip(1))? else {
+    let words = Vec::from_iter(std::env::args().skip(1));
+    if let [flag, role] = &words[..]
+        && flag == "--client"
+    {
+        return ordeal::run_client(role).map(|()| ExitCode::FAILURE);
+    }
+    let Some(options) = parse(words.into_iter())? else {
         eprintln!("{USAGE}");
         return Ok(ExitCode::from(2));
     };
     build(&options)?;
-    println!("seed {}, {:?}", options.seed, options.duration);
+    println!("seed {}, {} brokers", options.seed, options.brokers);
     Ok(match ordeal::run(&options)? {
         true => ExitCode::SUCCESS,
         false => ExitCode::FAILURE,
@@ -27,7 +43,13 @@ fn main() -> Result<ExitCode> {
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Options>> {
     const MINUTE: Duration = Duration::from_secs(60);
     let mut options = Options {
-        duration: 60 * MINUTE,
+        duration: None,
+        records: 0,
+        faults: 0,
+        brokers: 3,
+        rate: 20_000,
+        kafka_clients: None,
+        ordeal: std::env::current_exe()?,
         seed: rand::random_range(0..1_000_000),
         highwater: beside("highwater")?,
         broker: beside("broker-under-test")?,
@@ -38,13 +60,21 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Options>> {
             return Ok(None);
         };
         match word.as_str() {
-            "--minutes" => options.duration = MINUTE * value.parse().context("--minutes")?,
-            "--seed" => options.seed = value.parse().context("--seed")?,
+            "--minutes" => options.duration = Some(MINUTE * value.parse().context(word)?),
+            "--records" => options.records = value.parse().context(word)?,
+            "--faults" => options.faults = value.parse().context(word)?,
+            "--brokers" if value == "3" || value == "5" => options.brokers = value.parse()?,
+            "--rate" => options.rate = value.parse().context(word)?,
+            "--kafka-clients" => options.kafka_clients = Some(value.into()),
+            "--seed" => options.seed = value.parse().context(word)?,
             "--only" => options.only.push(value),
             "--highwater" => options.highwater = value.into(),
             "--broker" => options.broker = value.into(),
             _ => return Ok(None),
         }
+    }
+    if options.records == 0 && options.faults == 0 {
+        options.duration.get_or_insert(60 * MINUTE);
     }
     Ok(Some(options))
 }

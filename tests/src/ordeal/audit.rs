@@ -1,150 +1,249 @@
-//! What the partitions hold, read on after each fault and compared with what was acknowledged; in
-//! the end everything is read again and judged by the checker.
+//! Reads from the cluster what the checker needs, and trims what it is done with.
+//!
+//! Each record is read after the fault during which it was written, and again before it is trimmed.
+//! So the disks hold a fixed number of records, however long the run is.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::ops::{ControlFlow, Range};
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
+use highwater_client::{BatchEvent, Client, Error, StartOffset};
 use highwater_proto::Offset;
+use highwater_proto::batch::{Record, Records};
+use tokio::runtime::Runtime;
 
-use crate::checker::{Circumstances, FinalLog, Verdict, check};
-use crate::history::{History, Ledger, SendBatch, SendOutcome};
-use crate::stamp::Place;
-use crate::workload::read_from;
-use crate::workload::router::Router;
+use super::checker::{Checked, Evidence, Offsets, PARTITIONS, Run, Sum, TABLE_PARTITIONS};
+use super::load::Load;
+use super::security::Login;
+use super::stage::PATIENCE;
+use super::waits::until;
 
-/// Violations that are named.
-const MOST_SHOWN: usize = 10;
+/// Offsets that each partition keeps: some segments, for the faults that damage them.
+const KEPT_OFFSETS: u64 = 150_000;
+const MAX_BATCH_BYTES: usize = 16 << 20;
+const PREFETCHED_BYTES: u32 = 512 << 10;
+const TRY_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Audit {
-    history: Arc<History>,
-    logs: BTreeMap<Place, FinalLog>,
-    /// Batches below this place in the ledger were looked at.
-    looked_at: usize,
-    /// Those of them of which nothing was known, or that were not read yet.
-    open: Vec<usize>,
+    client: Client,
+    runtime: Runtime,
 }
 
 impl Audit {
-    /// Nothing is read yet.
-    pub(super) fn new(history: Arc<History>, places: &[Place]) -> Self {
-        let empty = |place: &Place| FinalLog {
-            place: *place,
-            log_start: Offset(0),
-            high_watermark: Offset(0),
-            records: Vec::new(),
+    pub(super) fn new(brokers: &str, admin: &Login) -> Result<Self> {
+        let mut runtime = tokio::runtime::Builder::new_multi_thread();
+        let runtime = runtime.worker_threads(1).enable_all().build()?;
+        let client = runtime.block_on(admin.connect(brokers))?;
+        Ok(Self { client, runtime })
+    }
+
+    /// Waits until groups and app have read all that there is now, and has it judged.
+    pub(super) fn settle(&self, load: &Load) -> Result<Checked> {
+        let mark = load.clients.state().checker.mark();
+        let is_recovered = load.clients.state().checker.is_recovered();
+        let mut evidence = Evidence {
+            committed: self.committed(load)?,
+            ends: self.ends(load)?,
+            ..Evidence::default()
         };
-        Self {
-            history,
-            logs: places.iter().map(|place| (*place, empty(place))).collect(),
-            looked_at: 0,
-            open: Vec::new(),
+        let starts: Offsets = std::array::from_fn(|at| load.clients.state().checker.kept(at).end);
+        for (at, end) in evidence.ends.into_iter().enumerate() {
+            evidence.runs.extend(self.runs(load, at, starts[at]..end)?);
         }
-    }
-
-    /// Reads what is new, and looks for every record that was acknowledged.
-    pub(super) async fn go_on(&mut self, router: &mut Router) -> Result<()> {
-        for (place, log) in &mut self.logs {
-            let new = read_from(router, *place, log.high_watermark, &History::default()).await?;
-            ensure!(
-                new.log_start == log.high_watermark,
-                "{place} begins at {}: records were deleted",
-                new.log_start
-            );
-            log.high_watermark = new.high_watermark;
-            log.records.extend(new.records);
+        until(load, || {
+            let state = load.clients.state();
+            let is_behind = |group: &String| is_below(state.checker.reached(group), evidence.ends);
+            let behind = Vec::from_iter(load.groups().filter(is_behind));
+            ensure!(behind.is_empty(), "{behind:?} do not read on");
+            Ok(())
+        })?;
+        if !is_recovered {
+            evidence.table = self.table(load)?;
+            evidence.sums = self.sums(load, evidence.ends)?;
         }
-        let missing = self.missing();
-        ensure!(
-            missing.is_empty(),
-            "acknowledged records are not there: {missing:#?}"
-        );
-        Ok(())
+        let checked = load.clients.state().checker.settle(&mark, &evidence);
+        load.expect_no_violation()?;
+        for at in (0..PARTITIONS).filter(|_| !is_recovered) {
+            let committed = evidence.committed.values().map(|offsets| offsets[at]);
+            let unwanted = evidence.ends[at].saturating_sub(KEPT_OFFSETS);
+            self.trim(load, at, committed.fold(unwanted.min(starts[at]), u64::min))?;
+        }
+        Ok(checked)
     }
 
-    /// The acknowledged batches that are not where they should be.
-    fn missing(&mut self) -> Vec<String> {
-        let (logs, history) = (&self.logs, Arc::clone(&self.history));
-        let (mut open, mut missing) = (Vec::new(), Vec::new());
-        history.note(|ledger| {
-            let new = self.looked_at..ledger.sends.len();
-            self.looked_at = new.end;
-            for at in self.open.drain(..).chain(new) {
-                let send = &ledger.sends[at];
-                match (send.acked(), &send.outcome) {
-                    (Some((_, base)), _) => match is_there(&logs[&send.place], send, base) {
-                        Some(true) => {}
-                        Some(false) => missing.push(format!("{send:?}")),
-                        None => open.push(at),
-                    },
-                    (None, None) => open.push(at),
-                    (None, Some(_)) => {}
-                }
-            }
-        });
-        self.open = open;
-        missing.truncate(MOST_SHOWN);
-        missing
+    /// Reads all settled records of a partition again.
+    pub(super) fn read_again(&self, load: &Load, partition: usize) -> Result<()> {
+        let kept = load.clients.state().checker.kept(partition);
+        self.compare(load, partition, kept)
     }
 
-    /// Notes a recovery that keeps offsets below `end`. Returns how many acknowledged records are
-    /// lost.
-    pub(super) fn give_up(&mut self, place: Place, end: Offset) -> u64 {
-        let log = self.logs.get_mut(&place).expect("a partition of the topic");
-        log.high_watermark = log.high_watermark.min(end);
-        log.records.retain(|record| record.offset < end);
-        self.history.note(|ledger| {
-            let beyond = |send: &&mut SendBatch| {
-                let acked = send.acked();
-                send.place == place
-                    && acked.is_some_and(|(_, base)| base.0 + send.record_count() > end.0)
-            };
-            let mut lost = 0;
-            for send in ledger.sends.iter_mut().filter(beyond) {
-                lost += send.record_count();
-                let (moment, _) = send.acked().expect("only those were taken");
-                let reason = "given up by a recovery".to_owned();
-                send.outcome = Some((moment, SendOutcome::Unknown { reason }));
-            }
-            lost
+    /// Waits until each group has committed all that is settled.
+    pub(super) fn until_committed(&self, load: &Load) -> Result<()> {
+        let ends = std::array::from_fn(|at| load.clients.state().checker.kept(at).end);
+        until(load, || {
+            let mut committed = self.committed(load)?;
+            committed.retain(|_, offsets| is_below(*offsets, ends));
+            ensure!(committed.is_empty(), "{committed:?} stay below {ends:?}");
+            Ok(())
         })
     }
 
-    /// Reads everything once more and judges it. The logs, and what is wrong with them.
-    pub(super) async fn conclude(self, router: &mut Router) -> Result<(Vec<FinalLog>, Verdict)> {
-        let mut finals = Vec::new();
-        for (place, before) in self.logs {
-            let log = read_from(router, place, Offset(0), &History::default()).await?;
-            let same = before.records.iter().zip(&log.records).all(|(one, other)| {
-                (one.offset, one.stamp, one.producer) == (other.offset, other.stamp, other.producer)
-            });
-            ensure!(
-                same && before.records.len() <= log.records.len(),
-                "{place} does not hold what was read from it before"
-            );
-            finals.push(log);
+    fn compare(&self, load: &Load, partition: usize, offsets: Range<u64>) -> Result<()> {
+        let runs = self.runs(load, partition, offsets.clone())?;
+        (load.clients.state().checker).read_again(partition, offsets, &runs);
+        load.expect_no_violation()
+    }
+
+    fn trim(&self, load: &Load, partition: usize, before: u64) -> Result<()> {
+        let start = load.clients.state().checker.kept(partition).start;
+        if before > start {
+            self.compare(load, partition, start..before)?;
+            let (admin, topic) = (self.client.admin(), load.era.topic());
+            let number = u32::try_from(partition)?;
+            self.insist(|| admin.trim_partition(&topic, number, Some(Offset(before))))?;
+            load.clients.state().checker.trim(partition, before);
         }
-        let ledger: Ledger = self.history.note(std::mem::take);
-        let circumstances = Circumstances {
-            lingering_leaders: true,
-            ..Circumstances::default()
+        Ok(())
+    }
+
+    fn ends(&self, load: &Load) -> Result<Offsets> {
+        let (admin, topic, mut ends) = (self.client.admin(), load.era.topic(), [0; _]);
+        for (partition, end) in (0..).zip(&mut ends) {
+            *end = self.insist(|| admin.high_watermark(&topic, partition))?.0;
+        }
+        Ok(ends)
+    }
+
+    fn committed(&self, load: &Load) -> Result<BTreeMap<String, Offsets>> {
+        let admin = self.client.admin();
+        let of_group = |group: String| {
+            let (id, mut offsets) = (load.era.name(&group), [0; _]);
+            for (at, offset) in self.insist(|| admin.committed_offsets(&id))? {
+                offsets[at.partition as usize] = offset.0;
+            }
+            Ok((group, offsets))
         };
-        let verdict = check(&ledger, &finals, &circumstances);
-        Ok((finals, verdict))
+        load.groups().map(of_group).collect()
+    }
+
+    /// The committed records at these offsets.
+    fn runs(&self, load: &Load, partition: usize, offsets: Range<u64>) -> Result<Vec<Run>> {
+        let mut runs = Vec::<Run>::new();
+        let is_done = |position, _| position >= offsets.end;
+        let (topic, number) = (load.era.topic(), u32::try_from(partition)?);
+        self.read(&topic, number, offsets.start, is_done, |record| {
+            if record.offset.0 >= offsets.end {
+                return Ok(ControlFlow::Break(()));
+            }
+            let value = record.value.as_deref().unwrap_or_default();
+            let run = Run::parse(partition, record.offset.0, 1, value);
+            let run = run.with_context(|| format!("no writer sends {record:?}"))?;
+            if !runs.last_mut().is_some_and(|last| last.join(&run)) {
+                runs.push(run);
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(runs)
+    }
+
+    /// Reads on to the present end: a cleaning may remove a value for one that is written later.
+    fn table(&self, load: &Load) -> Result<BTreeMap<String, u64>> {
+        let (admin, topic, mut values) = (self.client.admin(), load.era.table(), BTreeMap::new());
+        for partition in 0..u32::try_from(TABLE_PARTITIONS)? {
+            let end = self.insist(|| admin.high_watermark(&topic, partition))?.0;
+            let is_done = |position, is_at_end| is_at_end && position >= end;
+            self.read(&topic, partition, 0, is_done, |record| {
+                let key = str::from_utf8(record.key.as_deref().unwrap_or_default())?;
+                match record.value.as_deref().map(str::from_utf8) {
+                    Some(value) => values.insert(key.to_owned(), value?.parse()?),
+                    None => values.remove(key),
+                };
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
+        Ok(values)
+    }
+
+    /// The app's new results, until it has got to the ends.
+    fn sums(&self, load: &Load, ends: Offsets) -> Result<Vec<(usize, Sum)>> {
+        let (mut sums, mut reached) = (Vec::new(), [0; _]);
+        let from = load.clients.state().sums_read;
+        let never = |_, _| false;
+        let read = self.read(&load.era.sums(), 0, from, never, |record| {
+            let partition: usize = serde_json::from_slice(&record.key.unwrap_or_default())?;
+            let [offset, count, total] = serde_json::from_slice(&record.value.unwrap_or_default())?;
+            let sum = Sum {
+                offset,
+                count,
+                total,
+            };
+            *reached.get_mut(partition).context("no such partition")? = offset + 1;
+            sums.push((partition, sum));
+            load.clients.state().sums_read = record.offset.0 + 1;
+            Ok(match is_below(reached, ends) {
+                true => ControlFlow::Continue(()),
+                false => ControlFlow::Break(()),
+            })
+        });
+        load.expect_no_violation()?;
+        read.with_context(|| format!("the app is at {reached:?} of {ends:?}"))?;
+        Ok(sums)
+    }
+
+    /// Visits committed records. `is_done` is given the position, and whether that is the end.
+    fn read(
+        &self,
+        topic: &str,
+        partition: u32,
+        from: u64,
+        is_done: impl Fn(u64, bool) -> bool,
+        mut visit: impl FnMut(Record) -> Result<ControlFlow<()>>,
+    ) -> Result<()> {
+        let mut position = (from, false);
+        let reading = async {
+            let consumer = self.client.consumer();
+            let consumer = consumer.partition_buffer_bytes(PREFETCHED_BYTES);
+            let consumer = consumer.assign(topic, partition, StartOffset::Offset(Offset(from)));
+            let mut consumer = consumer.build_batches().await?;
+            while !is_done(position.0, position.1) {
+                position = match consumer.recv_batch().await? {
+                    BatchEvent::Batch { from, bytes, .. } => {
+                        let mut records = Records::open(bytes, MAX_BATCH_BYTES)?;
+                        for record in &mut records {
+                            let record = record?;
+                            if record.offset >= from && visit(record)?.is_break() {
+                                return Ok(());
+                            }
+                        }
+                        (records.header().next_offset().0, false)
+                    }
+                    BatchEvent::AtEnd { offset, .. } => (offset.0, true),
+                };
+            }
+            anyhow::Ok(())
+        };
+        let read = (self.runtime).block_on(async { tokio::time::timeout(PATIENCE, reading).await });
+        let read = read.map_err(anyhow::Error::from).flatten();
+        read.with_context(|| format!("reading {topic}-{partition} at offset {}", position.0))
+    }
+
+    /// Repeats a call while that may help.
+    fn insist<T, F: Future<Output = Result<T, Error>>>(&self, call: impl Fn() -> F) -> Result<T> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            match self.runtime.block_on(call()) {
+                Err(error) if error.is_retriable() && Instant::now() < deadline => {
+                    std::thread::sleep(TRY_AGAIN_AFTER);
+                }
+                answer => return Ok(answer?),
+            }
+        }
     }
 }
 
-/// Whether the log holds the batch; `None` where it was not read so far.
-fn is_there(log: &FinalLog, send: &SendBatch, base: Offset) -> Option<bool> {
-    if base.0 + send.record_count() > log.high_watermark.0 {
-        return None;
-    }
-    let first = usize::try_from(base.0 - log.log_start.0).expect("it fits into memory");
-    let held = log.records[first..].iter();
-    Some(
-        held.zip(send.stamps())
-            .all(|(record, stamp)| record.stamp == Ok(stamp)),
-    )
+fn is_below(offsets: Offsets, ends: Offsets) -> bool {
+    offsets.iter().zip(ends).any(|(offset, end)| *offset < end)
 }

@@ -4,8 +4,9 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
+use super::naming::Named;
 use super::operator::Operator;
-use super::stage::{PATIENCE, Stage, Suffered, TOPIC};
+use super::stage::{PATIENCE, Stage, Suffered};
 
 /// Records of a topic that comes and goes.
 const LINES: usize = 200;
@@ -13,15 +14,24 @@ const LINES: usize = 200;
 pub(super) fn leaders_moved(stage: &mut Stage) -> Result<Suffered> {
     let back_since = Instant::now();
     let mut moved = Vec::new();
-    for place in stage.places.clone() {
-        let (partition, to) = (place.partition.to_string(), stage.any_broker().to_string());
-        let transfer = ["cluster", "transfer-leader", TOPIC, &partition, "--to", &to];
+    let topic = stage.load.era.topic();
+    for place in stage.load.places.clone() {
+        let to = stage.holders(&topic, place)?[0].to_string();
+        let partition = place.partition.to_string();
+        let transfer = [
+            "cluster",
+            "transfer-leader",
+            &topic,
+            &partition,
+            "--to",
+            &to,
+        ];
         stage.operator.insist(&transfer, PATIENCE)?;
         moved.push(to);
     }
     Ok(Suffered {
         what: format!("to brokers {}", moved.join(", ")),
-        named: None,
+        named: Named::Nothing,
         back_since,
     })
 }
@@ -38,7 +48,7 @@ pub(super) fn topics_changed(stage: &mut Stage) -> Result<Suffered> {
     }
     Ok(Suffered {
         what: format!("{TOPICS} topics, twice"),
-        named: None,
+        named: Named::Nothing,
         back_since,
     })
 }

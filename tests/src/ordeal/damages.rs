@@ -9,8 +9,8 @@ use highwater_proto::TopicId;
 use rand::Rng as _;
 use uuid::Uuid;
 
-use super::disks_lost::{lose, replace};
-use super::stage::{BROKERS, PATIENCE, Stage, Suffered, TOPIC};
+use super::disks_lost::{GROUPS_TOPIC, lose, replace};
+use super::stage::{PATIENCE, Stage, Suffered};
 use crate::data_files::{FileKind, files, flip_bit};
 use crate::stamp::Place;
 use crate::workload::places;
@@ -27,16 +27,18 @@ const LEFT_BYTES: u64 = 4096;
 
 /// Damage that is met only when it is read: the broker is made the leader, and everything is read.
 pub(super) fn segment_flipped(stage: &mut Stage) -> Result<Suffered> {
-    let (broker, place) = (stage.any_broker(), stage.some_place());
+    let place = stage.some_place();
+    let broker = stage.holders(&stage.load.era.topic(), place)?[0];
     let what = flip_in_leader(stage, broker, place)?;
     read_all(stage, broker, place, what)
 }
 
 /// The same, but it is met when the leader fills the replica of a broker with a new disk.
 pub(super) fn flipped_while_filling(stage: &mut Stage) -> Result<Suffered> {
-    let (broker, place) = (stage.any_broker(), stage.some_place());
+    let place = stage.some_place();
+    let holders = stage.holders(&stage.load.era.topic(), place)?;
+    let (broker, other) = (holders[0], holders[1]);
     let what = flip_in_leader(stage, broker, place)?;
-    let other = broker % BROKERS + 1;
     lose(stage, other)?;
     replace(stage, other)?;
     stage.start(other)?;
@@ -52,40 +54,42 @@ fn flip_in_leader(stage: &mut Stage, broker: u32, place: Place) -> Result<String
     )?;
     // The last one is written to; what is behind a checkpoint in it comes from the journal again.
     let sealed = segments.len().saturating_sub(1).max(1);
-    let segment = &segments[stage.random.random_range(0..sealed)];
+    let segment = segments.get(stage.random.random_range(0..sealed));
+    let segment = segment.context("the partition has no files")?;
+    let topic = stage.load.era.topic();
     let position = flip_bit(segment, stage.random.random_range(0.0..1.0))?;
     let name = segment.file_name().context("a file")?.to_string_lossy();
     let what = format!(
-        "broker {broker}, byte {position} of {TOPIC}-{}/{name}",
+        "broker {broker}, byte {position} of {topic}-{}/{name}",
         place.partition
     );
     stage.start(broker)?;
     stage.until_healthy()?;
 
     let (partition, to) = (place.partition.to_string(), broker.to_string());
-    let transfer = ["cluster", "transfer-leader", TOPIC, &partition, "--to", &to];
+    let transfer = [
+        "cluster",
+        "transfer-leader",
+        &topic,
+        &partition,
+        "--to",
+        &to,
+    ];
     stage.operator.insist(&transfer, PATIENCE)?;
     Ok(what)
 }
 
 /// Reads all of a partition whose replica on `broker` is damaged.
 fn read_all(stage: &Stage, broker: u32, place: Place, what: String) -> Result<Suffered> {
-    let (partition, back_since) = (place.partition.to_string(), Instant::now());
-    let read = ["consume", TOPIC, "-p", &partition, "-e", "-f", "%o\n"];
-    let operator = &stage.operator;
+    let (partition, back_since) = (place.partition.0 as usize, Instant::now());
+    let (audit, load) = (&stage.audit, &stage.load);
     let (read, named) = std::thread::scope(|scope| {
-        let reading = scope.spawn(|| operator.run(&read));
-        let named = operator.glimpse(back_since, broker, &REBUILT);
+        let reading = scope.spawn(|| audit.read_again(load, partition));
+        let named = stage.glimpse(back_since, broker, &REBUILT);
         (reading.join().expect("it does not panic"), named)
     });
-    let (read, named) = (read?, named?);
-    ensure!(read.is_success, "consume ended with {}", read.stderr);
-    let is_whole = read
-        .stdout
-        .lines()
-        .zip(0..)
-        .all(|(line, at): (_, u64)| line == at.to_string());
-    ensure!(is_whole, "consume left out records");
+    read?;
+    let named = named?;
     Ok(Suffered {
         what,
         named,
@@ -95,7 +99,8 @@ fn read_all(stage: &Stage, broker: u32, place: Place, what: String) -> Result<Su
 
 pub(super) fn segment_truncated(stage: &mut Stage) -> Result<Suffered> {
     let place = stage.some_place();
-    damaged(stage, |data_dir| {
+    let broker = stage.holders(&stage.load.era.topic(), place)?[0];
+    damaged(stage, broker, |data_dir| {
         ensure!(truncate(data_dir, place)?, "the partition has no files");
         Ok(())
     })
@@ -103,13 +108,16 @@ pub(super) fn segment_truncated(stage: &mut Stage) -> Result<Suffered> {
 
 /// What consumer groups committed is damaged on one broker.
 pub(super) fn coordinators(stage: &mut Stage) -> Result<Suffered> {
-    let described = stage
-        .operator
-        .insist(&["topic", "describe", "__consumer_groups"], PATIENCE)?;
+    let described = (stage.operator).insist(&["topic", "describe", GROUPS_TOPIC], PATIENCE)?;
     let id = described[0]["topic_id"].as_str().context("a topic id")?;
-    let count = described[0]["partitions"].as_array().map_or(0, Vec::len);
-    let coordinators = places(TopicId(id.parse::<Uuid>()?), u32::try_from(count)?);
-    damaged(stage, |data_dir| {
+    let rows = described[0]["partitions"]
+        .as_array()
+        .context("partitions")?;
+    let coordinators = places(TopicId(id.parse::<Uuid>()?), u32::try_from(rows.len())?);
+    let sizes = rows.iter().map(|row| row["log_bytes"].as_u64());
+    let (_, largest) = sizes.zip(&coordinators).max().context("a coordinator")?;
+    let broker = stage.holders(GROUPS_TOPIC, *largest)?[0];
+    damaged(stage, broker, |data_dir| {
         // Those without groups are so small that the journal is all they need.
         let truncated = coordinators.iter().map(|place| truncate(data_dir, *place));
         let truncated: Vec<_> = truncated.collect::<Result<_>>()?;
@@ -119,13 +127,16 @@ pub(super) fn coordinators(stage: &mut Stage) -> Result<Suffered> {
 }
 
 /// Stops a broker, damages files in its data directory and starts it.
-fn damaged(stage: &mut Stage, damage: impl FnOnce(&Path) -> Result<()>) -> Result<Suffered> {
-    let broker = stage.any_broker();
+fn damaged(
+    stage: &mut Stage,
+    broker: u32,
+    damage: impl FnOnce(&Path) -> Result<()>,
+) -> Result<Suffered> {
     stage.cluster.terminate(broker)?;
     damage(stage.cluster.broker(broker).data_dir())?;
     let back_since = Instant::now();
     stage.start(broker)?;
-    let named = stage.operator.glimpse(back_since, broker, &REBUILT)?;
+    let named = stage.glimpse(back_since, broker, &REBUILT)?;
     Ok(Suffered {
         what: format!("broker {broker}"),
         named,
@@ -147,7 +158,7 @@ pub(super) fn journal_flipped(stage: &mut Stage) -> Result<Suffered> {
         &["JOURNAL_DAMAGED", "CONTROLLER_REPLICA_REPLACED"],
     ]
     .concat();
-    let named = stage.operator.glimpse(back_since, broker, &reasons)?;
+    let named = stage.glimpse(back_since, broker, &reasons)?;
     Ok(Suffered {
         what: format!("broker {broker}, byte {position}"),
         named,

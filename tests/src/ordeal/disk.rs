@@ -80,9 +80,10 @@ impl Disk {
     /// Makes all writes to the data directory fail, even to open files, or allows them again.
     pub(super) fn refuse_writes(&self, refuses: bool) -> Result<()> {
         let flag = if refuses { "+i" } else { "-i" };
-        run(Command::new("chattr")
-            .args(["-R", "-f", flag])
-            .arg(self.data_dir()))
+        let mut find = Command::new("find");
+        // A socket has no such flag.
+        find.arg(self.data_dir()).args(["-type", "f,d"]);
+        run(find.args(["-exec", "chattr", "-f", flag, "{}", "+"]))
     }
 
     fn free_bytes(&self) -> Result<u64> {

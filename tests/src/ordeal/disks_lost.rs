@@ -5,14 +5,14 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use highwater_proto::Offset;
 use serde_json::Value;
 
-use super::crashes::start_all;
-use super::stage::{BROKERS, PATIENCE, Stage, Suffered, TOPIC};
+use super::checker::PARTITIONS;
+use super::naming::Named;
+use super::stage::{PATIENCE, Stage, Suffered};
 
 /// The topic of committed offsets. Its replicas are recreated automatically.
-const GROUPS_TOPIC: &str = "__consumer_groups";
+pub(super) const GROUPS_TOPIC: &str = "__consumer_groups";
 /// Seeds that found another cluster do so by then.
 const FOUNDING_TIME: Duration = Duration::from_secs(5);
 
@@ -35,21 +35,22 @@ pub(super) fn one(stage: &mut Stage) -> Result<Suffered> {
 
 /// Disks that are replaced one after the other; and then the power is lost.
 pub(super) fn two_in_turn(stage: &mut Stage) -> Result<Suffered> {
-    let kept = stage.any_broker();
-    for broker in (1..=BROKERS).filter(|broker| *broker != kept) {
+    let (one, other) = (stage.any_broker(), stage.any_broker());
+    let last = *stage.brokers().end();
+    let lost = [one, if one == other { one % last + 1 } else { other }];
+    for broker in lost {
         lose(stage, broker)?;
         replace(stage, broker)?;
         stage.start(broker)?;
         stage.until_well()?;
     }
-    for broker in 1..=BROKERS {
-        stage.cluster.kill(broker)?;
-    }
+    let all = Vec::from_iter(stage.brokers());
+    stage.kill_all(&all)?;
     let back_since = Instant::now();
-    start_all(stage)?;
+    stage.start_all(&all)?;
     Ok(Suffered {
-        what: format!("all but broker {kept}"),
-        named: None,
+        what: format!("brokers {lost:?}"),
+        named: Named::Nothing,
         back_since,
     })
 }
@@ -57,12 +58,10 @@ pub(super) fn two_in_turn(stage: &mut Stage) -> Result<Suffered> {
 /// "When the controllers are permanently lost". Seeds that come back with empty disks must not
 /// found another cluster beside the broker that is left.
 pub(super) fn majority(stage: &mut Stage, is_started_empty: bool) -> Result<Suffered> {
-    let left = stage.any_broker();
-    let gone: Vec<_> = (1..=BROKERS).filter(|broker| *broker != left).collect();
+    let left = stage.lone_broker();
+    let gone: Vec<_> = stage.brokers().filter(|broker| *broker != left).collect();
     let fault_at = Instant::now();
-    for broker in &gone {
-        stage.cluster.kill(*broker)?;
-    }
+    stage.kill_all(&gone)?;
     for broker in &gone {
         fs::remove_dir_all(stage.cluster.broker(*broker).data_dir())?;
     }
@@ -82,11 +81,17 @@ pub(super) fn majority(stage: &mut Stage, is_started_empty: bool) -> Result<Suff
     }
     let lost = recover_partitions(stage)?;
     stage.until_written()?;
-    for broker in &gone {
-        stage.start(*broker)?;
-    }
+    stage.start_all(&gone)?;
     for topic in &lost.topics {
-        let alter = ["topic", "alter", topic, "-r", "3", "--yes"];
+        let alter = [
+            "topic",
+            "alter",
+            topic,
+            "-r",
+            "3",
+            "--yes",
+            "--override-owner",
+        ];
         stage.operator.insist(&alter, PATIENCE)?;
     }
     Ok(Suffered {
@@ -117,10 +122,10 @@ fn expect_to_wait(stage: &mut Stage, seeds: &[u32]) -> Result<()> {
     for broker in seeds {
         stage.cluster.spawn(*broker)?;
     }
+    let deadline = Instant::now() + FOUNDING_TIME;
     for broker in seeds {
-        let ready = stage
-            .cluster
-            .change(*broker, |broker| broker.is_ready_within(FOUNDING_TIME));
+        let left = deadline.saturating_duration_since(Instant::now());
+        let ready = (stage.cluster).change(*broker, |broker| broker.is_ready_within(left));
         // To end and say why is as good as to wait.
         ensure!(
             !ready.unwrap_or(false),
@@ -158,17 +163,17 @@ fn recover_controller(stage: &Stage, broker: u32) -> Result<()> {
 struct Lost {
     /// The topics whose replicas are to be made anew.
     topics: BTreeSet<String>,
-    /// Acknowledged records of the producers.
+    /// Acknowledged records of the writers.
     records: u64,
 }
 
 /// Lets every partition begin again, after a look at what that loses.
 fn recover_partitions(stage: &mut Stage) -> Result<Lost> {
-    let deadline = Instant::now() + PATIENCE;
+    let (topic, deadline) = (stage.load.era.topic(), Instant::now() + PATIENCE);
     let shown = loop {
         let dry_run = ["cluster", "recover", "--dry-run"];
         let shown = stage.operator.insist(&dry_run, PATIENCE)?;
-        if of_topic(&shown).count() == stage.places.len() {
+        if of_topic(&shown, &topic).count() == PARTITIONS {
             break shown;
         }
         ensure!(
@@ -178,19 +183,18 @@ fn recover_partitions(stage: &mut Stage) -> Result<Lost> {
         std::thread::sleep(Duration::from_secs(1));
     };
     let mut records = 0;
-    for row in of_topic(&shown) {
-        let partition = u32::try_from(row["partition"].as_u64().context("a partition")?)?;
+    for row in of_topic(&shown, &topic) {
+        let partition = usize::try_from(row["partition"].as_u64().context("a partition")?)?;
         let end = row["log_end_offset"].as_u64().context("what is left")?;
-        records += stage.give_up(partition, Offset(end));
+        records += stage.load.clients.state().checker.give_up(partition, end);
     }
-    stage.committed.forget();
     let recovered = stage.operator.ask(&["cluster", "recover", "--yes"])?;
-    for row in of_topic(&shown) {
+    for row in of_topic(&shown, &topic) {
         let same = |other: &&Value| {
             ["partition", "log_end_offset"].map(|key| &other[key])
                 == ["partition", "log_end_offset"].map(|key| &row[key])
         };
-        if of_topic(&recovered).find(same).is_none() {
+        if of_topic(&recovered, &topic).find(same).is_none() {
             bail!("{row} was shown, and this was done: {recovered}");
         }
     }
@@ -205,7 +209,7 @@ fn recover_partitions(stage: &mut Stage) -> Result<Lost> {
     })
 }
 
-fn of_topic(rows: &Value) -> impl Iterator<Item = &Value> {
+fn of_topic<'a>(rows: &'a Value, topic: &'a str) -> impl Iterator<Item = &'a Value> {
     let rows = rows.as_array().into_iter().flatten();
-    rows.filter(|row| row["topic"] == TOPIC)
+    rows.filter(move |row| row["topic"] == topic)
 }

@@ -11,12 +11,15 @@ use super::{changes, copies, crashes, damages, disks_lost, newcomers, power_loss
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     OneKilled,
-    TwoKilled,
+    RackKilled,
+    TwoRacksKilled,
     AllKilled,
+    ClientsKilled,
     PowerLost,
     RestartInTurn,
     Frozen,
     CutOff,
+    RackCutOff,
     SlowNetwork,
     DiskLost,
     TwoDisksLost,
@@ -43,14 +46,17 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 30] = [
+    pub(super) const ALL: [Self; 33] = [
         Self::OneKilled,
-        Self::TwoKilled,
+        Self::RackKilled,
+        Self::TwoRacksKilled,
         Self::AllKilled,
+        Self::ClientsKilled,
         Self::PowerLost,
         Self::RestartInTurn,
         Self::Frozen,
         Self::CutOff,
+        Self::RackCutOff,
         Self::SlowNetwork,
         Self::DiskLost,
         Self::TwoDisksLost,
@@ -84,16 +90,27 @@ impl Fault {
         )
     }
 
+    /// Whether it takes a broker whose clock can be set.
+    pub(super) fn needs_clock(self) -> bool {
+        matches!(
+            self,
+            Self::ClockAhead | Self::ClockBehind | Self::ClockWrongAtStart
+        )
+    }
+
     /// Has it happen, and goes the way back.
     pub(super) fn strike(self, stage: &mut Stage) -> Result<Suffered> {
         match self {
             Self::OneKilled => crashes::one_killed(stage),
-            Self::TwoKilled => crashes::two_killed(stage),
+            Self::RackKilled => crashes::rack_killed(stage),
+            Self::TwoRacksKilled => crashes::two_racks_killed(stage),
             Self::AllKilled => crashes::all_killed(stage),
+            Self::ClientsKilled => crashes::clients_killed(stage),
             Self::PowerLost => power_loss::of_all(stage),
             Self::RestartInTurn => crashes::restart_in_turn(stage),
             Self::Frozen => crashes::frozen(stage),
-            Self::CutOff => crashes::cut_off(stage),
+            Self::CutOff => crashes::one_cut_off(stage),
+            Self::RackCutOff => crashes::rack_cut_off(stage),
             Self::SlowNetwork => crashes::slow_network(stage),
             Self::DiskLost => disks_lost::one(stage),
             Self::TwoDisksLost => disks_lost::two_in_turn(stage),
@@ -125,17 +142,20 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::OneKilled => "kill -9 of one",
-            Self::TwoKilled => "kill -9 of two",
+            Self::RackKilled => "kill -9 of a rack",
+            Self::TwoRacksKilled => "kill -9 of two racks",
             Self::AllKilled => "kill -9 of all",
+            Self::ClientsKilled => "kill -9 of clients",
             Self::PowerLost => "power loss of all, with a cached topic",
             Self::RestartInTurn => "restart in turn",
             Self::Frozen => "frozen",
-            Self::CutOff => "cut off",
+            Self::CutOff => "one cut off",
+            Self::RackCutOff => "rack cut off",
             Self::SlowNetwork => "slow network",
             Self::DiskLost => "disk lost",
             Self::TwoDisksLost => "two disks lost in turn, then kill -9 of all",
             Self::MajorityLost => "majority lost for good",
-            Self::SeedsEmptied => "two seeds back with empty disks",
+            Self::SeedsEmptied => "seeds back with empty disks",
             Self::CopiesStarted => "copies of all brokers started",
             Self::SegmentFlipped => "bit flipped in a segment",
             Self::FlippedWhileFilling => "bit flipped in a leader, then another disk lost",

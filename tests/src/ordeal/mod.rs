@@ -1,34 +1,38 @@
-//! Three brokers, operated by the manual (docs/run) while everything happens to them that can: a
-//! fault after the other in an order that a seed decides, under two producers and a consumer group.
+//! Brokers in racks, with TLS and logins, operated by the manual (docs/run) while everything
+//! happens to them that can: a fault after the other in an order that a seed decides, under
+//! writers, groups and a streams app (`load`).
 //!
 //! Brokers are processes with disks of their own and a network between them that can fail. What the
 //! manual says to type is typed: the program `highwater` is run as an operator runs it, and what it
 //! answers is believed.
 //!
 //! For each fault three things are looked at:
-//! - `cluster health` names the cause in time (`stage::NAMED_WITHIN`);
-//! - after the way back of the manual it says `ok`, both producers write to every partition and the
-//!   group reads on;
-//! - nothing acknowledged is lost, doubled or out of order (`audit`), except for what a recovery
-//!   reported as lost.
+//! - `cluster health` names the cause in time (`naming`);
+//! - after the way back of the manual it says `ok`, each writer writes to every partition, and
+//!   groups and app read on;
+//! - no promise to the clients is broken (`checker`), except for what a recovery reported as lost.
 //!
 //! Left out: certificates that expire, and SIGHUP, which ends a broker as a kill does.
 
 mod audit;
 mod changes;
-mod committed;
+mod checker;
+mod clients;
 mod copies;
 mod crashes;
 mod damages;
 mod disk;
 mod disks_lost;
 mod fault;
-mod members;
+mod lines;
+mod load;
+mod naming;
 mod newcomers;
 mod operator;
 mod power_loss;
-mod producers;
 mod report;
+mod rust_client;
+mod security;
 mod shortages;
 mod stage;
 mod waits;
@@ -36,25 +40,40 @@ mod waits;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result, ensure};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 
 use fault::Fault;
+pub use rust_client::run_client;
 use stage::Stage;
 
 /// What to run.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// New faults come until then.
-    pub duration: Duration,
+    /// No fault begins after this time.
+    pub duration: Option<Duration>,
+    /// The run ends once it has checked so many records under so many faults. It fails if the time
+    /// is up before. With both at 0, only the time counts.
+    pub records: u64,
+    /// See `records`.
+    pub faults: u64,
+    /// Three or five.
+    pub brokers: u32,
+    /// Records that all writers together are given each second, while they keep up.
+    pub rate: u64,
+    /// Where `tests/kafka-clients/setup` has installed Java's and librdkafka's clients, if they
+    /// take part.
+    pub kafka_clients: Option<PathBuf>,
     /// Decides which fault comes when, and to whom.
     pub seed: u64,
     /// The program `highwater`.
     pub highwater: PathBuf,
-    /// The program `broker-under-test`.
+    /// The program `broker-under-test`, or `highwater-broker`, whose clock cannot be set.
     pub broker: PathBuf,
+    /// The program `ordeal`, which also runs the clients in Rust.
+    pub ordeal: PathBuf,
     /// Only faults whose names contain one of these; all if it is empty.
     pub only: Vec<String>,
 }
@@ -65,32 +84,47 @@ pub struct Options {
 /// # Errors
 /// When the cluster cannot be set up.
 pub fn run(options: &Options) -> Result<bool> {
-    let mut order = StdRng::seed_from_u64(options.seed);
     let mut stage = Stage::new(options)?;
-    let end = Instant::now() + options.duration;
-    let faults: Vec<_> = Fault::ALL
-        .into_iter()
+    if let Err(error) = stage
+        .settle()
+        .and_then(|()| suffer_all(&mut stage, options))
+    {
+        stage.report.fail(format!("{error:#}"));
+    }
+    stage.finish()
+}
+
+fn suffer_all(stage: &mut Stage, options: &Options) -> Result<()> {
+    let has_clock = options.broker.ends_with("broker-under-test");
+    let (faults, skipped): (Vec<_>, Vec<_>) = (Fault::ALL.into_iter())
         .filter(|fault| options.is_wanted(&fault.to_string()))
-        .filter(|fault| stage.has_disks() || !fault.needs_disk())
-        .collect();
-    anyhow::ensure!(
+        .partition(|fault| {
+            (stage.has_disks() || !fault.needs_disk()) && (has_clock || !fault.needs_clock())
+        });
+    if !skipped.is_empty() {
+        println!("these faults cannot be had here: {skipped:?}");
+    }
+    ensure!(
         !faults.is_empty(),
-        "no fault that can be had here has such a name"
+        "no fault that can be had has such a name"
     );
-    let mut left = Vec::new();
-    while Instant::now() < end {
+    let (mut order, mut left) = (StdRng::seed_from_u64(options.seed), Vec::new());
+    let (began, has_goal) = (Instant::now(), options.records > 0 || options.faults > 0);
+    while options.duration.is_none_or(|time| began.elapsed() < time) {
         // Each comes once before any comes again.
         if left.is_empty() {
             left.clone_from(&faults);
             left.shuffle(&mut order);
         }
         let fault = left.pop().expect("just filled");
-        if let Err(error) = stage.suffer(fault) {
-            stage.report.fail(format!("{fault}: {error:#}"));
-            break;
+        stage.suffer(fault).context(fault)?;
+        let (records, faults) = (stage.report.checked.records, stage.report.faults());
+        if has_goal && records >= options.records && faults >= options.faults {
+            return Ok(());
         }
     }
-    stage.finish()
+    ensure!(!has_goal, "the time is up before the counts are reached");
+    Ok(())
 }
 
 impl Options {

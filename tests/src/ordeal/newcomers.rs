@@ -4,9 +4,9 @@ use std::fs;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use rand::seq::SliceRandom as _;
 
-use super::stage::{BROKERS, PATIENCE, SPARE, Stage, Suffered, TOPIC};
+use super::naming::Named;
+use super::stage::{PATIENCE, Stage, Suffered, rack_setting};
 
 /// Exit status of a broker that the cluster has removed.
 const REMOVED_STATUS: i32 = 3;
@@ -14,19 +14,17 @@ const REMOVED_STATUS: i32 = 3;
 /// "Add a broker", "Move partitions", and everything back.
 pub(super) fn partition_moved(stage: &mut Stage) -> Result<Suffered> {
     let back_since = Instant::now();
-    stage.start(SPARE)?;
-    let partition = stage.some_place().partition.to_string();
-    let mut brokers: Vec<_> = (1..=BROKERS).collect();
-    brokers.shuffle(&mut stage.random);
-    let home = brokers.clone();
-    brokers[0] = SPARE;
+    let (topic, place) = (stage.load.era.topic(), stage.some_place());
+    let (partition, home) = (place.partition.to_string(), stage.holders(&topic, place)?);
+    let spare = start_spare(stage, home[0])?;
+    let brokers = [&[spare], &home[1..]].concat();
     move_to(stage, &partition, &brokers)?;
     stage.until_written()?;
     move_to(stage, &partition, &home)?;
-    decommission(stage, SPARE)?;
+    decommission(stage, spare)?;
     Ok(Suffered {
-        what: format!("{TOPIC}-{partition} to brokers {brokers:?}, and to {home:?}"),
-        named: None,
+        what: format!("{topic}-{partition} to brokers {brokers:?}, and to {home:?}"),
+        named: Named::Nothing,
         back_since,
     })
 }
@@ -35,22 +33,34 @@ pub(super) fn partition_moved(stage: &mut Stage) -> Result<Suffered> {
 pub(super) fn broker_exchanged(stage: &mut Stage) -> Result<Suffered> {
     let broker = stage.any_broker();
     let back_since = Instant::now();
-    stage.start(SPARE)?;
+    let spare = start_spare(stage, broker)?;
     decommission(stage, broker)?;
     stage.until_well()?;
     stage.start(broker)?;
-    decommission(stage, SPARE)?;
+    decommission(stage, spare)?;
+    stage.balance()?;
     Ok(Suffered {
-        what: format!("broker {broker} for broker {SPARE}, and back"),
-        named: None,
+        what: format!("broker {broker} for broker {spare}, and back"),
+        named: Named::Nothing,
         back_since,
     })
 }
 
+/// Starts the spare broker in the rack of another one. Returns its number.
+fn start_spare(stage: &mut Stage, beside: u32) -> Result<u32> {
+    let spare = stage.spare();
+    stage.cluster.change(spare, |spare| {
+        spare.set("rack", rack_setting(beside));
+        Ok(())
+    })?;
+    stage.start(spare)?;
+    Ok(spare)
+}
+
 fn move_to(stage: &Stage, partition: &str, brokers: &[u32]) -> Result<()> {
     let to: Vec<_> = brokers.iter().map(ToString::to_string).collect();
-    let to = to.join(",");
-    let command = ["cluster", "move", TOPIC, partition, "--to", &to, "--wait"];
+    let (topic, to) = (stage.load.era.topic(), to.join(","));
+    let command = ["cluster", "move", &topic, partition, "--to", &to, "--wait"];
     stage.operator.insist(&command, PATIENCE).map(drop)
 }
 

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Mutex;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
@@ -12,18 +13,20 @@ use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+use super::security::Login;
+
 /// A command without an end by then hangs.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 /// The wait before the operator retries a command that cannot succeed yet.
 const TRY_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// What mends itself is seen by then, or was over before.
-const GLIMPSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Operator {
     program: PathBuf,
     brokers: String,
+    admin: Login,
+    slowest_health: Mutex<Duration>,
     typed: File,
     began: Instant,
 }
@@ -42,8 +45,6 @@ pub(super) struct Health {
     /// `ok`, `warning`, `critical`, or nothing where no broker answers.
     pub(super) state: String,
     pub(super) findings: Vec<Finding>,
-    /// How long it took to say it.
-    pub(super) took: Duration,
 }
 
 /// A finding of `cluster health`.
@@ -66,10 +67,12 @@ impl fmt::Debug for Finding {
 
 impl Operator {
     /// Asks these brokers, and writes down what is typed in `folder`.
-    pub(super) fn new(program: &Path, brokers: String, folder: &Path) -> Result<Self> {
+    pub(super) fn new(program: &Path, brokers: &str, admin: &Login, folder: &Path) -> Result<Self> {
         Ok(Self {
             program: program.to_owned(),
-            brokers,
+            brokers: brokers.to_owned(),
+            admin: admin.clone(),
+            slowest_health: Mutex::default(),
             typed: File::create(folder.join("commands.log"))?,
             began: Instant::now(),
         })
@@ -81,6 +84,9 @@ impl Operator {
         let child = Command::new(&self.program)
             .args(arguments)
             .env("HIGHWATER_BROKERS", &self.brokers)
+            .env("HIGHWATER_TLS_CA", &self.admin.ca)
+            .env("HIGHWATER_USER", &self.admin.user)
+            .env("HIGHWATER_PASSWORD", &self.admin.password)
             .env("HIGHWATER_PROFILE", "")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -138,30 +144,17 @@ impl Operator {
         }
     }
 
-    /// Looks for one of the reasons at a broker, which may have repaired itself before it is seen.
-    pub(super) fn glimpse(
-        &self,
-        fault_at: Instant,
-        broker: u32,
-        reasons: &[&str],
-    ) -> Result<Option<(String, Duration)>> {
-        while fault_at.elapsed() < GLIMPSE_TIMEOUT {
-            let health = self.health()?;
-            let is_it = |finding: &&Finding| {
-                finding.broker == Some(broker) && reasons.contains(&&*finding.reason)
-            };
-            if let Some(finding) = health.findings.iter().find(is_it) {
-                return Ok(Some((finding.reason.clone(), fault_at.elapsed())));
-            }
-        }
-        Ok(None)
+    /// The longest time that `cluster health` took.
+    pub(super) fn slowest_health(&self) -> Duration {
+        *self.slowest_health.lock().expect("nobody panics with it")
     }
 
     /// Asks how the cluster fares.
     pub(super) fn health(&self) -> Result<Health> {
         let began = Instant::now();
         let answer = self.run(&["cluster", "health", "--format", "json"])?;
-        let took = began.elapsed();
+        let mut slowest = self.slowest_health.lock().expect("nobody panics with it");
+        *slowest = began.elapsed().max(*slowest);
         let said: Value = serde_json::from_str(&answer.stdout).unwrap_or_default();
         let state = said["health"].as_str().unwrap_or_default().to_owned();
         ensure!(
@@ -179,7 +172,6 @@ impl Operator {
         Ok(Health {
             state,
             findings: findings.collect(),
-            took,
         })
     }
 }

@@ -6,8 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use highwater_proto::TopicId;
 use uuid::Uuid;
 
-use super::crashes::start_all;
-use super::stage::{BROKERS, Stage, Suffered};
+use super::stage::{Stage, Suffered};
 use crate::page_cache::{OnDisk, reboot};
 use crate::workload::places;
 
@@ -18,14 +17,15 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Only the leader's disk has the last records. It must win, and skip offsets.
 pub(super) fn of_all(stage: &mut Stage) -> Result<Suffered> {
-    let replicas = BROKERS.to_string();
-    let create = ["topic", "create", TOPIC, "-p", "1", "-r", &replicas];
+    let all = Vec::from_iter(stage.brokers());
+    let create = ["topic", "create", TOPIC, "-p", "1", "-r", "3"];
     let created = (stage.operator).ask(&[&create[..], &["-c", "write.caching=true"]].concat())?;
     let id = created[0]["topic_id"].as_str().context("a topic id")?;
     let place = places(TopicId(id.parse::<Uuid>()?), 1)[0];
     produce(stage)?;
     // A follower that has no file yet loses nothing.
-    let on_disk: Vec<_> = (1..=BROKERS)
+    let on_disk: Vec<_> = stage
+        .brokers()
         .map(|broker| OnDisk::now(stage.cluster.broker(broker).data_dir(), place).ok())
         .collect();
     produce(stage)?;
@@ -33,16 +33,16 @@ pub(super) fn of_all(stage: &mut Stage) -> Result<Suffered> {
     let leader = described[0]["partitions"][0]["leader"].as_u64();
     let leader = leader.context("a leader")?;
     let fault_at = Instant::now();
-    (1..=BROKERS).try_for_each(|broker| stage.cluster.kill(broker))?;
+    stage.kill_all(&all)?;
     let mut losers = 0;
-    for (broker, on_disk) in (1..=BROKERS).zip(on_disk) {
+    for (broker, on_disk) in stage.brokers().zip(on_disk) {
         match on_disk.filter(|_| u64::from(broker) != leader) {
             Some(on_disk) => losers += u32::from(on_disk.lose_the_rest()?),
             None => reboot(stage.cluster.broker(broker).data_dir())?,
         }
     }
     let back_since = Instant::now();
-    start_all(stage)?;
+    stage.start_all(&all)?;
     let named = stage.until_named(fault_at, None, &["OFFSETS_SKIPPED"])?;
     produce(stage)?;
     let read = stage

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::producers::Told;
-use super::stage::NAMED_WITHIN;
+use super::checker::Checked;
+use super::naming::Named;
 
 /// A fault that was got over.
 #[derive(Debug)]
@@ -12,18 +12,17 @@ pub(super) struct Line {
     pub(super) fault: String,
     /// To whom it happened, and what was done.
     pub(super) what: Vec<String>,
-    /// What health said, and how long after the fault.
-    pub(super) named: Option<(String, Duration)>,
+    pub(super) named: Named,
     /// From the way back on until health said `ok`.
     pub(super) healthy: Duration,
-    /// The same until both producers and the group resumed.
+    /// The same until all clients had resumed and were checked.
     pub(super) well: Duration,
     /// From the fault until then.
     pub(super) took: Duration,
-    /// The longest time without an acknowledgement for one of the producers.
+    /// The longest time without an acknowledgement for one of the writers.
     pub(super) longest_pause: Duration,
-    /// Records whose delivery failed, by reason.
-    pub(super) failed: Vec<String>,
+    /// How often something failed, by client and reason.
+    pub(super) failures: BTreeMap<String, u64>,
 }
 
 /// See the module.
@@ -32,21 +31,20 @@ pub(super) struct Report {
     began: Instant,
     lines: Vec<Line>,
     failures: Vec<String>,
-    /// The longest time that `cluster health` took.
-    slowest_answer: Duration,
+    pub(super) checked: Checked,
 }
 
 impl Default for Report {
     fn default() -> Self {
         println!(
-            "time    load  fault: what happened | named | ok | all go on | longest pause of a \
-             producer"
+            "time     load    records  fault: what happened | named | ok | all go on | longest \
+             pause of a writer"
         );
         Self {
             began: Instant::now(),
             lines: Vec::new(),
             failures: Vec::new(),
-            slowest_answer: Duration::ZERO,
+            checked: Checked::default(),
         }
     }
 }
@@ -54,25 +52,20 @@ impl Default for Report {
 impl Report {
     /// Tells of a fault.
     pub(super) fn add(&mut self, line: Line) {
-        let named = match &line.named {
-            Some((reason, after)) if *after > NAMED_WITHIN => {
-                format!("LATE: {reason} after {after:.1?}")
-            }
-            Some((reason, after)) => format!("{reason} after {after:.1?}"),
-            None => "nothing to name".to_owned(),
-        };
         println!(
-            "{} {}: {} | {named} | ok after {:.1?} | all go on after {:.1?} | {:.1?}{}",
+            "{} {}: {} | {} | ok after {:.1?} | all go on after {:.1?} | {:.1?}{}",
             self.prefix(),
             line.fault,
             line.what.join(", "),
+            line.named,
             line.healthy,
             line.well,
             line.longest_pause,
-            line.failed
-                .iter()
-                .map(|what| format!(", {what}"))
-                .collect::<String>(),
+            String::from_iter(
+                line.failures
+                    .iter()
+                    .map(|(what, count)| format!(", {count} {what}"))
+            ),
         );
         self.lines.push(line);
     }
@@ -89,32 +82,32 @@ impl Report {
 
     /// Whether something was named later than it should be.
     pub(super) fn is_late(&self) -> bool {
-        self.lines.iter().any(is_late)
+        self.lines.iter().any(|line| line.named.is_late())
     }
 
-    /// `cluster health` took so long.
-    pub(super) fn answered(&mut self, took: Duration) {
-        self.slowest_answer = self.slowest_answer.max(took);
+    /// The faults that were got over.
+    pub(super) fn faults(&self) -> u64 {
+        self.lines.len() as u64
     }
 
-    /// The elapsed time, and how busy the machine is.
+    /// The elapsed time, how busy the machine is, and the records checked so far.
     fn prefix(&self) -> String {
         let seconds = self.began.elapsed().as_secs();
         let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
         let load = load.split(' ').next().unwrap_or_default().to_owned();
-        format!("{:02}:{:02} {load:>7} ", seconds / 60, seconds % 60)
+        let (minutes, records) = (seconds / 60, self.checked.records);
+        format!("{minutes:03}:{:02} {load:>6} {records:>10} ", seconds % 60)
     }
 
     /// Tells of everything together.
-    pub(super) fn summarize(&self, told: &Told) {
+    pub(super) fn summarize(&self, slowest_health: Duration) {
         let mut faults: BTreeMap<&str, Vec<&Line>> = BTreeMap::new();
         for line in &self.lines {
             faults.entry(&line.fault).or_default().push(line);
         }
         println!("\ntimes  named at the latest   ok at the latest   took at the longest   fault");
         for (fault, lines) in &faults {
-            let named = lines.iter().filter_map(|line| line.named.as_ref());
-            let named = named.map(|(_, after)| *after).max();
+            let named = lines.iter().filter_map(|line| line.named.after()).max();
             let named = named.map_or("-".to_owned(), |after| format!("{after:.1?}"));
             let healthy = lines
                 .iter()
@@ -129,24 +122,34 @@ impl Report {
                 format!("{took:.1?}"),
             );
         }
-        let acked: u64 = told.acked.values().sum();
-        let late = self.lines.iter().filter(|line| is_late(line)).count();
+        let count = |is: fn(&Named) -> bool| self.lines.iter().filter(|it| is(&it.named)).count();
+        let checked = self.checked;
         println!(
-            "{} faults in {} minutes, {acked} records acknowledged; health answered within {:.1?}; \
-             {late} named late, {} red",
-            self.lines.len(),
+            "{} acknowledged records checked under {} faults in {} minutes; {} red",
+            checked.records,
+            self.faults(),
             self.began.elapsed().as_secs() / 60,
-            self.slowest_answer,
             self.failures.len(),
         );
-        println!("failed records by writer and reason: {:?}", told.failures);
+        println!(
+            "also {} committed and {} aborted transactions and {} of unknown outcome, {} records \
+             that groups read, {} last values of keys and {} results of the app",
+            checked.committed,
+            checked.aborted,
+            checked.undecided,
+            checked.reads,
+            checked.keys,
+            checked.sums,
+        );
+        println!(
+            "health named {} causes, {} of them late, and did not see {} passing ones; it \
+             answered within {slowest_health:.1?}",
+            count(|named| named.after().is_some()),
+            count(Named::is_late),
+            count(|named| *named == Named::Unseen),
+        );
         for failure in &self.failures {
             println!("RED: {failure}");
         }
     }
-}
-
-fn is_late(line: &Line) -> bool {
-    let named = line.named.as_ref();
-    named.is_some_and(|(_, after)| *after > NAMED_WITHIN)
 }

@@ -5,6 +5,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
+use super::clients::Library;
 use super::stage::{PATIENCE, Stage, Suffered};
 
 /// Free bytes that are left on a disk that gets full: below `storage.min_free_bytes`.
@@ -89,8 +90,9 @@ pub(super) fn no_file_handle(stage: &mut Stage) -> Result<Suffered> {
     let before = prlimit(process, Resource::Nofile, few)?;
     // Only new connections are affected, and only until a file is closed.
     let reasons = ["BROKER_UNREACHABLE"];
-    let named = stage.operator.glimpse(fault_at, broker, &reasons)?;
-    stage.until_written()?;
+    let named = stage.glimpse(fault_at, broker, &reasons)?;
+    // Kafka's clients connect to a broker only once they need it.
+    stage.until_written_by(|writer| writer.library == Library::Rust)?;
     stage.let_pass(10..40);
     let back_since = Instant::now();
     prlimit(process, Resource::Nofile, before)?;

@@ -2,82 +2,65 @@
 //! result.
 
 use std::collections::BTreeMap;
+use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use highwater_client::Client;
+use highwater_kit::ReservedPort;
 use highwater_kit::cluster::Cluster;
 use highwater_kit::process::Setup;
-use highwater_proto::{Offset, TopicId};
 use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
-use tokio::runtime::Runtime;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
-use uuid::Uuid;
 
 use super::Options;
 use super::audit::Audit;
 use super::changes::PassingTopic;
-use super::committed::Committed;
+use super::checker::PARTITIONS;
 use super::disk::Disk;
 use super::fault::Fault;
-use super::members::{self, MEMBERS, Processed};
+use super::load::{Access, Era, Load};
+use super::naming::Named;
 use super::operator::Operator;
-use super::producers::{Told, Writing};
 use super::report::{Line, Report};
-use crate::history::History;
+use super::security::Secrets;
 use crate::stamp::Place;
-use crate::workload::places;
-use crate::workload::router::Router;
 
-pub(super) const BROKERS: u32 = 3;
-/// A broker that joins for a while. It is not a seed.
-pub(super) const SPARE: u32 = BROKERS + 1;
-/// The topic of the producers.
-pub(super) const TOPIC: &str = "orders";
-pub(super) const PARTITIONS: u32 = 6;
-/// Health names what is wrong by then, which is the rule for partitions that cannot be written.
-pub(super) const NAMED_WITHIN: Duration = Duration::from_secs(10);
+/// Brokers take turns in these. Of five, the third is alone in its rack.
+const RACKS: u32 = 3;
 /// Whatever is waited for comes by then, on a busy machine too, or not at all.
 pub(super) const PATIENCE: Duration = Duration::from_secs(240);
+/// One in so many faults is held for long, so that sessions and transactions time out.
+const ONE_LONG_IN: u32 = 8;
 
 /// A fault that was got over.
 #[derive(Debug)]
 pub(super) struct Suffered {
     /// To whom it happened, and what was seen of it.
     pub(super) what: String,
-    /// What health said, and how long after the fault.
-    pub(super) named: Option<(String, Duration)>,
+    pub(super) named: Named,
     /// When the way back began.
     pub(super) back_since: Instant,
 }
 
 /// See the module.
 pub(super) struct Stage {
+    pub(super) load: Load,
+    pub(super) audit: Audit,
     pub(super) cluster: Cluster,
     pub(super) disks: BTreeMap<u32, Disk>,
     pub(super) operator: Operator,
     pub(super) random: StdRng,
     pub(super) report: Report,
-    pub(super) places: Vec<Place>,
-    pub(super) audit: Audit,
-    pub(super) processed: Arc<Mutex<Processed>>,
-    pub(super) committed: Committed,
+    options: Options,
+    access: Access,
     folder: PathBuf,
-    pub(super) runtime: Runtime,
-    pub(super) router: Router,
-    told: Arc<Mutex<Told>>,
-    stop: watch::Sender<bool>,
-    stop_members: watch::Sender<bool>,
-    producers: Vec<JoinHandle<()>>,
-    members: Vec<JoinHandle<Result<(), highwater_client::Error>>>,
+    _kafka_ports: Vec<ReservedPort>,
 }
 
-/// A broker's settings: those of the manual but for limits that let files end and be recycled
-/// within minutes.
+/// A broker's settings: those of the manual but for limits that let files end, be cleaned and be
+/// recycled within minutes.
 fn setup(options: &Options, disk: &Disk, clock: PathBuf) -> Setup {
     Setup::new(&options.broker)
         .data_dir(disk.data_dir())
@@ -89,6 +72,20 @@ fn setup(options: &Options, disk: &Disk, clock: PathBuf) -> Setup {
         .set("storage.journal_file_bytes", 4 << 20)
         .set("storage.checkpoint_interval_bytes", 16 << 20)
         .set("upkeep.retention_check_ms", 1_000)
+        .set("compaction.check_ms", 2_000)
+        // Brokers and clients share the cores, and may wait for one longer than the default allows.
+        .set("cluster.missed_heartbeats", 10)
+        .set("groups.session_timeout_ms", 10_000)
+}
+
+/// The number of a broker's rack.
+pub(super) fn rack_of(broker: u32) -> u32 {
+    (broker - 1) % RACKS + 1
+}
+
+/// The value of the setting `rack`.
+pub(super) fn rack_setting(broker: u32) -> String {
+    format!("\"rack-{}\"", rack_of(broker))
 }
 
 impl Stage {
@@ -99,114 +96,95 @@ impl Stage {
             .tempdir()?;
         let folder = folder.keep();
         println!("everything is in {}", folder.display());
-        let disks = (1..=SPARE)
+        let (brokers, spare) = (options.brokers, options.brokers + 1);
+        let secrets = Secrets::new(&options.highwater, &folder, spare)?;
+        let disks = (1..=spare)
             .map(|broker| Ok((broker, Disk::new(&folder, &format!("disk-{broker}"))?)))
             .collect::<Result<BTreeMap<_, _>>>()?;
-        let clock = |broker| folder.join(format!("clock-{broker}"));
-        let mut cluster = Cluster::of_each(SPARE, |broker| {
-            setup(options, &disks[&broker], clock(broker))
+        let kafka_ports = Vec::from_iter((1..=spare).map(|_| ReservedPort::new()));
+        let kafka = |broker: u32| kafka_ports[broker as usize - 1].address().to_string();
+        let mut cluster = Cluster::of_each(spare, |broker| {
+            let clock = folder.join(format!("clock-{broker}"));
+            (secrets.secure(setup(options, &disks[&broker], clock), broker))
+                .set("rack", rack_setting(broker))
+                .set("server.kafka.address", format!("{:?}", kafka(broker)))
         })?;
-        name_seeds(&mut cluster)?;
-        for broker in 1..=BROKERS {
-            cluster.spawn(broker)?;
-        }
+        name_seeds(&mut cluster, brokers)?;
+        (1..=brokers).try_for_each(|broker| cluster.spawn(broker))?;
         cluster.wait_ready()?;
-        let addresses = cluster.addresses();
-        let first = addresses.iter().take(BROKERS as usize);
-        let brokers: Vec<_> = first.map(ToString::to_string).collect();
-        let brokers = brokers.join(",");
-        let operator = Operator::new(&options.highwater, brokers.clone(), &folder)?;
-        let places = create_topic(&operator)?;
-        let history = Arc::<History>::default();
-        let runtime = Runtime::new()?;
-        let router = {
-            let _context = runtime.enter();
-            Router::new(&addresses)
+        let grpc = (1..=brokers).map(|broker| cluster.broker(broker).address().to_string());
+        let (grpc, admin) = (Vec::from_iter(grpc).join(","), secrets.admin()?);
+        let operator = Operator::new(&options.highwater, &grpc, &admin, &folder)?;
+        let access = Access {
+            login: secrets.create_user(&operator)?,
+            kafka: Vec::from_iter((1..=brokers).map(kafka)).join(","),
+            grpc,
         };
-        let mut stage = Self {
+        Ok(Self {
+            audit: Audit::new(&access.grpc, &admin)?,
+            load: Load::start(Era(1), options, &operator, &access, &folder)?,
             cluster,
             disks,
             operator,
             random: StdRng::seed_from_u64(options.seed),
             report: Report::default(),
-            audit: Audit::new(Arc::clone(&history), &places),
-            places,
-            processed: Arc::default(),
-            committed: Committed::default(),
+            options: options.clone(),
+            access,
             folder,
-            runtime,
-            router,
-            told: Arc::default(),
-            stop: watch::channel(false).0,
-            stop_members: watch::channel(false).0,
-            producers: Vec::new(),
-            members: Vec::new(),
-        };
-        stage.begin_load(&brokers, history)?;
-        stage.until_well()?;
-        Ok(stage)
+            _kafka_ports: kafka_ports,
+        })
     }
 
-    fn begin_load(&mut self, brokers: &str, history: Arc<History>) -> Result<()> {
-        let client = self.runtime.block_on(Client::connect(brokers))?;
-        let writing = Writing {
-            topic: TOPIC.to_owned(),
-            places: self.places.clone(),
-            history,
-            told: Arc::clone(&self.told),
-            stop: self.stop.subscribe(),
-        };
-        let _context = self.runtime.enter();
-        let producer = client.producer().build()?;
-        self.producers = vec![
-            self.runtime.spawn(writing.clone().produce(producer)),
-            self.runtime
-                .spawn(writing.send_plainly(self.router.clone())),
-        ];
-        for number in 1..=MEMBERS {
-            let processed = Arc::clone(&self.processed);
-            let stop = self.stop_members.subscribe();
-            let reading = members::read(client.clone(), TOPIC.to_owned(), number, processed, stop);
-            self.members.push(self.runtime.spawn(reading));
-        }
+    /// Waits until cluster and clients are well, and checks what they did.
+    pub(super) fn settle(&mut self) -> Result<()> {
+        self.until_well()?;
+        self.report.checked += self.audit.settle(&self.load)?;
         Ok(())
     }
 
     /// Injects a fault, waits until the cluster has recovered, and reports it.
     pub(super) fn suffer(&mut self, fault: Fault) -> Result<()> {
         let began = Instant::now();
-        self.told().longest_pause = Duration::ZERO;
-        let failures = self.told().failures.clone();
+        self.load.clients.state().longest_pause = Duration::ZERO;
         println!("... {fault}");
         let passing = PassingTopic::create(self, "passing")?;
         let suffered = fault.strike(self)?;
         let restarted = self.until_healthy()?;
         let healthy = suffered.back_since.elapsed();
         self.until_written()?;
-        self.until_read()?;
+        self.report.checked += self.audit.settle(&self.load)?;
         let well = suffered.back_since.elapsed();
-        self.runtime.block_on(self.audit.go_on(&mut self.router))?;
-        self.expect_valid_members()?;
-        self.committed.go_on(&self.operator)?;
         passing.end(&self.operator)?;
-        let told = self.told();
-        let failed = told.failures.iter().filter_map(|(of, count)| {
-            let new = count - failures.get(of).unwrap_or(&0);
-            (new > 0).then(|| format!("{new} {} (writer {})", of.1, of.0))
-        });
-        let line = Line {
+        let mut state = self.load.clients.state();
+        let is_recovered = state.checker.is_recovered();
+        self.report.add(Line {
             fault: fault.to_string(),
             what: [suffered.what].into_iter().chain(restarted).collect(),
             named: suffered.named,
             healthy,
             well,
             took: began.elapsed(),
-            longest_pause: told.longest_pause,
-            failed: failed.collect(),
-        };
-        drop(told);
-        self.report.add(line);
+            longest_pause: state.longest_pause,
+            failures: std::mem::take(&mut state.failures),
+        });
+        drop(state);
+        if is_recovered {
+            self.begin_era()?;
+        }
         Ok(())
+    }
+
+    fn begin_era(&mut self) -> Result<()> {
+        self.read_all_again()?;
+        self.load.end(&self.operator)?;
+        let (era, options) = (Era(self.load.era.0 + 1), &self.options);
+        self.load = Load::start(era, options, &self.operator, &self.access, &self.folder)?;
+        self.balance()?;
+        self.settle()
+    }
+
+    fn read_all_again(&self) -> Result<()> {
+        (0..PARTITIONS).try_for_each(|partition| self.audit.read_again(&self.load, partition))
     }
 
     /// Where everything is.
@@ -214,26 +192,56 @@ impl Stage {
         &self.folder
     }
 
-    pub(super) fn told(&self) -> std::sync::MutexGuard<'_, Told> {
-        self.told.lock().expect("nobody panics with it")
+    /// The brokers that stay, which are the seeds.
+    pub(super) fn brokers(&self) -> RangeInclusive<u32> {
+        1..=self.options.brokers
     }
 
-    fn expect_valid_members(&self) -> Result<()> {
-        let processed = self.processed.lock().expect("nobody panics with it");
-        let (violations, failures) = (&processed.violations, &processed.failures);
-        ensure!(violations.is_empty(), "the group: {violations:#?}");
-        ensure!(failures.is_empty(), "members were told: {failures:#?}");
-        Ok(())
+    /// A broker that joins for a while.
+    pub(super) fn spare(&self) -> u32 {
+        self.options.brokers + 1
     }
 
     /// One of the brokers.
     pub(super) fn any_broker(&mut self) -> u32 {
-        self.random.random_range(1..=BROKERS)
+        self.random.random_range(self.brokers())
     }
 
-    /// One of the partitions that the producers write to.
+    /// The brokers of one of the racks, and all others.
+    pub(super) fn any_rack(&mut self) -> (Vec<u32>, Vec<u32>) {
+        let rack = self.random.random_range(1..=RACKS);
+        self.brokers().partition(|broker| rack_of(*broker) == rack)
+    }
+
+    /// A broker that is alone in its rack. It has a replica of every partition, and a vote.
+    pub(super) fn lone_broker(&mut self) -> u32 {
+        let neighbours = |one: u32| {
+            self.brokers()
+                .filter(move |it| rack_of(*it) == rack_of(one))
+        };
+        let lone = Vec::from_iter(self.brokers().filter(|it| neighbours(*it).count() == 1));
+        *lone.choose(&mut self.random).expect("of three or five")
+    }
+
+    /// One of the partitions that the writers write to.
     pub(super) fn some_place(&mut self) -> Place {
-        self.places[self.random.random_range(0..self.places.len())]
+        self.load.places[self.random.random_range(0..PARTITIONS)]
+    }
+
+    /// The brokers that have a replica of a partition, in random order.
+    pub(super) fn holders(&mut self, topic: &str, place: Place) -> Result<Vec<u32>> {
+        let described = (self.operator).insist(&["topic", "describe", topic], PATIENCE)?;
+        let replicas = &described[0]["partitions"][place.partition.0 as usize]["replicas"];
+        let holders = serde_json::from_value(replicas.clone());
+        let mut holders: Vec<u32> = holders.context("the replicas of a partition")?;
+        holders.shuffle(&mut self.random);
+        Ok(holders)
+    }
+
+    /// "Do it now, and end when the cluster is balanced".
+    pub(super) fn balance(&self) -> Result<()> {
+        let balance = ["cluster", "balance"];
+        self.operator.insist(&balance, PATIENCE).map(drop)
     }
 
     /// Whether the brokers have disks of their own, which can be full or read-only.
@@ -241,23 +249,35 @@ impl Stage {
         self.disks.values().all(Disk::is_of_its_own)
     }
 
-    /// Lets the load run for some seconds.
-    pub(super) fn let_pass(&mut self, seconds: std::ops::Range<u64>) {
-        std::thread::sleep(Duration::from_secs(self.random.random_range(seconds)));
+    /// Lets a fault last: now and then for some of these seconds, otherwise for less than one.
+    pub(super) fn let_pass(&mut self, seconds: Range<u64>) {
+        let most_ms = match self.random.random_ratio(1, ONE_LONG_IN) {
+            true => seconds.start * 1_000..seconds.end * 1_000,
+            false => 0..1_000,
+        };
+        std::thread::sleep(Duration::from_millis(self.random.random_range(most_ms)));
     }
 
     /// Starts a broker and waits until it serves.
     pub(super) fn start(&mut self, broker: u32) -> Result<()> {
-        self.cluster.spawn(broker)?;
-        self.until_ready(broker)
+        self.start_all(&[broker])
     }
 
-    pub(super) fn until_ready(&mut self, broker: u32) -> Result<()> {
-        let is_ready = self
-            .cluster
-            .change(broker, |broker| broker.is_ready_within(PATIENCE))?;
-        ensure!(is_ready, "broker {broker} is not ready in time");
+    /// Starts brokers together, since each may need the others to be ready.
+    pub(super) fn start_all(&mut self, brokers: &[u32]) -> Result<()> {
+        for broker in brokers {
+            self.cluster.spawn(*broker)?;
+        }
+        for broker in brokers {
+            let is_ready = (self.cluster).change(*broker, |it| it.is_ready_within(PATIENCE))?;
+            ensure!(is_ready, "broker {broker} is not ready in time");
+        }
         Ok(())
+    }
+
+    /// Ends brokers as a crash does.
+    pub(super) fn kill_all(&mut self, brokers: &[u32]) -> Result<()> {
+        (brokers.iter()).try_for_each(|broker| self.cluster.kill(*broker))
     }
 
     /// Sets the clock of a broker wrong by so many hours, or right.
@@ -268,91 +288,34 @@ impl Stage {
         Ok(std::fs::rename(new, path)?)
     }
 
-    /// Notes a recovery that keeps offsets below `end`. Returns how many acknowledged records are
-    /// lost.
-    pub(super) fn give_up(&mut self, partition: u32, end: Offset) -> u64 {
-        let place = self.places[partition as usize];
-        let mut processed = self.processed.lock().expect("nobody panics with it");
-        processed.give_up(partition, end);
-        self.audit.give_up(place, end)
-    }
-
-    /// Ends the load, checks everything and reports it. Returns whether all passed.
+    /// Checks what is left, ends everything and reports. Returns whether all passed.
     pub(super) fn finish(mut self) -> Result<bool> {
         if !self.report.has_failed()
-            && let Err(error) = self.judge()
+            && let Err(error) =
+                (self.audit.until_committed(&self.load)).and_then(|()| self.read_all_again())
         {
             self.report.fail(format!("{error:#}"));
         }
-        self.report.summarize(&self.told());
+        self.load.clients.stop();
+        self.report.summarize(self.operator.slowest_health());
         let is_well = !self.report.has_failed();
-        for broker in 1..=SPARE {
-            if !is_well {
-                let kept = self.cluster.change(broker, |broker| Ok(broker.keep()))?;
-                let way_in = self.disks[&broker].way_in();
-                println!(
-                    "broker {broker}: log in {}, disk by {way_in}",
-                    kept.display()
-                );
-            }
+        for broker in self.cluster.numbers().filter(|_| !is_well) {
+            let kept = self.cluster.change(broker, |broker| Ok(broker.keep()))?;
+            let (kept, way_in) = (kept.display(), self.disks[&broker].way_in());
+            println!("broker {broker}: log in {kept}, disk by {way_in}");
         }
-        let Self {
-            cluster,
-            disks,
-            folder,
-            ..
-        } = self;
-        drop(cluster);
-        drop(disks);
+        drop(self.cluster);
+        drop(self.disks);
         if is_well {
-            std::fs::remove_dir_all(folder)?;
+            std::fs::remove_dir_all(self.folder)?;
         }
         Ok(is_well && !self.report.is_late())
-    }
-
-    fn judge(&mut self) -> Result<()> {
-        self.stop.send_replace(true);
-        for producer in self.producers.drain(..) {
-            self.runtime.block_on(producer)?;
-        }
-        self.until_read()?;
-        self.stop_members.send_replace(true);
-        for member in self.members.drain(..) {
-            self.runtime.block_on(member)??;
-        }
-        self.expect_valid_members()?;
-        self.runtime.block_on(self.audit.go_on(&mut self.router))?;
-        let history = Arc::default();
-        let audit = std::mem::replace(&mut self.audit, Audit::new(history, &[]));
-        let concluding = audit.conclude(&mut self.router);
-        let (finals, verdict) = self.runtime.block_on(concluding)?;
-        println!("{verdict}");
-        ensure!(verdict.violations.is_empty(), "promises were broken");
-        let processed = self.processed.lock().expect("nobody panics with it");
-        println!("the group read {} records again", processed.repeats);
-        for log in &finals {
-            let wrong = processed.compare(log);
-            ensure!(wrong.is_empty(), "the group: {wrong:#?}");
-        }
-        self.committed.go_on(&self.operator)?;
-        for log in &finals {
-            let (end, committed) = (
-                log.high_watermark.0,
-                self.committed.of(log.place.partition.0),
-            );
-            ensure!(
-                committed == Some(end),
-                "{} ends at {end}, and the group committed {committed:?} at last",
-                log.place
-            );
-        }
-        Ok(())
     }
 }
 
 /// Tells each broker the seeds, which are all but the one that comes and goes.
-fn name_seeds(cluster: &mut Cluster) -> Result<()> {
-    let seeds = (1..=BROKERS).map(|broker| format!("{broker}@{}", cluster.network().door(broker)));
+fn name_seeds(cluster: &mut Cluster, brokers: u32) -> Result<()> {
+    let seeds = (1..=brokers).map(|broker| format!("{broker}@{}", cluster.network().door(broker)));
     let seeds = seeds.collect::<Vec<_>>().join(",");
     for broker in cluster.numbers() {
         cluster.change(broker, |broker| {
@@ -361,12 +324,4 @@ fn name_seeds(cluster: &mut Cluster) -> Result<()> {
         })?;
     }
     Ok(())
-}
-
-fn create_topic(operator: &Operator) -> Result<Vec<Place>> {
-    let (partitions, brokers) = (PARTITIONS.to_string(), BROKERS.to_string());
-    let create = ["topic", "create", TOPIC, "-p", &partitions, "-r", &brokers];
-    let created = operator.ask(&[&create[..], &["-c", "segment.bytes=1MiB"]].concat())?;
-    let id = created[0]["topic_id"].as_str().context("a topic id")?;
-    Ok(places(TopicId(id.parse::<Uuid>()?), PARTITIONS))
 }

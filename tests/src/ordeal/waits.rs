@@ -1,18 +1,16 @@
-//! Waits until health names a fault or says `ok`, and until producers and the group resume.
+//! Waits until health names a fault or says `ok`, and until the writers resume.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 
-use super::members;
+use super::checker::Round;
+use super::clients::Program;
+use super::load::Load;
+use super::naming::{Cause, Named};
 use super::operator::{Finding, Health};
-use super::producers::WRITERS;
-use super::stage::{PARTITIONS, PATIENCE, Stage};
-use crate::workload::latest;
+use super::stage::{PATIENCE, Stage};
 
-/// What was not named by then never is.
-const NAMED_AT_ALL: Duration = Duration::from_secs(60);
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// Findings that stay until the next start of the broker.
 const UNTIL_THE_NEXT_START: [&str; 3] = [
@@ -21,52 +19,76 @@ const UNTIL_THE_NEXT_START: [&str; 3] = [
     "JOURNAL_DAMAGED",
 ];
 
+/// Waits until `holds` succeeds. A violation ends the wait.
+pub(super) fn until(load: &Load, mut holds: impl FnMut() -> Result<()>) -> Result<()> {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        load.expect_no_violation()?;
+        match holds() {
+            Err(_) if Instant::now() < deadline => std::thread::sleep(LOOK_AGAIN_AFTER),
+            outcome => return outcome,
+        }
+    }
+}
+
 impl Stage {
-    /// Waits until health names one of the reasons, for this broker if one is given. Returns the
-    /// finding, and the time since the fault.
+    /// Waits until health names one of the reasons, for this broker if one is given.
     pub(super) fn until_named(
-        &mut self,
+        &self,
         fault_at: Instant,
         broker: Option<u32>,
         reasons: &[&str],
-    ) -> Result<Option<(String, Duration)>> {
+    ) -> Result<Named> {
+        let cause = Cause {
+            reasons,
+            broker,
+            is_passing: false,
+        };
+        self.look_for(fault_at, cause)
+    }
+
+    /// Looks for one of the reasons at a broker, which may have repaired itself before it is seen.
+    pub(super) fn glimpse(&self, since: Instant, broker: u32, reasons: &[&str]) -> Result<Named> {
+        let cause = Cause {
+            reasons,
+            broker: Some(broker),
+            is_passing: true,
+        };
+        self.look_for(since, cause)
+    }
+
+    fn look_for(&self, fault_at: Instant, cause: Cause<'_>) -> Result<Named> {
         loop {
-            let health = self.operator.health()?;
-            self.report.answered(health.took);
-            let is_it = |finding: &&Finding| {
-                reasons.contains(&&*finding.reason)
-                    && (broker.is_none() || finding.broker == broker)
-            };
-            if let Some(finding) = health.findings.iter().find(is_it) {
-                return Ok(Some((finding.reason.clone(), fault_at.elapsed())));
-            }
-            if fault_at.elapsed() > NAMED_AT_ALL {
-                bail!(
-                    "health names none of {reasons:?}; it says {:#?}",
-                    health.findings
+            let findings = self.operator.health()?.findings;
+            if let Some(named) = cause.judge(&findings, fault_at.elapsed()) {
+                ensure!(
+                    named != Named::Never,
+                    "health does not name {cause:?}; it says {findings:#?}"
                 );
+                return Ok(named);
             }
-            std::thread::sleep(LOOK_AGAIN_AFTER);
+            std::thread::sleep(LOOK_AGAIN_AFTER / if cause.is_passing { 4 } else { 1 });
         }
     }
 
     /// Waits until health says `ok`. Restarts a broker if the only findings left last until its
-    /// next start.
+    /// next start, and balances if they are about racks.
     pub(super) fn until_healthy(&mut self) -> Result<Option<String>> {
         let deadline = Instant::now() + PATIENCE;
         let mut restarted = Vec::new();
         loop {
             let health = self.operator.health()?;
-            self.report.answered(health.took);
             if health.state == "ok" {
                 let told = format!("then restarted for {}", restarted.join(", "));
                 return Ok((!restarted.is_empty()).then_some(told));
             }
-            if let Some(finding) = left_until_start(&health) {
+            if let Some(finding) = only(&health, &UNTIL_THE_NEXT_START) {
                 let broker = finding.broker.context("it is a broker's")?;
                 self.cluster.terminate(broker)?;
                 self.start(broker)?;
                 restarted.push(finding.reason.clone());
+            } else if only(&health, &["RACK_EXPOSED"]).is_some() {
+                self.balance()?;
             }
             ensure!(
                 Instant::now() < deadline,
@@ -77,71 +99,40 @@ impl Stage {
         }
     }
 
-    /// Waits until both producers had something acknowledged in each partition from now on.
+    /// Waits until each writer has stored all of a round that begins from now on.
     pub(super) fn until_written(&self) -> Result<()> {
-        let before = self.told().acked.clone();
-        let deadline = Instant::now() + PATIENCE;
-        let all = || {
-            WRITERS
-                .into_iter()
-                .flat_map(|one| (0..PARTITIONS).map(move |at| (one, at)))
-        };
-        loop {
-            let standing: Vec<_> = {
-                let told = self.told();
-                all()
-                    .filter(|of| told.acked.get(of) == before.get(of))
-                    .collect()
-            };
-            if standing.is_empty() {
-                return Ok(());
-            }
-            ensure!(
-                Instant::now() < deadline,
-                "nothing is acknowledged by writer and partition {standing:?}"
-            );
-            std::thread::sleep(LOOK_AGAIN_AFTER);
-        }
+        self.until_written_by(|_| true)
     }
 
-    /// Waits until the group has read everything that there is now.
-    pub(super) fn until_read(&mut self) -> Result<()> {
-        let mut ends = BTreeMap::new();
-        for place in &self.places {
-            let end = self.runtime.block_on(latest(&mut self.router, *place))?;
-            ends.insert(place.partition.0, end);
-        }
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let behind = {
-                let processed = self.processed.lock().expect("nobody panics with it");
-                members::behind(&processed, &ends)
-            };
-            if behind.is_empty() {
-                return Ok(());
-            }
-            if Instant::now() > deadline {
-                let told = self.operator.run(&["group", "explain", members::GROUP])?;
-                bail!(
-                    "the group does not read partitions {behind:?}:\n{}",
-                    told.stdout
-                );
-            }
-            std::thread::sleep(LOOK_AGAIN_AFTER);
-        }
+    /// The same for some of the writers.
+    pub(super) fn until_written_by(&self, is_wanted: impl Fn(&Program) -> bool) -> Result<()> {
+        let clients = &self.load.clients;
+        let next = |writer: &Program| clients.state().checker.open_rounds(writer.number).end;
+        let writers = clients.programs.iter();
+        let writers = writers.filter(|program| program.role.writes() && is_wanted(program));
+        let mut standing = Vec::from_iter(writers.map(|writer| (writer, next(writer))));
+        until(&self.load, || {
+            standing.retain(|(program, first)| {
+                let (writer, mut numbers) = (program.number, *first..next(program));
+                let state = clients.state();
+                !numbers.any(|number| state.checker.is_stored(Round { writer, number }))
+            });
+            let names = Vec::from_iter(standing.iter().map(|(writer, _)| writer.name()));
+            ensure!(names.is_empty(), "{names:?} store no whole round");
+            Ok(())
+        })
     }
 
-    /// Waits until the cluster and its clients have recovered.
+    /// Waits until the cluster and its writers have recovered.
     pub(super) fn until_well(&mut self) -> Result<()> {
         self.until_healthy()?;
-        self.until_written()?;
-        self.until_read()
+        self.until_written()
     }
 }
 
-/// The first finding that stays until the next start, where there is no other.
-fn left_until_start(health: &Health) -> Option<&Finding> {
-    let stays = |finding: &Finding| UNTIL_THE_NEXT_START.contains(&&*finding.reason);
+/// The first finding, if all have one of these reasons.
+fn only<'a>(health: &'a Health, reasons: &[&str]) -> Option<&'a Finding> {
     let mut findings = health.findings.iter();
-    findings.all(stays).then(|| health.findings.first())?
+    let is_all = findings.all(|finding| reasons.contains(&&*finding.reason));
+    is_all.then(|| health.findings.first())?
 }

@@ -6,8 +6,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use highwater_proto::{ApiError, Offset, ProducerEpoch, ProducerId, Reason, TopicId, v1};
-use tonic::transport::{Channel, Endpoint};
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::{self, Certificate, ClientTlsConfig, Endpoint};
 use tonic::{Request, Response, Status, Streaming};
 use v1::admin_service_client::AdminServiceClient;
 use v1::cluster_service_client::ClusterServiceClient;
@@ -72,6 +76,21 @@ impl Failure {
     }
 }
 
+type Channel = InterceptedService<transport::Channel, Authorization>;
+
+/// The header that each call has, if any.
+#[derive(Clone, Debug)]
+struct Authorization(Option<AsciiMetadataValue>);
+
+impl Interceptor for Authorization {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(value) = self.0.clone() {
+            request.metadata_mut().insert("authorization", value);
+        }
+        Ok(request)
+    }
+}
+
 /// A connection that is made when it is first needed, and again whenever it broke.
 #[derive(Clone, Debug)]
 pub struct Api {
@@ -84,11 +103,24 @@ impl Api {
     #[must_use]
     pub fn new(address: SocketAddr) -> Self {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
+        Self::at(endpoint, Authorization(None))
+    }
+
+    /// The same with TLS, trusting the authority in this PEM, and with the method `plain`.
+    #[must_use]
+    pub fn logged_in(address: SocketAddr, ca: &[u8], user: &str, password: &str) -> Self {
+        let endpoint = Endpoint::from_shared(format!("https://{address}")).expect("an address");
+        let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca));
+        let endpoint = endpoint.tls_config(tls).expect("an authority");
+        let basic = BASE64_STANDARD.encode(format!("{user}:{password}"));
+        let header = format!("Basic {basic}").parse().expect("it is ASCII");
+        Self::at(endpoint, Authorization(Some(header)))
+    }
+
+    fn at(endpoint: Endpoint, authorization: Authorization) -> Self {
+        let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
         Self {
-            channel: endpoint
-                .connect_timeout(CONNECT_TIMEOUT)
-                .tcp_nodelay(true)
-                .connect_lazy(),
+            channel: InterceptedService::new(endpoint.connect_lazy(), authorization),
             timeout: CALL_TIMEOUT,
         }
     }

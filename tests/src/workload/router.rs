@@ -41,11 +41,20 @@ impl Router {
     /// When there is no address.
     #[must_use]
     pub fn new(addresses: &[SocketAddr]) -> Self {
+        Self::with(addresses, Api::new)
+    }
+
+    /// The same with another way to connect.
+    ///
+    /// # Panics
+    /// When there is no address.
+    #[must_use]
+    pub fn with(addresses: &[SocketAddr], connect: impl Fn(SocketAddr) -> Api) -> Self {
         assert!(!addresses.is_empty(), "a client knows a broker");
         Self {
             brokers: addresses
                 .iter()
-                .map(|address| (*address, Api::new(*address)))
+                .map(|address| (*address, connect(*address)))
                 .collect(),
             leaders: BTreeMap::new(),
             epochs: BTreeMap::new(),

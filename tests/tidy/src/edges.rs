@@ -193,7 +193,6 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-kit",
             "highwater-proto",
             "highwater-storage",
-            // Only in tests.
             "highwater-streams",
         ],
     ),
