@@ -73,8 +73,10 @@ fn setup(options: &Options, disk: &Disk, clock: PathBuf) -> Setup {
         .set("storage.checkpoint_interval_bytes", 16 << 20)
         .set("upkeep.retention_check_ms", 1_000)
         .set("compaction.check_ms", 2_000)
-        // Brokers and clients share the cores, and may wait for one longer than the default allows.
+        // Brokers and clients share the cores, and may wait longer than the defaults allow.
         .set("cluster.missed_heartbeats", 10)
+        .set("server.tls.handshake_timeout_ms", 60_000)
+        .set("auth.login_timeout_ms", 60_000)
         .set("groups.session_timeout_ms", 10_000)
 }
 

@@ -83,16 +83,15 @@ public final class Ordeal {
         config.put("security.protocol", "SASL_SSL");
         config.put("ssl.truststore.type", "PEM");
         config.put("ssl.truststore.location", setting("CA"));
-        config.put("sasl.mechanism", "SCRAM-SHA-512");
+        // SCRAM takes a cold JVM seconds on a busy machine. The other clients use it.
+        config.put("sasl.mechanism", "PLAIN");
         config.put("sasl.jaas.config", String.format(
-                "org.apache.kafka.common.security.scram.ScramLoginModule required"
+                "org.apache.kafka.common.security.plain.PlainLoginModule required"
                         + " username=\"%s\" password=\"%s\";",
                 setting("USER"), setting("PASSWORD")));
         config.put("reconnect.backoff.max.ms", 500);
-        config.put("request.timeout.ms", 5_000);
-        config.put("socket.connection.setup.timeout.ms", 5_000);
-        config.put("socket.connection.setup.timeout.max.ms", 5_000);
-        config.put("metadata.max.age.ms", 3_000);
+        config.put("request.timeout.ms", 15_000);
+        config.put("metadata.max.age.ms", 5_000);
         return config;
     }
 
