@@ -2,7 +2,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use highwater_proto::TopicId;
@@ -10,6 +10,7 @@ use rand::Rng as _;
 use uuid::Uuid;
 
 use super::disks_lost::{GROUPS_TOPIC, lose, replace};
+use super::naming::Named;
 use super::stage::{PATIENCE, Stage, Suffered};
 use crate::data_files::{FileKind, files, flip_bit};
 use crate::stamp::Place;
@@ -22,6 +23,9 @@ const REBUILT: [&str; 4] = [
     "REPLICA_REBUILDING",
     "SEGMENT_DAMAGED",
 ];
+/// The delay of the network until health has seen the damage. Without it, a repair takes less time
+/// than a command.
+const DELAY: Duration = Duration::from_millis(200);
 /// What is left of a file that is cut short.
 const LEFT_BYTES: u64 = 4096;
 
@@ -41,6 +45,7 @@ pub(super) fn flipped_while_filling(stage: &mut Stage) -> Result<Suffered> {
     let what = flip_in_leader(stage, broker, place)?;
     lose(stage, other)?;
     replace(stage, other)?;
+    stage.cluster.network().delay(DELAY);
     stage.start(other)?;
     read_all(stage, broker, place, format!("{what}; disk of {other}"))
 }
@@ -79,21 +84,41 @@ fn flip_in_leader(stage: &mut Stage, broker: u32, place: Place) -> Result<String
     Ok(what)
 }
 
-/// Reads all of a partition whose replica on `broker` is damaged.
-fn read_all(stage: &Stage, broker: u32, place: Place, what: String) -> Result<Suffered> {
+/// Reads all of a partition whose replica on `broker` is damaged. What no reader of committed
+/// records meets is left to a scrub.
+fn read_all(stage: &Stage, broker: u32, place: Place, mut what: String) -> Result<Suffered> {
     let (partition, back_since) = (place.partition.0 as usize, Instant::now());
-    let (audit, load) = (&stage.audit, &stage.load);
-    let (read, named) = std::thread::scope(|scope| {
-        let reading = scope.spawn(|| audit.read_again(load, partition));
-        let named = stage.glimpse(back_since, broker, &REBUILT);
-        (reading.join().expect("it does not panic"), named)
-    });
-    read?;
-    let named = named?;
+    let (audit, load, operator) = (&stage.audit, &stage.load, &stage.operator);
+    let (mut named, ()) = watched(stage, broker, || audit.read_again(load, partition))?;
+    if named == Named::Unseen {
+        let (topic, number) = (load.era.topic(), broker.to_string());
+        let scrub = ["cluster", "scrub", &topic, "--broker", &number];
+        let scrubbed;
+        (named, scrubbed) = watched(stage, broker, || operator.run(&scrub))?;
+        what += match scrubbed.is_success {
+            true => ", a scrub found nothing",
+            false => ", a scrub found it",
+        };
+    }
     Ok(Suffered {
         what,
         named,
         back_since,
+    })
+}
+
+/// Does something that may meet damage on `broker`, and asks health meanwhile.
+fn watched<T: Send>(
+    stage: &Stage,
+    broker: u32,
+    work: impl FnOnce() -> Result<T> + Send,
+) -> Result<(Named, T)> {
+    stage.cluster.network().delay(DELAY);
+    std::thread::scope(|scope| {
+        let working = scope.spawn(work);
+        let named = stage.glimpse(Instant::now(), broker, &REBUILT);
+        stage.cluster.network().heal();
+        Ok((named?, working.join().expect("it does not panic")?))
     })
 }
 
@@ -135,8 +160,10 @@ fn damaged(
     stage.cluster.terminate(broker)?;
     damage(stage.cluster.broker(broker).data_dir())?;
     let back_since = Instant::now();
+    stage.cluster.network().delay(DELAY);
     stage.start(broker)?;
-    let named = stage.glimpse(back_since, broker, &REBUILT)?;
+    let named = stage.glimpse(Instant::now(), broker, &REBUILT)?;
+    stage.cluster.network().heal();
     Ok(Suffered {
         what: format!("broker {broker}"),
         named,

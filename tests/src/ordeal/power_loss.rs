@@ -32,7 +32,6 @@ pub(super) fn of_all(stage: &mut Stage) -> Result<Suffered> {
     let described = stage.operator.ask(&["topic", "describe", TOPIC])?;
     let leader = described[0]["partitions"][0]["leader"].as_u64();
     let leader = leader.context("a leader")?;
-    let fault_at = Instant::now();
     stage.kill_all(&all)?;
     let mut losers = 0;
     for (broker, on_disk) in stage.brokers().zip(on_disk) {
@@ -43,7 +42,8 @@ pub(super) fn of_all(stage: &mut Stage) -> Result<Suffered> {
     }
     let back_since = Instant::now();
     stage.start_all(&all)?;
-    let named = stage.until_named(fault_at, None, &["OFFSETS_SKIPPED"])?;
+    // Until then there is no broker to ask.
+    let named = stage.until_named(Instant::now(), None, &["OFFSETS_SKIPPED"])?;
     produce(stage)?;
     let read = stage
         .operator
