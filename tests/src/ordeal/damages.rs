@@ -2,15 +2,16 @@
 
 use std::fs::{self, OpenOptions};
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use highwater_proto::TopicId;
 use rand::Rng as _;
 use uuid::Uuid;
 
-use super::disks_lost::{lose, replace};
-use super::stage::{BROKERS, PATIENCE, Stage, Suffered, TOPIC};
+use super::disks_lost::{GROUPS_TOPIC, lose, replace};
+use super::naming::Named;
+use super::stage::{PATIENCE, Stage, Suffered};
 use crate::data_files::{FileKind, files, flip_bit};
 use crate::stamp::Place;
 use crate::workload::places;
@@ -22,23 +23,29 @@ const REBUILT: [&str; 4] = [
     "REPLICA_REBUILDING",
     "SEGMENT_DAMAGED",
 ];
+/// The delay of the network until health has seen the damage. Without it, a repair takes less time
+/// than a command.
+const DELAY: Duration = Duration::from_millis(200);
 /// What is left of a file that is cut short.
 const LEFT_BYTES: u64 = 4096;
 
 /// Damage that is met only when it is read: the broker is made the leader, and everything is read.
 pub(super) fn segment_flipped(stage: &mut Stage) -> Result<Suffered> {
-    let (broker, place) = (stage.any_broker(), stage.some_place());
+    let place = stage.some_place();
+    let broker = stage.holders(&stage.load.era.topic(), place)?[0];
     let what = flip_in_leader(stage, broker, place)?;
     read_all(stage, broker, place, what)
 }
 
 /// The same, but it is met when the leader fills the replica of a broker with a new disk.
 pub(super) fn flipped_while_filling(stage: &mut Stage) -> Result<Suffered> {
-    let (broker, place) = (stage.any_broker(), stage.some_place());
+    let place = stage.some_place();
+    let holders = stage.holders(&stage.load.era.topic(), place)?;
+    let (broker, other) = (holders[0], holders[1]);
     let what = flip_in_leader(stage, broker, place)?;
-    let other = broker % BROKERS + 1;
     lose(stage, other)?;
     replace(stage, other)?;
+    stage.cluster.network().delay(DELAY);
     stage.start(other)?;
     read_all(stage, broker, place, format!("{what}; disk of {other}"))
 }
@@ -52,40 +59,47 @@ fn flip_in_leader(stage: &mut Stage, broker: u32, place: Place) -> Result<String
     )?;
     // The last one is written to; what is behind a checkpoint in it comes from the journal again.
     let sealed = segments.len().saturating_sub(1).max(1);
-    let segment = &segments[stage.random.random_range(0..sealed)];
+    let segment = segments.get(stage.random.random_range(0..sealed));
+    let segment = segment.context("the partition has no files")?;
+    let topic = stage.load.era.topic();
     let position = flip_bit(segment, stage.random.random_range(0.0..1.0))?;
     let name = segment.file_name().context("a file")?.to_string_lossy();
     let what = format!(
-        "broker {broker}, byte {position} of {TOPIC}-{}/{name}",
+        "broker {broker}, byte {position} of {topic}-{}/{name}",
         place.partition
     );
     stage.start(broker)?;
     stage.until_healthy()?;
 
     let (partition, to) = (place.partition.to_string(), broker.to_string());
-    let transfer = ["cluster", "transfer-leader", TOPIC, &partition, "--to", &to];
+    let transfer = [
+        "cluster",
+        "transfer-leader",
+        &topic,
+        &partition,
+        "--to",
+        &to,
+    ];
     stage.operator.insist(&transfer, PATIENCE)?;
     Ok(what)
 }
 
-/// Reads all of a partition whose replica on `broker` is damaged.
-fn read_all(stage: &Stage, broker: u32, place: Place, what: String) -> Result<Suffered> {
-    let (partition, back_since) = (place.partition.to_string(), Instant::now());
-    let read = ["consume", TOPIC, "-p", &partition, "-e", "-f", "%o\n"];
-    let operator = &stage.operator;
-    let (read, named) = std::thread::scope(|scope| {
-        let reading = scope.spawn(|| operator.run(&read));
-        let named = operator.glimpse(back_since, broker, &REBUILT);
-        (reading.join().expect("it does not panic"), named)
-    });
-    let (read, named) = (read?, named?);
-    ensure!(read.is_success, "consume ended with {}", read.stderr);
-    let is_whole = read
-        .stdout
-        .lines()
-        .zip(0..)
-        .all(|(line, at): (_, u64)| line == at.to_string());
-    ensure!(is_whole, "consume left out records");
+/// Reads all of a partition whose replica on `broker` is damaged. What no reader of committed
+/// records meets is left to a scrub.
+fn read_all(stage: &Stage, broker: u32, place: Place, mut what: String) -> Result<Suffered> {
+    let (partition, back_since) = (place.partition.0 as usize, Instant::now());
+    let (audit, load, operator) = (&stage.audit, &stage.load, &stage.operator);
+    let (mut named, ()) = watched(stage, broker, || audit.read_again(load, partition))?;
+    if named == Named::Unseen {
+        let (topic, number) = (load.era.topic(), broker.to_string());
+        let scrub = ["cluster", "scrub", &topic, "--broker", &number];
+        let scrubbed;
+        (named, scrubbed) = watched(stage, broker, || operator.run(&scrub))?;
+        what += match scrubbed.is_success {
+            true => ", a scrub found nothing",
+            false => ", a scrub found it",
+        };
+    }
     Ok(Suffered {
         what,
         named,
@@ -93,9 +107,25 @@ fn read_all(stage: &Stage, broker: u32, place: Place, what: String) -> Result<Su
     })
 }
 
+/// Does something that may meet damage on `broker`, and asks health meanwhile.
+fn watched<T: Send>(
+    stage: &Stage,
+    broker: u32,
+    work: impl FnOnce() -> Result<T> + Send,
+) -> Result<(Named, T)> {
+    stage.cluster.network().delay(DELAY);
+    std::thread::scope(|scope| {
+        let working = scope.spawn(work);
+        let named = stage.glimpse(Instant::now(), broker, &REBUILT);
+        stage.cluster.network().heal();
+        Ok((named?, working.join().expect("it does not panic")?))
+    })
+}
+
 pub(super) fn segment_truncated(stage: &mut Stage) -> Result<Suffered> {
     let place = stage.some_place();
-    damaged(stage, |data_dir| {
+    let broker = stage.holders(&stage.load.era.topic(), place)?[0];
+    damaged(stage, broker, |data_dir| {
         ensure!(truncate(data_dir, place)?, "the partition has no files");
         Ok(())
     })
@@ -103,13 +133,16 @@ pub(super) fn segment_truncated(stage: &mut Stage) -> Result<Suffered> {
 
 /// What consumer groups committed is damaged on one broker.
 pub(super) fn coordinators(stage: &mut Stage) -> Result<Suffered> {
-    let described = stage
-        .operator
-        .insist(&["topic", "describe", "__consumer_groups"], PATIENCE)?;
+    let described = (stage.operator).insist(&["topic", "describe", GROUPS_TOPIC], PATIENCE)?;
     let id = described[0]["topic_id"].as_str().context("a topic id")?;
-    let count = described[0]["partitions"].as_array().map_or(0, Vec::len);
-    let coordinators = places(TopicId(id.parse::<Uuid>()?), u32::try_from(count)?);
-    damaged(stage, |data_dir| {
+    let rows = described[0]["partitions"]
+        .as_array()
+        .context("partitions")?;
+    let coordinators = places(TopicId(id.parse::<Uuid>()?), u32::try_from(rows.len())?);
+    let sizes = rows.iter().map(|row| row["log_bytes"].as_u64());
+    let (_, largest) = sizes.zip(&coordinators).max().context("a coordinator")?;
+    let broker = stage.holders(GROUPS_TOPIC, *largest)?[0];
+    damaged(stage, broker, |data_dir| {
         // Those without groups are so small that the journal is all they need.
         let truncated = coordinators.iter().map(|place| truncate(data_dir, *place));
         let truncated: Vec<_> = truncated.collect::<Result<_>>()?;
@@ -119,13 +152,18 @@ pub(super) fn coordinators(stage: &mut Stage) -> Result<Suffered> {
 }
 
 /// Stops a broker, damages files in its data directory and starts it.
-fn damaged(stage: &mut Stage, damage: impl FnOnce(&Path) -> Result<()>) -> Result<Suffered> {
-    let broker = stage.any_broker();
+fn damaged(
+    stage: &mut Stage,
+    broker: u32,
+    damage: impl FnOnce(&Path) -> Result<()>,
+) -> Result<Suffered> {
     stage.cluster.terminate(broker)?;
     damage(stage.cluster.broker(broker).data_dir())?;
     let back_since = Instant::now();
+    stage.cluster.network().delay(DELAY);
     stage.start(broker)?;
-    let named = stage.operator.glimpse(back_since, broker, &REBUILT)?;
+    let named = stage.glimpse(Instant::now(), broker, &REBUILT)?;
+    stage.cluster.network().heal();
     Ok(Suffered {
         what: format!("broker {broker}"),
         named,
@@ -147,7 +185,7 @@ pub(super) fn journal_flipped(stage: &mut Stage) -> Result<Suffered> {
         &["JOURNAL_DAMAGED", "CONTROLLER_REPLICA_REPLACED"],
     ]
     .concat();
-    let named = stage.operator.glimpse(back_since, broker, &reasons)?;
+    let named = stage.glimpse(back_since, broker, &reasons)?;
     Ok(Suffered {
         what: format!("broker {broker}, byte {position}"),
         named,
