@@ -41,9 +41,8 @@ pub(super) async fn describe(
         _ => HashMap::new(),
     };
     let mut metadata = cluster.overview(&call.caller);
-    let mut listed = metadata.brokers.clone();
-    listed.retain(|broker| {
-        broker.port != 0 && (broker.is_up || cluster.silence(broker.id) < LISTED_WHILE_SILENT)
+    let listed = listed(&metadata.brokers, metadata.controller, |id| {
+        cluster.silence(id)
     });
     metadata.brokers.retain(is_reachable);
     let brokers = &metadata.brokers;
@@ -87,6 +86,20 @@ pub(super) async fn describe(
         ),
         ..Default::default()
     }
+}
+
+/// The brokers that clients may keep their connections to. Without a controller, it may be this
+/// broker that is cut off, and a client that forgot the others would stay with it.
+fn listed(
+    brokers: &[BrokerMetadata],
+    controller: Option<BrokerId>,
+    silence: impl Fn(BrokerId) -> Duration,
+) -> Vec<BrokerMetadata> {
+    let has_controller = (brokers.iter()).any(|it| Some(it.id) == controller && it.is_up);
+    let is_gone =
+        |it: &BrokerMetadata| has_controller && !it.is_up && silence(it.id) >= LISTED_WHILE_SILENT;
+    let kept = brokers.iter().filter(|it| it.port != 0 && !is_gone(it));
+    kept.cloned().collect()
 }
 
 /// Whether Kafka's clients are sent to a broker: it is up and has a listener for them.
@@ -250,5 +263,33 @@ impl<'a> LeaderHints<'a> {
             leader_id,
             leader_epoch,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_controller::BrokerState;
+
+    use super::*;
+
+    #[test]
+    fn only_a_broker_with_a_controller_leaves_silent_ones_out() {
+        let brokers = [1, 2, 3].map(|id| BrokerMetadata {
+            id: BrokerId(id),
+            host: "localhost".to_owned(),
+            port: 9092,
+            rack: None,
+            is_up: id == 1,
+            state: BrokerState::Active,
+            is_in_maintenance: false,
+        });
+        let silence = |id: BrokerId| LISTED_WHILE_SILENT * id.0 / 3;
+        let ids = |controller: Option<u32>| {
+            let listed = listed(&brokers, controller.map(BrokerId), silence);
+            Vec::from_iter(listed.iter().map(|broker| broker.id.0))
+        };
+        assert_eq!(ids(Some(1)), [1, 2]);
+        assert_eq!(ids(Some(3)), [1, 2, 3]);
+        assert_eq!(ids(None), [1, 2, 3]);
     }
 }
