@@ -195,6 +195,7 @@ macro_rules! asking {
 
 /// A change of each kind that only the newest policy may allow.
 #[rustfmt::skip]
+#[expect(clippy::needless_update, reason = "some requests have no other fields")]
 fn changes(ada: &Ada) -> Vec<Asking<'_>> {
     vec![
         asking!(ada, access_service_client::AccessServiceClient.alter_user,
