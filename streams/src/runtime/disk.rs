@@ -255,8 +255,8 @@ fn open_database(path: &Path) -> fjall::Result<Database> {
     Database::builder(path).worker_threads(1).open()
 }
 
-/// A manifest says which tables a keyspace has, and which of them are newer. fjall writes its number
-/// and its checksum to the file `current`, but does not compare them.
+/// A manifest says which tables a keyspace has, and which of them are newer. fjall writes its
+/// number and its checksum to the file `current`, but does not compare them.
 fn check_manifest(keyspace: &Path) -> io::Result<()> {
     let current = keyspace.join("current");
     if !current.is_file() {
