@@ -89,6 +89,16 @@ async fn a_decommissioning_sends_nothing_to_a_full_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_topic_stays_off_a_full_disk() {
+    let mut cluster = with_topic(|_, _| ()).await;
+    let (first, full) = (cluster.client(1), join_full(&cluster, 4).await);
+    first.create("u", 1, 3).await.unwrap();
+    assert!(!first.replicas("u", 0).await.contains(&4));
+    in_time(full.shutdown()).await;
+    cluster.stop_all(&[1, 2, 3]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn moves_to_a_broker_that_is_down_or_full_hold_up_no_others() {
     for is_full in [false, true] {
         let mut cluster = with_topic(|_, _| ()).await;

@@ -1,7 +1,6 @@
 //! Records on several brokers.
 
 use highwater_broker::Config;
-use highwater_kit::in_time;
 use highwater_proto::v1;
 
 use crate::cluster::brokers::{Clients as _, running};
@@ -42,23 +41,11 @@ async fn partitions_are_led_where_there_is_room() {
     // Replicas are placed on brokers that are up.
     cluster.until_up(1).await;
     let client = cluster.client(2);
-    // On a busy machine it may be taken for down once more, and leads nothing that is made then.
-    let topic = in_time(async {
-        let mut number = 0;
-        loop {
-            let topic = format!("t{number}");
-            client.create(&topic, 6, 3).await.unwrap();
-            for partition in 0..6 {
-                if client.replicas(&topic, partition).await[0] == 1 {
-                    return topic;
-                }
-            }
-            number += 1;
-        }
-    })
-    .await;
+    client.create("t", 6, 3).await.unwrap();
+    // The controller prefers no full broker by itself.
+    client.move_to("t", 0, &[1, 2, 3]).await.unwrap();
     for partition in 0..6 {
-        assert_eq!(cluster.produce(&topic, partition, "a").await, 0);
+        assert_eq!(cluster.produce("t", partition, "a").await, 0);
     }
     let findings = cluster.client(1).findings().await;
     let is_full = |finding: &v1::HealthFinding| finding.reason == "DISK_FULL";

@@ -15,7 +15,8 @@ use std::collections::BTreeSet;
 
 pub use balancer::Balancer;
 pub use disks::Disks;
-pub(crate) use disks::Usage;
+use disks::Usage;
+pub(crate) use disks::{Fit, Room};
 use highwater_proto::{BrokerId, PartitionIndex};
 use planner::{Load, Placed, Planner, count};
 

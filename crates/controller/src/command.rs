@@ -1,6 +1,7 @@
 //! The controller's commands and responses.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use highwater_proto::{BrokerId, PartitionIndex, ProducerId, TopicId};
 use highwater_topic::config_keys::Overrides;
 use uuid::Uuid;
 
-use super::balance::{Absence, Disks};
+use super::balance::Disks;
 use super::image::{Broker, BrokerState, Listener, Start};
 
 /// A request to the active controller.
@@ -155,13 +156,13 @@ pub enum Command {
         /// undone. Callers leave this empty.
         dead: BTreeSet<BrokerId>,
     },
-    /// The same, where replicas may have to go to other brokers. Only the controller's own broker
-    /// sends it.
-    ContinueMovesWithin {
-        /// The brokers that were not asked for their disks.
-        absence: Absence,
-        /// The disks of the others.
-        disks: Box<Disks>,
+    /// A command that chooses brokers for replicas, with their disks. Without them, every disk has
+    /// room. Only the controller's own broker sends it.
+    Within {
+        /// The disks of the brokers that are up.
+        disks: Arc<Disks>,
+        /// The command.
+        command: Box<Command>,
     },
     /// Remove a broker that is being decommissioned and holds nothing any more.
     RemoveBroker {
@@ -171,6 +172,13 @@ pub enum Command {
 }
 
 impl Command {
+    /// The same command, which chooses brokers by these disks.
+    #[must_use]
+    pub fn within(self, disks: Arc<Disks>) -> Self {
+        let command = Box::new(self);
+        Self::Within { disks, command }
+    }
+
     /// The only broker allowed to send this command; `None` if any may.
     #[must_use]
     pub fn speaker(&self) -> Option<BrokerId> {

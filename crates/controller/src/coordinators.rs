@@ -11,6 +11,7 @@ use std::sync::Arc;
 use highwater_proto::{BrokerId, PartitionIndex, TopicId};
 use highwater_topic::config_keys::{self, Overrides};
 
+use super::balance::Disks;
 use super::command::Response;
 use super::error::Error;
 use super::event::Event;
@@ -96,6 +97,7 @@ impl ControllerMachine {
         id: TopicId,
         count: u32,
         avoid: &BTreeSet<BrokerId>,
+        disks: &Disks,
     ) -> Decided {
         let view = self.view();
         if view.coordinators().is_some() {
@@ -112,7 +114,7 @@ impl ControllerMachine {
             id,
             name: COORDINATOR_TOPIC.to_owned(),
             replication_factor,
-            partitions: new_partitions(view, count, replication_factor, avoid),
+            partitions: new_partitions(view, count, replication_factor, avoid, disks),
             config: Arc::new(config_keys::resolve(&overrides)),
             overrides,
         };

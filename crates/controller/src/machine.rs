@@ -88,7 +88,12 @@ impl ControllerMachine {
     /// # Errors
     /// Why the command is refused; nothing was written.
     pub fn decide(&self, command: Command) -> Decided {
+        self.decide_within(command, &Disks::default())
+    }
+
+    fn decide_within(&self, command: Command, disks: &Disks) -> Decided {
         match command {
+            Command::Within { disks, command } => self.decide_within(*command, &disks),
             Command::Found {
                 cluster_id,
                 feature_level,
@@ -102,21 +107,21 @@ impl ControllerMachine {
                 level,
                 capable_runs,
             } => self.raise_feature_level(level, &capable_runs),
-            Command::CreateTopic(command) => self.create_topic(command),
+            Command::CreateTopic(command) => self.create_topic(command, disks),
             Command::AlterTopic(command) => self.alter_topic(command),
-            Command::AddPartitions(command) => self.add_partitions(&command),
+            Command::AddPartitions(command) => self.add_partitions(&command, disks),
             Command::DeleteTopic(command) => self.delete_topic(&command),
             Command::CreateCoordinators {
                 topic_id,
                 count,
                 avoid,
-            } => self.create_coordinators(topic_id, count, &avoid),
+            } => self.create_coordinators(topic_id, count, &avoid, disks),
             Command::ReportDeletion { topic_id, broker } => {
                 Ok(self.report_deletion(topic_id, broker))
             }
             Command::GrantProducerIds { broker } => self.grant_producer_ids(broker),
             Command::MoveReplicas(command) => self.move_replicas(&command),
-            Command::SetReplicationFactor(command) => self.set_replication_factor(&command),
+            Command::SetReplicationFactor(command) => self.set_replication_factor(&command, disks),
             Command::ReplaceReplica {
                 topic_id,
                 partition,
@@ -135,10 +140,7 @@ impl ControllerMachine {
                 validate_only,
             } => self.allow_replacement(broker, &avoid, validate_only),
             Command::ContinueMoves { avoid: down, dead } => {
-                Ok(self.continue_moves(&Absence { down, dead }, &Disks::default()))
-            }
-            Command::ContinueMovesWithin { absence, disks } => {
-                Ok(self.continue_moves(&absence, &disks))
+                Ok(self.continue_moves(&Absence { down, dead }, disks))
             }
             Command::AlterPolicy {
                 change,

@@ -238,10 +238,13 @@ impl ControllerView<'_> {
         Some(changes)
     }
 
-    /// Whether every other voter knows that these are the members.
+    /// Whether every other voter knows that these are the members. A minority that is lost is not
+    /// waited for: the others can elect a leader, which tells it.
     fn all_know(&self, since: RaftIndex) -> bool {
-        let mut voters = self.followers.iter().filter(|other| !other.is_learner);
-        voters.all(|voter| voter.committed >= since)
+        let voters = self.followers.iter().filter(|other| !other.is_learner);
+        let unaware = Vec::from_iter(voters.filter(|voter| voter.committed < since));
+        2 * unaware.len() < self.members.voters.len()
+            && (unaware.iter()).all(|voter| self.lost.contains(&voter.replica))
     }
 }
 

@@ -1,53 +1,51 @@
 //! Replica placement: prefers live, active brokers in different racks with the fewest replicas.
 //!
-//! Each replica goes to the best broker by these criteria, in order: it is up; its rack has no
-//! replica of the partition; it holds the fewest replicas. On a tie, the first replica goes to the
-//! broker with the fewest preferred leaderships, and the others to those with the most. The chosen
-//! broker with the fewest becomes the preferred leader. So replica and leader counts differ by at
-//! most one between brokers, if all partitions have the same replication factor and neither racks
-//! nor failed brokers constrain the choice.
+//! Each replica goes to the best broker by these criteria, in order: it is up; its disk stays
+//! below its brim; its rack has no replica of the partition; its disk stays within the limit of
+//! balancing; it holds the fewest replicas. On a tie, the first replica goes to the broker with the
+//! fewest preferred leaderships, and the others to those with the most. The chosen broker with the
+//! fewest becomes the preferred leader. So replica and leader counts differ by at most one between
+//! brokers, if all partitions have the same replication factor and neither racks, disks nor failed
+//! brokers constrain the choice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_proto::BrokerId;
 
+use super::balance::{Fit, Room};
 use super::image::{BrokerState, ClusterImage};
+use super::racks::Racks;
 
 /// A broker that replicas can go to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct BrokerLoad {
     is_down: bool,
-    rack: Option<String>,
     replicas: usize,
     preferred_leaders: usize,
-}
-
-/// How well a replica fits on a disk, the better first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Fit {
-    Easy,
-    /// It takes the disk beyond the limit of balancing.
-    Tight,
 }
 
 /// Gives brokers to new replicas, one partition after the other.
 #[derive(Clone, Debug)]
 pub(super) struct Placement {
     places: BTreeMap<BrokerId, BrokerLoad>,
+    /// Of all brokers: one that gets nothing may still hold a replica.
+    racks: Racks,
+    room: Room,
 }
 
 impl Placement {
     /// Starts from the replicas in `image`. The brokers in `avoid` are down and are a last resort.
-    pub(super) fn new(image: &ClusterImage, avoid: &BTreeSet<BrokerId>) -> Self {
+    pub(super) fn new(image: &ClusterImage, avoid: &BTreeSet<BrokerId>, room: Room) -> Self {
         let place = |broker: &super::Broker| BrokerLoad {
             is_down: avoid.contains(&broker.id),
-            rack: broker.rack.clone(),
             replicas: image.tally.of(broker.id).coming,
             preferred_leaders: image.tally.of(broker.id).preferred_leaders,
         };
         let active = image.brokers().filter(|it| it.state == BrokerState::Active);
         Self {
             places: active.map(|broker| (broker.id, place(broker))).collect(),
+            racks: image.racks(),
+            room,
         }
     }
 
@@ -60,13 +58,14 @@ impl Placement {
     /// most the number of brokers.
     pub(super) fn place(&mut self, replicas: usize) -> Vec<BrokerId> {
         let mut chosen: Vec<BrokerId> = Vec::new();
-        let best = |chosen: &[BrokerId]| self.best(chosen, |_| Some(Fit::Easy));
+        let best = |chosen: &[BrokerId]| self.best(chosen, 0, |_| true);
         while let Some(id) = best(&chosen).filter(|_| chosen.len() < replicas) {
             chosen.push(id);
         }
         let leader = chosen.iter().enumerate().min_by_key(|(_, id)| {
             let place = &self.places[*id];
-            (place.is_down, place.preferred_leaders, **id)
+            let is_over = self.room.fit(**id, 0) == Fit::Over;
+            (place.is_down, is_over, place.preferred_leaders, **id)
         });
         if let Some((rank, _)) = leader {
             // The others keep their order, which also spreads leaders after a failover.
@@ -81,34 +80,50 @@ impl Placement {
         chosen
     }
 
-    /// One more broker for a partition that is on those of `held`, as a follower.
-    pub(super) fn extend(&mut self, held: &[BrokerId]) -> Option<BrokerId> {
-        self.extend_within(held, |_| Some(Fit::Easy))
+    /// One more broker for a partition of so many bytes that is on those of `held`, as a follower.
+    pub(super) fn extend(&mut self, held: &[BrokerId], bytes: u64) -> Option<BrokerId> {
+        let id = self.best(held, bytes, |_| true)?;
+        Some(self.take(id, bytes))
     }
 
-    /// The same, among the brokers whose disks the replica fits on. A tight fit counts after racks.
-    pub(super) fn extend_within(
+    /// The broker that takes over a replica from `old`, one of `held`, without going beyond its
+    /// brim. With `may_wait`, one that is down goes before one that would crowd a rack.
+    pub(super) fn succeed(
         &mut self,
+        old: BrokerId,
         held: &[BrokerId],
-        fit: impl Fn(BrokerId) -> Option<Fit>,
+        bytes: u64,
+        may_wait: bool,
     ) -> Option<BrokerId> {
-        let id = self.best(held, fit)?;
+        let staying = Vec::from_iter(held.iter().copied().filter(|id| *id != old));
+        let fits = |id| self.room.fit(id, bytes) != Fit::Over;
+        let company = |id| self.racks.neighbours(id, &staying);
+        let keeps_racks = |id| may_wait && fits(id) && company(id) <= company(old);
+        let id = (self.best(&staying, bytes, keeps_racks))
+            .or_else(|| self.best(&staying, bytes, fits))?;
+        Some(self.take(id, bytes))
+    }
+
+    fn take(&mut self, id: BrokerId, bytes: u64) -> BrokerId {
         if let Some(place) = self.places.get_mut(&id) {
             place.replicas += 1;
         }
-        Some(id)
+        self.room.take(id, bytes);
+        id
     }
 
     /// The broker of `held` to drop first: one that is down or takes no replicas, then one whose
-    /// rack holds several of the replicas, then the most loaded. On a tie, the last.
+    /// rack holds several of the replicas, then one whose disk is too full, then the most loaded.
+    /// On a tie, the last.
     pub(super) fn shrink(&mut self, held: &[BrokerId]) -> Option<BrokerId> {
         let ranked = held.iter().enumerate();
         let worst = ranked.max_by_key(|(rank, id)| match self.places.get(*id) {
-            None => (true, 0, 0, *rank),
+            None => (true, 0, Fit::Easy, 0, *rank),
             // On a tie, keep the leader.
             Some(place) => (
                 place.is_down,
-                self.on_rack_of(place, held),
+                self.racks.neighbours(**id, held),
+                self.room.fit(**id, 0),
                 place.replicas.saturating_sub(usize::from(*rank == 0)),
                 *rank,
             ),
@@ -120,27 +135,29 @@ impl Placement {
         Some(id)
     }
 
-    /// How many of `brokers` are in the rack of `place`; 0 if it has none.
-    fn on_rack_of(&self, place: &BrokerLoad, brokers: &[BrokerId]) -> usize {
-        let places = brokers.iter().filter_map(|id| self.places.get(id));
-        let is_there = |other: &&BrokerLoad| place.rack.is_some() && other.rack == place.rack;
-        places.filter(is_there).count()
-    }
-
-    /// The best broker beside those that were chosen for the same partition.
-    fn best(&self, chosen: &[BrokerId], fit: impl Fn(BrokerId) -> Option<Fit>) -> Option<BrokerId> {
-        let candidates = self.places.iter().filter(|(id, _)| !chosen.contains(id));
-        let candidates = candidates.filter_map(|(id, place)| Some((*id, place, fit(*id)?)));
-        let best = candidates.min_by_key(|(id, place, fit)| {
+    /// The best broker that `is_allowed`, beside those that were chosen for the same partition.
+    fn best(
+        &self,
+        chosen: &[BrokerId],
+        bytes: u64,
+        is_allowed: impl Fn(BrokerId) -> bool,
+    ) -> Option<BrokerId> {
+        let places = self.places.iter().map(|(id, place)| (*id, place));
+        let candidates = places.filter(|(id, _)| !chosen.contains(id) && is_allowed(*id));
+        let best = candidates.min_by_key(|(id, place)| {
             let leaders = if chosen.is_empty() {
                 place.preferred_leaders
             } else {
                 usize::MAX - place.preferred_leaders
             };
-            let others = self.on_rack_of(place, chosen);
-            (place.is_down, others, *fit, place.replicas, leaders, *id)
+            let (others, fit) = (
+                self.racks.neighbours(*id, chosen),
+                self.room.fit(*id, bytes),
+            );
+            let is_unfit = (place.is_down, fit == Fit::Over);
+            (is_unfit, others, fit, place.replicas, leaders, *id)
         });
-        best.map(|(id, ..)| id)
+        best.map(|(id, _)| id)
     }
 }
 
@@ -152,16 +169,19 @@ mod tests {
 
     /// Brokers, numbered from 1, on these racks.
     fn placement(racks: &[Option<u8>], down: &BTreeSet<BrokerId>) -> Placement {
-        let places = (1..).map(BrokerId).zip(racks).map(|(id, rack)| {
+        let places = (1..).map(BrokerId).take(racks.len()).map(|id| {
             let place = BrokerLoad {
                 is_down: down.contains(&id),
-                rack: rack.map(|rack| rack.to_string()),
                 ..BrokerLoad::default()
             };
             (id, place)
         });
+        let names = Vec::from_iter(racks.iter().map(|rack| rack.map(|it| it.to_string())));
+        let brokers = (1..).map(BrokerId).zip(&names);
         Placement {
             places: places.collect(),
+            racks: Racks::new(brokers.map(|(id, name)| (id, name.as_deref(), true))),
+            room: Room::default(),
         }
     }
 
@@ -171,9 +191,9 @@ mod tests {
     }
 
     /// Racks of these brokers; a broker without one is a rack of its own.
-    fn racks_of(placement: &Placement, brokers: impl IntoIterator<Item = BrokerId>) -> usize {
-        let rack = |id: BrokerId| match &placement.places[&id].rack {
-            Some(rack) => (Some(rack.clone()), None),
+    fn racks_of(racks: &[Option<u8>], brokers: impl IntoIterator<Item = BrokerId>) -> usize {
+        let rack = |id: BrokerId| match racks[id.0 as usize - 1] {
+            Some(rack) => (Some(rack), None),
             None => (None, Some(id)),
         };
         brokers.into_iter().map(rack).collect::<BTreeSet<_>>().len()
@@ -211,12 +231,12 @@ mod tests {
             factors in proptest::collection::vec(1..5_usize, 1..40),
         ) {
             let mut placement = placement(&racks, &BTreeSet::new());
-            let all = racks_of(&placement, placement.places.keys().copied());
+            let all = racks_of(&racks, placement.places.keys().copied());
             for factor in factors {
                 let factor = factor.min(racks.len());
                 let chosen = placement.place(factor);
                 prop_assert_eq!(chosen.iter().collect::<BTreeSet<_>>().len(), factor);
-                prop_assert_eq!(racks_of(&placement, chosen), factor.min(all));
+                prop_assert_eq!(racks_of(&racks, chosen), factor.min(all));
             }
         }
 

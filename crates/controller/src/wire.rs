@@ -143,7 +143,7 @@ variants! {
         !Found;
         !ChangeClusterId;
         !Fork;
-        !ContinueMovesWithin;
+        !Within;
     }
 }
 

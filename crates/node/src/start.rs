@@ -119,9 +119,12 @@ impl Running {
             tasks: Tasks::new(),
             controller: ControllerClient::new(
                 shards.clone(),
-                Arc::clone(&cluster),
-                peers.clone(),
-                Arc::clone(&hosted),
+                DiskSurvey {
+                    store: Arc::clone(&store),
+                    hosted: Arc::clone(&hosted),
+                    cluster: Arc::clone(&cluster),
+                    peers: peers.clone(),
+                },
                 live.clone(),
             ),
             relay: Relay::new(Arc::clone(&cluster), peers.clone()),
@@ -217,7 +220,7 @@ impl Running {
             wanted_voters: self.config.cluster.controller_voters,
         };
         self.tasks.spawn(controller_membership.run());
-        let moves = due_moves::run(self.controller.clone(), self.disk_survey());
+        let moves = due_moves::run(self.controller.clone(), Arc::clone(&self.cluster));
         self.tasks.spawn(moves);
         if let Some(new) = recovered
             .new_cluster_id
@@ -382,12 +385,7 @@ impl Running {
     }
 
     fn disk_survey(&self) -> DiskSurvey {
-        DiskSurvey {
-            store: Arc::clone(&self.store),
-            hosted: Arc::clone(&self.hosted),
-            cluster: Arc::clone(&self.cluster),
-            peers: self.peers.clone(),
-        }
+        self.controller.survey().clone()
     }
 
     fn partitions(&self) -> Partitions {

@@ -10,6 +10,7 @@ mod config;
 mod features;
 mod leadership;
 mod propagation;
+mod room;
 mod search;
 mod traces;
 
@@ -20,9 +21,7 @@ use std::time::Duration;
 use highwater_config::LiveConfig;
 use highwater_consensus::machine::Role;
 use highwater_consensus::{self as raft, Shards};
-use highwater_controller::{
-    Absence, CONTROLLER_GROUP, ClusterImage, ClusterView, Command, Response,
-};
+use highwater_controller::{CONTROLLER_GROUP, ClusterImage, ClusterView, Command, Response};
 use highwater_machines::{self as replica, GroupMachine, Hosted};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, BrokerId, Reason, never_left};
@@ -31,6 +30,8 @@ use tracing::debug;
 use uuid::Uuid;
 use wire::controller_service_client::ControllerServiceClient;
 
+use self::room::LastSurvey;
+use super::DiskSurvey;
 use crate::api_error;
 use crate::peer::{CountedChannel, Peers};
 
@@ -52,6 +53,8 @@ pub struct ControllerClient {
     cluster: Arc<ClusterView>,
     peers: Peers,
     hosted: Arc<Hosted>,
+    survey: DiskSurvey,
+    last_survey: Arc<LastSurvey>,
     config: LiveConfig,
     timeout: Duration,
 }
@@ -80,18 +83,14 @@ enum ControllerLocation {
 }
 
 impl ControllerClient {
-    pub fn new(
-        shards: Shards<GroupMachine>,
-        cluster: Arc<ClusterView>,
-        peers: Peers,
-        hosted: Arc<Hosted>,
-        config: LiveConfig,
-    ) -> Self {
+    pub fn new(shards: Shards<GroupMachine>, survey: DiskSurvey, config: LiveConfig) -> Self {
         Self {
             shards,
-            cluster,
-            peers,
-            hosted,
+            cluster: Arc::clone(&survey.cluster),
+            peers: survey.peers.clone(),
+            hosted: Arc::clone(&survey.hosted),
+            survey,
+            last_survey: Arc::default(),
             timeout: config.get().requests.timeout(),
             config,
         }
@@ -192,11 +191,12 @@ impl ControllerClient {
                 cancel.down = self.brokers_away();
                 Command::CancelMoves(cancel)
             }
-            Command::ContinueMoves { .. } => {
-                let Absence { down: avoid, dead } = self.absence();
-                Command::ContinueMoves { avoid, dead }
+            Command::ContinueMoves { .. } => self.continuation().await,
+            command => {
+                let disks = self.disks_for(&command).await;
+                let command = avoiding(self.with_defaults(command), &self.brokers_down());
+                disks.into_iter().fold(command, Command::within)
             }
-            command => avoiding(self.with_defaults(command), &self.brokers_down()),
         };
         let by = Instant::now() + self.timeout;
         let executing =

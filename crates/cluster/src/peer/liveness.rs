@@ -198,6 +198,21 @@ impl Liveness {
         last_sign_ms.map_or(0, |sign_ms| last_tick_ms.saturating_sub(sign_ms))
     }
 
+    /// Milliseconds for which `broker` has been of no use: it is silent, or its heartbeats say that
+    /// a sync or a shard has been stalled for so long.
+    pub(super) fn outage_ms(&self, broker: BrokerId) -> u64 {
+        let now_ms = self.last_tick_ms.unwrap_or(0);
+        let other = self.others.get(&broker);
+        let other = other.filter(|other| other.is_heard(&self.limits, now_ms));
+        let stall_ms = other.and_then(|other| other.heard.as_ref()).map(|heard| {
+            let shards = heard.shards.iter();
+            let still_ms = shards.map(|shard| heard.at_ms.saturating_sub(shard.still_since_ms));
+            still_ms.fold(heard.sync_age_ms, u64::max)
+        });
+        let stall_ms = stall_ms.filter(|ms| *ms > self.limits.stall_ms);
+        self.silence_ms(broker).max(stall_ms.unwrap_or(0))
+    }
+
     /// Handles a heartbeat from the process `run_id` of broker `from`.
     pub(super) fn heard(
         &mut self,
@@ -556,6 +571,25 @@ mod tests {
         assert_eq!(pair.intervals(2), [Change::Down(B, Cause::ShardStalled)]);
         pair.b_pulse.shards = vec![shard(10, true), shard(5, false)];
         assert_eq!(pair.intervals(2), [Change::Up(B)]);
+    }
+
+    #[test]
+    fn a_stall_is_an_outage_while_it_is_reported_and_no_silence() {
+        let mut pair = Pair::up();
+        let times = |pair: &Pair| (pair.a.outage_ms(B), pair.a.silence_ms(B));
+        for (sync_age_ms, outage_ms) in [(5000, 0), (900_000, 900_000), (0, 0), (6000, 6000)] {
+            pair.b_pulse.sync_age_ms = sync_age_ms;
+            pair.intervals(2);
+            assert_eq!(times(&pair), (outage_ms, 0));
+        }
+        pair.b_to_a = false;
+        pair.intervals(10);
+        assert_eq!(times(&pair), (1000, 1000));
+        let (turns, is_ticking) = (9, true);
+        pair.b_pulse.shards = vec![ShardPulse { turns, is_ticking }];
+        pair.b_to_a = true;
+        pair.intervals(101);
+        assert_eq!(times(&pair), (10_000, 0));
     }
 
     #[test]

@@ -336,6 +336,11 @@ impl Peers {
         Duration::from_millis(self.shared.liveness().silence_ms(broker))
     }
 
+    /// The same, or how long `broker` reports that its disk or a shard has been stalled.
+    pub fn outage(&self, broker: BrokerId) -> Duration {
+        Duration::from_millis(self.shared.liveness().outage_ms(broker))
+    }
+
     /// The other brokers that are up and are heard after this call. One that has just stopped still
     /// counts as up, and is waited for during some heartbeats.
     pub async fn confirmed_up(&self) -> BTreeSet<BrokerId> {

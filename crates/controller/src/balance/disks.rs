@@ -1,21 +1,24 @@
 //! How much each broker's disk holds and may hold.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use highwater_consensus::GroupId;
 use highwater_proto::BrokerId;
 
+use crate::image::ClusterImage;
 use crate::partition::Partition;
 
 /// What the brokers report of their disks. One that reports nothing has room for anything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Disks {
     /// The bytes of logs that each broker should hold at most.
-    pub(crate) limits: BTreeMap<BrokerId, u64>,
-    /// The bytes that it may hold for a broker that leaves: halfway from its limit to a full disk.
-    pub(crate) brims: BTreeMap<BrokerId, u64>,
+    pub(super) limits: BTreeMap<BrokerId, u64>,
+    /// The bytes that it may hold for the sake of racks: halfway from its limit to a full disk.
+    brims: BTreeMap<BrokerId, u64>,
+    /// The bytes that it holds.
+    used: BTreeMap<BrokerId, u64>,
     /// The bytes of each partition's largest replica.
-    sizes: HashMap<GroupId, u64>,
+    sizes: BTreeMap<GroupId, u64>,
 }
 
 impl Disks {
@@ -35,6 +38,7 @@ impl Disks {
             *size = bytes.max(*size);
         }
         let limit = (space / 100).saturating_mul(percent.into());
+        self.used.insert(broker, space - free_bytes);
         self.limits.insert(broker, limit);
         self.brims.insert(broker, limit.midpoint(space));
     }
@@ -44,9 +48,78 @@ impl Disks {
     }
 }
 
+/// How well a replica fits on a disk, the better first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fit {
+    Easy,
+    /// It takes the disk beyond the limit of balancing.
+    Tight,
+    /// It takes the disk beyond its brim.
+    Over,
+}
+
+/// What is left on each disk while replicas are placed. By default, each has room for anything.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Room {
+    within_limits: Usage,
+    within_brims: Usage,
+}
+
+impl Room {
+    /// With every replica at the size that it will have. It visits every partition.
+    pub(crate) fn counted(image: &ClusterImage, disks: &Disks) -> Self {
+        let mut usage = Usage::default();
+        for partition in image.topics().flat_map(|topic| &topic.partitions) {
+            usage.count(partition, disks.size_of(partition.group));
+        }
+        Self::of(&usage, disks)
+    }
+
+    /// With what the brokers hold, and all of each replica that is on its way to them. It visits
+    /// only the moves.
+    pub(crate) fn reported(image: &ClusterImage, disks: &Disks) -> Self {
+        let mut usage = Usage {
+            used: disks.used.clone(),
+            ..Usage::default()
+        };
+        for (.., partition) in image.reassigned() {
+            for new in partition.adding() {
+                usage.add(new.broker, disks.size_of(partition.group));
+            }
+        }
+        Self::of(&usage, disks)
+    }
+
+    fn of(usage: &Usage, disks: &Disks) -> Self {
+        let within = |limits: &BTreeMap<_, _>| Usage {
+            limits: limits.clone(),
+            ..usage.clone()
+        };
+        Self {
+            within_limits: within(&disks.limits),
+            within_brims: within(&disks.brims),
+        }
+    }
+
+    pub(crate) fn fit(&self, broker: BrokerId, bytes: u64) -> Fit {
+        if self.within_limits.holds(broker, bytes) {
+            Fit::Easy
+        } else if self.within_brims.holds(broker, bytes) {
+            Fit::Tight
+        } else {
+            Fit::Over
+        }
+    }
+
+    pub(crate) fn take(&mut self, broker: BrokerId, bytes: u64) {
+        self.within_limits.add(broker, bytes);
+        self.within_brims.add(broker, bytes);
+    }
+}
+
 /// The bytes on each broker while moves are planned.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Usage {
+pub(super) struct Usage {
     limits: BTreeMap<BrokerId, u64>,
     /// Once all moves are over.
     used: BTreeMap<BrokerId, u64>,
@@ -55,7 +128,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    pub(crate) fn within(limits: BTreeMap<BrokerId, u64>) -> Self {
+    pub(super) fn within(limits: BTreeMap<BrokerId, u64>) -> Self {
         Self {
             limits,
             ..Self::default()
@@ -63,7 +136,7 @@ impl Usage {
     }
 
     /// Counts a partition whose replicas have so many bytes each.
-    pub(crate) fn count(&mut self, partition: &Partition, bytes: u64) {
+    pub(super) fn count(&mut self, partition: &Partition, bytes: u64) {
         for replica in partition.everybody() {
             match partition.coming().contains(replica) {
                 true => self.add(replica.broker, bytes),
@@ -72,7 +145,7 @@ impl Usage {
         }
     }
 
-    pub(crate) fn add(&mut self, broker: BrokerId, bytes: u64) {
+    pub(super) fn add(&mut self, broker: BrokerId, bytes: u64) {
         raise(&mut self.used, broker, bytes);
     }
 
@@ -93,7 +166,7 @@ impl Usage {
     }
 
     /// Whether a broker stays within its limit at all times if it takes a replica of so many bytes.
-    pub(crate) fn holds(&self, broker: BrokerId, bytes: u64) -> bool {
+    pub(super) fn holds(&self, broker: BrokerId, bytes: u64) -> bool {
         let leaving = self.leaving.get(&broker).copied().unwrap_or(0);
         let most = self.of(broker).saturating_add(leaving);
         // Even an empty log needs some room.

@@ -5,19 +5,21 @@ use std::collections::BTreeSet;
 use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::BrokerId;
 
+use crate::balance::{Disks, Room};
 use crate::error::Error;
 use crate::image::{BrokerState, ClusterImage};
 use crate::partition::{Partition, ReplicaAssignment};
 use crate::placement::Placement;
 
-/// New partitions on the brokers that hold the least.
+/// New partitions on the brokers that have room and hold the least.
 pub(crate) fn new_partitions(
     view: &ClusterImage,
     count: u32,
     replication_factor: u32,
     avoid: &BTreeSet<BrokerId>,
+    disks: &Disks,
 ) -> Vec<Partition> {
-    let mut placement = Placement::new(view, avoid);
+    let mut placement = Placement::new(view, avoid, Room::reported(view, disks));
     with_new_ids(
         view,
         (0..count).map(|_| placement.place(replication_factor as usize)),

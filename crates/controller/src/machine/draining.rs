@@ -1,21 +1,22 @@
 //! Where replicas go that must leave their broker, whether the cluster balances itself or not.
 //!
 //! They stay in different racks as long as a disk there has room, even beyond the limit of
-//! balancing. No disk is filled beyond its brim: a replica that fits nowhere waits.
+//! balancing. No disk is filled beyond its brim: a replica that fits nowhere waits. So does one
+//! that still serves while the only brokers that would keep its racks apart are down and not dead.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_proto::{BrokerId, TopicId};
 
 use super::moves::{MOVES_UNDER_WAY, brokers_of, plan};
 use super::staying;
-use crate::balance::{Absence, Disks, Usage};
+use crate::balance::{Absence, Disks, Room};
 use crate::command::PlannedMove;
 use crate::error::Error;
 use crate::image::{Broker, ClusterImage, Topic};
-use crate::partition::Partition;
-use crate::placement::{Fit, Placement};
+use crate::partition::{Partition, ReplicaAssignment};
+use crate::placement::Placement;
 
 /// A reassignment that is needed.
 pub(super) struct Due {
@@ -27,14 +28,17 @@ pub(super) struct Due {
 struct Relocation<'a> {
     image: &'a ClusterImage,
     draining: &'a BTreeSet<BrokerId>,
-    dead: &'a BTreeSet<BrokerId>,
+    absence: &'a Absence,
     disks: &'a Disks,
     placement: Placement,
-    within_limits: Usage,
-    within_brims: Usage,
 }
 
 impl ClusterImage {
+    /// Whether replicas may have to leave their brokers, so that disks matter.
+    pub fn may_relocate(&self, absence: &Absence) -> bool {
+        !self.draining().is_empty() || !absence.dead.is_empty()
+    }
+
     /// The moves that empty a broker.
     ///
     /// # Errors
@@ -54,7 +58,7 @@ impl ClusterImage {
         let mut planned = Vec::new();
         for topic in self.topics() {
             for (index, partition) in topic.numbered().filter(|(_, it)| !it.is_changing()) {
-                let brokers = relocation.relocate(topic, partition);
+                let brokers = relocation.relocate(topic, partition, &BTreeSet::new());
                 if !partition.replicas.iter().any(|at| at.broker == id) {
                     continue;
                 }
@@ -111,7 +115,6 @@ impl ClusterImage {
             return due;
         }
         let mut relocation = Relocation::new(self, &draining, absence, disks);
-        relocation.placement.exclude(&absence.down);
         // Rebuilds that wait for a broker do not count towards `most` later.
         let mut may_wait = 0..MOVES_UNDER_WAY.saturating_sub(self.reassigned().len());
         for topic in self.topics() {
@@ -119,7 +122,7 @@ impl ClusterImage {
                 let before = brokers_of(&partition.replicas);
                 let has_leader = partition.keeps_majority(&partition.replicas, &absence.down);
                 let brokers = match has_leader {
-                    true => relocation.relocate(topic, partition),
+                    true => relocation.relocate(topic, partition, &absence.down),
                     false => before.clone(),
                 };
                 // Without a majority, only an unclean recovery can change the replicas.
@@ -158,38 +161,43 @@ impl<'a> Relocation<'a> {
         absence: &'a Absence,
         disks: &'a Disks,
     ) -> Self {
-        let mut placement = Placement::new(image, &absence.down);
-        placement.exclude(&(draining | &absence.dead));
-        let may_relocate = !draining.is_empty() || !absence.dead.is_empty();
-        let usage = |limits: &BTreeMap<_, _>| {
-            let mut usage = Usage::within(limits.clone());
-            let topics = image.topics().filter(|_| may_relocate);
-            for partition in topics.flat_map(|topic| &topic.partitions) {
-                usage.count(partition, disks.size_of(partition.group));
-            }
-            usage
+        let room = match draining.is_empty() && absence.dead.is_empty() {
+            true => Room::default(),
+            false => Room::counted(image, disks),
         };
+        let mut placement = Placement::new(image, &absence.down, room);
+        placement.exclude(&(draining | &absence.dead));
         Self {
             image,
             draining,
-            dead: &absence.dead,
+            absence,
             disks,
             placement,
-            within_limits: usage(&disks.limits),
-            within_brims: usage(&disks.brims),
         }
     }
 
-    /// The brokers of a partition without those that it must leave, as far as there are others.
-    fn relocate(&mut self, topic: &Topic, partition: &Partition) -> Vec<BrokerId> {
-        let draining = self.draining;
+    /// The brokers of a partition without those that it must leave, as far as there are others. A
+    /// replica that belongs on one of the `awaited` brokers stays.
+    fn relocate(
+        &mut self,
+        topic: &Topic,
+        partition: &Partition,
+        awaited: &BTreeSet<BrokerId>,
+    ) -> Vec<BrokerId> {
+        let (draining, Absence { down, dead }) = (self.draining, self.absence);
         let mut brokers = brokers_of(&partition.replicas);
+        let bytes = self.disks.size_of(partition.group);
+        // Racks count less than a replica that is missing, and no dead one is replaced meanwhile.
+        let has_dead = brokers.iter().any(|id| dead.contains(id));
         let held = partition.replicas.iter().map(|at| at.broker);
         // A replica that is missing goes before one that still serves.
-        let leaving = lost_on(partition, self.dead).chain(held.filter(|id| draining.contains(id)));
+        let leaving = lost_on(partition, dead).chain(held.filter(|id| draining.contains(id)));
         for old in leaving {
+            let serves = |at: &ReplicaAssignment| partition.keeps(at, down) && at.broker == old;
+            let may_wait = !has_dead && partition.replicas.iter().any(serves);
             if let Some(rank) = brokers.iter().position(|id| *id == old)
-                && let Some(new) = self.take(&brokers, self.disks.size_of(partition.group))
+                && let Some(new) = self.placement.succeed(old, &brokers, bytes, may_wait)
+                && !awaited.contains(&new)
             {
                 brokers[rank] = new;
             }
@@ -204,18 +212,5 @@ impl<'a> Relocation<'a> {
             brokers.retain(|id| !draining.contains(id));
         }
         brokers
-    }
-
-    /// A broker for one more replica of so many bytes.
-    fn take(&mut self, held: &[BrokerId], bytes: u64) -> Option<BrokerId> {
-        let (limits, brims) = (&mut self.within_limits, &mut self.within_brims);
-        let fit = |id| match limits.holds(id, bytes) {
-            true => Some(Fit::Easy),
-            false => brims.holds(id, bytes).then_some(Fit::Tight),
-        };
-        let id = self.placement.extend_within(held, fit)?;
-        limits.add(id, bytes);
-        brims.add(id, bytes);
-        Some(id)
     }
 }

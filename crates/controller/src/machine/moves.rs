@@ -16,7 +16,7 @@ use super::cancelling::{cancellation, factor_set, settled_factor};
 use super::{
     ControllerMachine, Decided, check_min_insync_replicas, check_replication_factor, propose,
 };
-use crate::balance::{Absence, Disks};
+use crate::balance::{Absence, Disks, Room};
 use crate::command::{MoveReplicas, PartitionMove, PlannedMove, Response, SetReplicationFactor};
 use crate::coordinators;
 use crate::error::Error;
@@ -106,13 +106,17 @@ impl ControllerMachine {
         Ok(self.begin(&events, planned, command.validate_only))
     }
 
-    pub(super) fn set_replication_factor(&self, command: &SetReplicationFactor) -> Decided {
+    pub(super) fn set_replication_factor(
+        &self,
+        command: &SetReplicationFactor,
+        disks: &Disks,
+    ) -> Decided {
         let view = self.view();
         let topic = self.find(&command.topic, command.topic_id)?;
         let wanted = command.replication_factor;
         check_replication_factor(view, wanted)?;
         check_min_insync_replicas(&topic.config, wanted)?;
-        let mut placement = Placement::new(view, &command.avoid);
+        let mut placement = Placement::new(view, &command.avoid, Room::reported(view, disks));
         let mut ids = NewIds::of(view);
         let mut events = Vec::new();
         let mut planned = Vec::new();
@@ -131,7 +135,8 @@ impl ControllerMachine {
                 let (topic, partition) = (topic.name.clone(), index);
                 return Err(Error::AlreadyMoving { topic, partition });
             }
-            let brokers = resize(&mut placement, brokers_of(&partition.replicas), wanted);
+            let bytes = disks.size_of(partition.group);
+            let brokers = resize(&mut placement, partition, bytes, wanted);
             let target = ids.target(partition, &brokers, None);
             planned.push(plan(topic, index, partition, &brokers));
             start(&mut events, topic.id, index, partition, target);
@@ -210,12 +215,12 @@ impl ControllerMachine {
         planned: &mut Vec<PlannedMove>,
     ) {
         let view = self.view();
-        let mut placement = Placement::new(view, avoid);
+        let mut placement = Placement::new(view, avoid, Room::default());
         let wanted = coordinators::REPLICATION_FACTOR;
         for (topic, index, partition) in view.due_to_grow() {
             let is_planned =
                 |other: &PlannedMove| other.topic == topic.name && other.partition == index;
-            let brokers = resize(&mut placement, brokers_of(&partition.replicas), wanted);
+            let brokers = resize(&mut placement, partition, 0, wanted);
             let held = brokers_of(&partition.replicas);
             let mut new = brokers.iter().filter(|broker| !held.contains(broker));
             // It waits for three brokers that are up: one that is not may never come back.
@@ -368,10 +373,16 @@ pub(super) fn brokers_of(replicas: &[ReplicaAssignment]) -> Vec<BrokerId> {
     replicas.iter().map(|replica| replica.broker).collect()
 }
 
-/// The brokers of a partition that is to have `wanted` replicas.
-fn resize(placement: &mut Placement, mut brokers: Vec<BrokerId>, wanted: usize) -> Vec<BrokerId> {
+/// The brokers of a partition of so many bytes that is to have `wanted` replicas.
+fn resize(
+    placement: &mut Placement,
+    partition: &Partition,
+    bytes: u64,
+    wanted: usize,
+) -> Vec<BrokerId> {
+    let mut brokers = brokers_of(&partition.replicas);
     while brokers.len() < wanted {
-        match placement.extend(&brokers) {
+        match placement.extend(&brokers, bytes) {
             Some(broker) => brokers.push(broker),
             None => break,
         }

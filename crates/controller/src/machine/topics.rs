@@ -11,6 +11,7 @@ use super::{
     ControllerMachine, Decided, check_replication_factor, default_replication_factor,
     new_partitions, propose, staying,
 };
+use crate::balance::Disks;
 use crate::command::{AddPartitions, AlterTopic, CreateTopic, DeleteTopic, Response};
 use crate::error::Error;
 use crate::event::Event;
@@ -19,7 +20,7 @@ use crate::image::Topic;
 use crate::name;
 
 impl ControllerMachine {
-    pub(super) fn create_topic(&self, command: CreateTopic) -> Decided {
+    pub(super) fn create_topic(&self, command: CreateTopic, disks: &Disks) -> Decided {
         let view = self.view();
         name::check(&command.name)?;
         if let Some(existing) = view.topic_colliding(&command.name) {
@@ -60,8 +61,9 @@ impl ControllerMachine {
             id,
             name: command.name,
             replication_factor,
-            partitions: assigned
-                .unwrap_or_else(|| new_partitions(view, count, replication_factor, &command.avoid)),
+            partitions: assigned.unwrap_or_else(|| {
+                new_partitions(view, count, replication_factor, &command.avoid, disks)
+            }),
             config: Topic::config_of(&overrides, replication_factor),
             overrides,
         };
@@ -97,7 +99,7 @@ impl ControllerMachine {
         Ok(propose(&[altered], Response::Done))
     }
 
-    pub(super) fn add_partitions(&self, command: &AddPartitions) -> Decided {
+    pub(super) fn add_partitions(&self, command: &AddPartitions, disks: &Disks) -> Decided {
         let view = self.view();
         let topic = self.find(&command.name, command.topic_id)?;
         let now = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
@@ -115,7 +117,7 @@ impl ControllerMachine {
         let added = Event::PartitionsAdded {
             topic_id: topic.id,
             partitions: assigned
-                .unwrap_or_else(|| new_partitions(view, count, factor, &command.avoid)),
+                .unwrap_or_else(|| new_partitions(view, count, factor, &command.avoid, disks)),
         };
         Ok(propose(&[added], Response::Done))
     }

@@ -242,6 +242,31 @@ fn the_voters_shrink_to_an_odd_number_where_too_few_stay() {
     assert_eq!(leaving(&members(&[1], &[]), &[1], &[1]), None);
 }
 
+#[test]
+fn a_removal_waits_for_no_minority_of_lost_voters() {
+    let group = members(&[1, 2, 3], &[4]);
+    let may_remove = |unaware: &[u64], lost: &[u64]| {
+        let mut followers = followers(&group, unaware, unaware);
+        for follower in &mut followers {
+            follower.committed = follower.matched;
+        }
+        let view = ControllerView {
+            members: &group,
+            followers: &followers,
+            commit: COMMIT,
+            registered: &ids(&[1, 2, 3, 4]),
+            leaving: &[ReplicaId(4)].into(),
+            lost: &ids(lost).into_iter().collect(),
+            me: ReplicaId(1),
+            wanted_voters: 3,
+            spread: &Spread::default(),
+        };
+        view.all_know(COMMIT)
+    };
+    assert!(may_remove(&[4], &[]) && may_remove(&[3], &[3]));
+    assert!(!may_remove(&[3], &[]) && !may_remove(&[2, 3], &[2, 3]));
+}
+
 proptest! {
     /// Whichever members are silent or behind, the number of voters stays odd and never falls.
     /// Once all recover, every broker is a member and the voter count is as expected.

@@ -207,7 +207,8 @@ impl World {
         }
         if image.wants_moves() || Balancer::must_undo(image, &absence) {
             let Absence { down: avoid, dead } = absence.clone();
-            self.execute(id, Command::ContinueMoves { avoid, dead });
+            let command = Command::ContinueMoves { avoid, dead };
+            self.execute(id, command.within(self.disks().into()));
         }
         if leading.balancer.is_due(image, &absence, CALM, now) {
             let plan = image.plan_balance(&absence, &self.disks());

@@ -24,7 +24,7 @@ impl ControllerClient {
         let patience = Duration::from_millis(self.config().cluster.replace_dead_after_ms);
         let replaces = self.is_balancing() && !patience.is_zero();
         let is_dead = |id: &BrokerId| {
-            replaces && self.peers.silence(*id) >= patience && !image.is_in_maintenance(*id)
+            replaces && self.peers.outage(*id) >= patience && !image.is_in_maintenance(*id)
         };
         let dead = down.iter().copied().filter(is_dead).collect();
         Absence { down, dead }
@@ -43,11 +43,11 @@ impl ControllerClient {
             .collect()
     }
 
-    /// Brokers that have been silent for too long to be merely slow.
+    /// Brokers that have been silent or stalled for too long to be merely slow.
     pub fn brokers_away(&self) -> BTreeSet<BrokerId> {
         let image = self.cluster.image();
         let ids = image.brokers().map(|broker| broker.id);
-        ids.filter(|id| self.peers.silence(*id) >= AWAY_AFTER)
+        ids.filter(|id| self.peers.outage(*id) >= AWAY_AFTER)
             .collect()
     }
 }

@@ -16,6 +16,7 @@ mod may_stop;
 pub(crate) mod moves;
 mod recover;
 mod replace;
+pub(crate) mod room;
 mod scrub;
 pub(crate) mod slowlog;
 mod survey;

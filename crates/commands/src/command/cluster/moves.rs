@@ -10,6 +10,7 @@ use highwater_diagnosis::view::topic::Moving;
 use highwater_terminal::{Progress, Table, counted, parse_partition};
 use serde::Serialize;
 
+use super::room::note_full_disks;
 use crate::context::{CommandContext, explain_topic, tell};
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -89,6 +90,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         Ok(planned) => planned,
         Err(error) => return Err(explain_topic(&admin, what, &topic, &error).await),
     };
+    note_full_disks(&admin, context, &planned).await;
     let planned: Vec<_> = planned.into_iter().map(Planned::from).collect();
     note_rack_risks(&admin, context, &planned).await;
     if dry_run {

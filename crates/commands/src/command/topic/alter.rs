@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::selection::{LongSelection, Selection};
 use crate::command::cluster::moves;
+use crate::command::cluster::room::note_full_disks;
 use crate::config_value::{self, with_meaning};
 use crate::confirm::Consent;
 use crate::context::{CommandContext, explain_topic};
@@ -117,7 +118,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
     let mut changed = Vec::new();
     for (name, lost) in names.iter().zip(losses) {
-        match alter(&admin, name, &options, lost).await {
+        match alter(&admin, context, name, &options, lost).await {
             Ok(changes) => changed.extend(changes),
             Err(failure) => context.report(&failure),
         }
@@ -146,6 +147,7 @@ struct Changes {
 
 async fn alter(
     admin: &Admin,
+    context: &CommandContext,
     name: &str,
     options: &Changes,
     lost: u64,
@@ -165,7 +167,8 @@ async fn alter(
             change = change.validate_only();
         }
         let set = admin.reassign(change).await;
-        set.map_err(|error| explain(&what, &error))?;
+        let planned = set.map_err(|error| explain(&what, &error))?;
+        note_full_disks(admin, context, &planned).await;
     }
     Ok(options.compared_with(&before, lost))
 }

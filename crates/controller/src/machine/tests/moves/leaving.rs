@@ -1,5 +1,7 @@
-//! Where the replicas of draining and dead brokers go, and that moves which wait hold up no others.
+//! Where the replicas of draining and dead brokers go, and new ones, and that moves which wait
+//! hold up no others.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
@@ -62,8 +64,9 @@ impl Controller {
 
     /// The moves that begin or are undone.
     fn go_on(&mut self, absence: &Absence, spaces: &[u64]) -> Vec<PlannedMove> {
-        let (absence, disks) = (absence.clone(), Box::new(self.disks(spaces)));
-        let decision = self.handle(Command::ContinueMovesWithin { absence, disks });
+        let Absence { down: avoid, dead } = absence.clone();
+        let command = Command::ContinueMoves { avoid, dead };
+        let decision = self.handle(command.within(self.disks(spaces).into()));
         self.commit_all();
         let (Decision::Propose { response, .. } | Decision::Answer { response, .. }) =
             decision.unwrap();
@@ -161,6 +164,79 @@ fn a_drain_does_not_commit_itself_to_a_broker_that_is_down() {
     assert_eq!(controller.go_on(&absent(&[4], &[]), &[]), []);
     controller.done(Command::RegisterBroker(broker(5)));
     assert_eq!(taken_by(&controller.go_on(&absent(&[4], &[]), &[]), 5), 1);
+}
+
+#[test]
+fn a_drain_waits_for_the_broker_that_keeps_its_racks_apart() {
+    // Broker 4 shares the rack of the one that leaves, and broker 5 that of one that stays.
+    for (absence, to) in [
+        (absent(&[4], &[]), None),
+        (absent(&[], &[4]), Some(5)),
+        (absent(&[1, 4], &[]), Some(5)),
+        (absent(&[4], &[3]), Some(5)),
+    ] {
+        let mut controller = with_racks("abcab", &[&[1, 2, 3]]);
+        controller.done(decommission(1));
+        let moves = controller.go_on(&absence, &[]);
+        assert_eq!(moves.first().map(|it| it.to[0].0), to, "{absence:?}");
+        let when_back = controller.go_on(&absent(&[], &[]), &[]);
+        assert_eq!(taken_by(&when_back, 4), usize::from(to.is_none()));
+    }
+}
+
+#[test]
+fn a_drain_knows_the_rack_of_a_replica_whose_broker_is_away() {
+    for absence in [absent(&[2], &[]), absent(&[], &[2])] {
+        let mut controller = with_racks("abcba", &[&[1, 2, 3]]);
+        controller.done(decommission(1));
+        assert_eq!(taken_by(&controller.go_on(&absence, &[]), 5), 1);
+    }
+}
+
+#[test]
+fn new_partitions_take_a_full_disk_last_and_one_beyond_its_limit_only_for_a_rack() {
+    // Broker 4 holds 500 bytes, and every other one more replicas.
+    for (racks, space, factor, on_fourth) in [
+        ("abcd", 9_000, 3, 2),
+        ("abcd", 600, 3, 0),
+        ("aabc", 600, 3, 2),
+        ("aabc", 500, 3, 0),
+        ("abcd", 500, 4, 2),
+    ] {
+        let mut controller = with_racks(racks, &[&[1, 2, 3][..]; 9]);
+        controller.done(placed("b", 2, &[&[4][..]; 5]));
+        let disks = Arc::new(controller.disks(&[9_000, 9_000, 9_000, space]));
+        let create = Command::CreateTopic(CreateTopic {
+            partitions: Some(1),
+            replication_factor: Some(factor),
+            ..new_topic("c", 3)
+        });
+        controller.done(create.within(Arc::clone(&disks)));
+        controller.done(Command::AddPartitions(add("c", 2)).within(disks));
+        let partitions = &controller.image().topic_named("c").unwrap().partitions;
+        let replicas = partitions.iter().flat_map(|it| &it.replicas);
+        let taken = replicas.filter(|at| at.broker.0 == 4).count();
+        assert_eq!(taken, on_fourth, "{racks} {space}");
+        assert!(space > 500 || partitions.iter().all(|it| it.replicas[0].broker.0 != 4));
+    }
+}
+
+#[test]
+fn further_replicas_go_where_they_fit_and_full_disks_lose_theirs_first() {
+    let mut controller = with_racks("abc", &[&[1][..]; 8]);
+    let on = |controller: &Controller, id| {
+        let partitions = &controller.image().topic_named("a").unwrap().partitions;
+        let replicas = partitions.iter().flat_map(|it| it.coming());
+        replicas.filter(|at| at.broker.0 == id).count()
+    };
+    let disks = controller.disks(&[9_000, 300, 9_000]);
+    controller.done(factor("a", 2).within(disks.into()));
+    assert_eq!([2, 3].map(|id| on(&controller, id)), [2, 6]);
+    end_all(&mut controller);
+    controller.commit_all();
+    let disks = controller.disks(&[9_000, 200, 9_000]);
+    controller.done(factor("a", 1).within(disks.into()));
+    assert_eq!(on(&controller, 2), 0);
 }
 
 #[test]
