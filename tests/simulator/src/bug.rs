@@ -7,9 +7,22 @@ mod in_world;
 pub(crate) use in_machine::InMachine;
 pub(crate) use in_world::InWorld;
 
-/// A bug to plant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Bug {
+macro_rules! bugs {
+    ($($(#[$text:meta])+ $name:ident,)*) => {
+        /// A bug to plant.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        pub enum Bug {
+            $($(#[$text])+ $name,)*
+        }
+
+        impl Bug {
+            /// All of them.
+            pub const ALL: &[Self] = &[$(Self::$name,)*];
+        }
+    };
+}
+
+bugs! {
     /// The journal says that it synced and did not: acknowledgements, votes and replies run ahead
     /// of the disk.
     AckBeforeSync,
@@ -77,43 +90,4 @@ pub enum Bug {
     NoOffsetAfterMove,
     /// A coordinator that believes that it leads shows offsets without asking a majority.
     LeaseUnderPause,
-}
-
-impl Bug {
-    /// All of them.
-    pub const ALL: [Self; 33] = [
-        Self::AckBeforeSync,
-        Self::ReplyBeforeSync,
-        Self::VoteNotPersisted,
-        Self::IdentityReused,
-        Self::NamesNotSynced,
-        Self::LostTailForgotten,
-        Self::ReadToLogEnd,
-        Self::ProducersNotInSnapshot,
-        Self::TransactionsNotInSnapshot,
-        Self::DamageUnnoticed,
-        Self::DamageAccepted,
-        Self::ClockBelieved,
-        Self::CloneAdmitted,
-        Self::MoveEndsEarly,
-        Self::ReferenceBeforeBytes,
-        Self::LeaderCountsItself,
-        Self::NoSyncAtRecovery,
-        Self::SyncRetried,
-        Self::LogClearedBeforeSnapshot,
-        Self::ConflictKept,
-        Self::ProposalNotFenced,
-        Self::IndefiniteTakenForFailed,
-        Self::MembersNotDurable,
-        Self::RetentionPastLogStart,
-        Self::OrphansDeleted,
-        Self::DamageNotRepaired,
-        Self::MarkerWithoutNumber,
-        Self::AbortedOffsetsKept,
-        Self::StableOffsetIgnoresOpen,
-        Self::CommitNotFenced,
-        Self::PartitionGivenEarly,
-        Self::NoOffsetAfterMove,
-        Self::LeaseUnderPause,
-    ];
 }

@@ -12,6 +12,7 @@ use highwater_proto::batch::{BatchBuilder, BatchHeader, NewRecord};
 use highwater_storage::{FrameKind, LogReader, Offset, Term};
 
 use super::chance::Chance;
+use super::counts::Counter;
 use super::plan::NodeId;
 use super::process::Hosted;
 use super::producer::AttemptId;
@@ -39,8 +40,6 @@ pub(super) struct Caching {
     /// Whether a batch from after the trouble was acknowledged.
     is_done: bool,
     newest_term: Term,
-    /// Acknowledged batches that are not in the log at the end.
-    pub(super) lost: u64,
 }
 
 impl Caching {
@@ -52,7 +51,6 @@ impl Caching {
             durable: BTreeSet::new(),
             is_done: false,
             newest_term: Term(0),
-            lost: 0,
         }
     }
 
@@ -176,7 +174,7 @@ impl World {
                     let detail = format!("offset {offset} was on a disk, and is gone");
                     return broken(Check::MostCompleteWins, detail);
                 }
-                None => self.caching.lost += 1,
+                None => self.counts.add(Counter::LostCachedBatches, 1),
             }
         }
         Ok(())

@@ -94,7 +94,6 @@ impl World {
         counts += self.actors.link.counts();
         counts.add(Counter::AckedBatches, self.ledger.acked());
         counts.add(Counter::Leaders, self.witness.leaders() as u64);
-        counts.add(Counter::LostCachedBatches, self.caching.lost);
         counts
     }
 }

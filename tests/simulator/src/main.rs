@@ -111,7 +111,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Wanted> {
             "--bug" => {
                 let name = words.next()?;
                 let named = |bug: &Bug| format!("{bug:?}") == name;
-                options.bug = Some(Bug::ALL.into_iter().find(named)?);
+                options.bug = Some(Bug::ALL.iter().copied().find(named)?);
             }
             "--seed" => {
                 let seed = words.next()?.parse().ok()?;
