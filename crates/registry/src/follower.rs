@@ -3,7 +3,8 @@
 //! Each round begins with the head that the last one ended with, so that a log which has become
 //! another is noticed even if it is as long. If the changes do not lead to the fingerprint in the
 //! new head, compaction has removed a deletion meanwhile or a recovery has cut the log, and it is
-//! read again from its start.
+//! read again from its start. That holds also for a round that began there, which may pause for any
+//! time between two pieces. If two such rounds find the same, the log is as they found it.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +16,8 @@ use crate::registry::Registry;
 pub struct Follower {
     /// The last head that was applied, with its offset. `None`: the round reads the whole log.
     applied: Option<(u64, Head)>,
+    /// The fingerprint of the last round, if that read the whole log and did not fit its head.
+    doubted: Option<u64>,
     next_offset: u64,
     head: Option<(u64, Head)>,
     read: BTreeMap<Key, (Option<Value>, Weight)>,
@@ -60,16 +63,20 @@ impl Follower {
         }
         let Self {
             applied,
+            doubted,
             head,
             read,
             ..
         } = std::mem::take(self);
-        let mut weight = registry.weight;
+        let empty = Registry::default();
+        let base = if applied.is_some() { registry } else { &empty };
+        let mut weight = base.weight;
         for (key, (_, new)) in &read {
-            weight.replace(registry.weight_of(key), *new);
+            weight.replace(base.weight_of(key), *new);
         }
         let fits = head.is_some_and(|(_, head)| head.fingerprint == weight.fingerprint);
-        if applied.is_some() && applied != head && !fits {
+        if applied != head && !fits && doubted != Some(weight.fingerprint) {
+            self.doubted = applied.is_none().then_some(weight.fingerprint);
             return None;
         }
         (self.applied, self.next_offset) = (head, head.map_or(0, |(offset, _)| offset));

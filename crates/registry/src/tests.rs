@@ -392,6 +392,35 @@ fn a_log_that_was_cut_and_has_grown_to_the_same_length_is_read_again() {
     assert_eq!(old.broker.contents(), []);
 }
 
+#[test]
+fn a_first_round_that_pauses_misses_no_deletion() {
+    let (mut scene, mut slow) = (Scene::default(), Broker::default());
+    scene.register("s", record("a")).unwrap();
+    let paused_at = scene.log.end;
+    scene.register("t", record("b")).unwrap();
+    for (offset, record) in scene.log.records.range(..paused_at) {
+        slow.follower.take(*offset, record).unwrap();
+    }
+    let changes = (slow.follower).end_piece(paused_at, scene.log.end, &slow.registry);
+    assert!(changes.is_none());
+    scene.delete("s", None, false).unwrap();
+    scene.delete("s", None, true).unwrap();
+    scene.log.compact();
+    slow.catch_up(&scene.log);
+    assert_eq!(Vec::from_iter(slow.registry.subjects()), ["t"]);
+}
+
+#[test]
+fn a_log_that_has_lost_records_is_taken_as_it_is() {
+    let (mut scene, mut new) = (Scene::default(), Broker::default());
+    scene.register("s", record("a")).unwrap();
+    let lost_below = scene.log.end;
+    scene.register("t", record("b")).unwrap();
+    scene.log.records.retain(|at, _| *at >= lost_below);
+    new.catch_up(&scene.log);
+    assert_eq!(Vec::from_iter(new.registry.subjects()), ["t"]);
+}
+
 proptest! {
     #[test]
     fn a_broker_that_looks_now_and_then_agrees_whatever_was_compacted(
