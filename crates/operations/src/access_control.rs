@@ -187,6 +187,9 @@ impl AccessControl {
         change: Change,
         validate_only: bool,
     ) -> Result<Outcome, ApiError> {
+        // The caller is judged after the wait. Asking for a right that it has then changes nothing,
+        // and so cannot undo a revocation that is under way.
+        let newest = self.controller.newest_image(caller.deadline()).await?;
         if let Some(permission) = self.needed(caller.login(), &change) {
             caller.may(permission, Resource::Cluster)?;
         }
@@ -196,7 +199,7 @@ impl AccessControl {
             address: login.address.map(|ip| ip.to_string()).unwrap_or_default(),
             at_ms: self.clock.now_ms(),
         };
-        let planned = self.plan(&change, caller.deadline()).await?;
+        let planned = self.plan(newest.policy(), &change)?;
         self.check_deletion(&planned)?;
         let mut warnings = self.warnings(&change);
         if self.removes_last_administrator(&planned) {
@@ -279,7 +282,8 @@ impl AccessControl {
             only_if_first: true,
         };
         let change = Change::User(name.to_owned(), create);
-        if !self.plan(&change, None).await?.is_empty() {
+        let newest = self.controller.newest_image(None).await?;
+        if !self.plan(newest.policy(), &change)?.is_empty() {
             let by = Actor {
                 at_ms: self.clock.now_ms(),
                 ..Actor::default()
@@ -353,9 +357,8 @@ impl AccessControl {
     }
 
     /// Plans a change. A refused or empty change must not raise the feature level.
-    async fn plan(&self, change: &Change, deadline: Option<Instant>) -> Result<Delta, ApiError> {
-        let image = self.controller.newest_image(deadline).await?;
-        Ok(image.policy().plan(change, self.clock.now_ms(), &[])?)
+    fn plan(&self, newest: &Policy, change: &Change) -> Result<Delta, ApiError> {
+        Ok(newest.plan(change, self.clock.now_ms(), &[])?)
     }
 
     async fn store(&self, change: &Change, by: Actor) -> Result<ChangedRules, ApiError> {
