@@ -6,6 +6,7 @@ use highwater_consensus::Members;
 
 use super::Options;
 use super::ageing::Ageing;
+use super::backlog::Backlog;
 use super::bug::{Bug, InWorld};
 use super::caching::Caching;
 use super::chance::Chance;
@@ -28,6 +29,7 @@ use super::world::{Event, World};
 
 impl World {
     pub(super) fn new(seed: u64, options: &Options) -> Self {
+        let options = &options.for_bug();
         Self::with(seed, options, |plan, chance| {
             let bug = options.bug;
             plan.is_differential = seed % 7 == 6 && !options.is_plain;
@@ -38,17 +40,23 @@ impl World {
                 plan.transactional.clear();
                 (plan.compacts, plan.has_members) = (false, false);
             }
-            if options.caches || bug == Some(Bug::LostTailForgotten) {
+            if options.caches {
                 plan.add_cached(chance);
             }
-            if options.clones || bug == Some(Bug::CloneAdmitted) {
+            if options.clones {
                 // Twice, because many clones end before they have spoken.
                 plan.perils.extend([Peril::Cloning; 2]);
             }
-            match options.managed || matches!(bug, Some(Bug::MoveEndsEarly | Bug::OrphansDeleted)) {
-                true => Management::draw(plan, chance.split()),
-                false => Management::default(),
+            if options.managed {
+                return Management::draw(plan, chance.split(), options);
             }
+            if options.schemas {
+                plan.add_schemas(chance);
+            }
+            if seed % 8 == 7 {
+                plan.add_backlogs();
+            }
+            Management::default()
         })
     }
 
@@ -89,6 +97,7 @@ impl World {
             compaction: Compaction::new(Chance::new(!seed)),
             caching: Caching::new(Chance::new(!seed)),
             clones: Clones::new(Chance::new(!seed)),
+            backlog: Backlog::default(),
             schedule: Schedule::new(),
             trace: Trace::new(options.prints),
             calm_since: None,
@@ -111,6 +120,10 @@ impl World {
         world.begin_ageing();
         world.begin_transactions();
         world.begin_group();
+        world.begin_schemas();
+        if options.administered {
+            world.begin_administration();
+        }
         world.look_for_dirt();
         world.produce_cached();
         world

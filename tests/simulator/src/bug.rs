@@ -90,4 +90,22 @@ bugs! {
     NoOffsetAfterMove,
     /// A coordinator that believes that it leads shows offsets without asking a majority.
     LeaseUnderPause,
+    /// A broker lets a user change rights if its own image, however old, allows that.
+    RightsOfOldImage,
+    /// A broker plans a change of rights on a newer image than the one that allowed it.
+    RightsCheckedBeforePlan,
+    /// Every broker is taken to know the level that is asked for.
+    LevelRaisedPastBroker,
+    /// A broker is registered whatever level its program knows.
+    OldBrokerAdmitted,
+    /// Brokers raise the level to that of their programs, although no feature is used.
+    LevelRaisedUnused,
+    /// A recovery gives up replicas whose brokers have only just gone silent.
+    SilenceNotAwaited,
+    /// A recovery is reported before a checkpoint holds the new members.
+    RecoveryReportedEarly,
+    /// A change of the registry is appended although the log has grown since it was decided.
+    SchemaAppendedAnywhere,
+    /// A broker reads the registry from its own replica, without asking the leader.
+    SchemasFromOwnReplica,
 }

@@ -23,6 +23,14 @@ pub(super) enum Checkpointing {
     },
 }
 
+/// The numbers of a process's checkpoints, from 1.
+#[derive(Debug, Default)]
+pub(super) struct Checkpoints {
+    begun: u64,
+    pub(super) done: u64,
+    asked_for: u64,
+}
+
 /// What a step did.
 #[derive(Debug)]
 pub(super) enum Stepped {
@@ -45,6 +53,13 @@ impl Process {
     pub(super) fn wants_checkpoint(&self) -> bool {
         !matches!(self.checkpoint, Checkpointing::Idle)
             || self.store.checkpoint_pressure() > Pressure::None
+            || self.checkpoints.done < self.checkpoints.asked_for
+    }
+
+    /// Answers the number of a checkpoint that will hold all that has happened.
+    pub(super) fn ask_for_checkpoint(&mut self) -> u64 {
+        self.checkpoints.asked_for = self.checkpoints.begun + 1;
+        self.checkpoints.asked_for
     }
 
     /// Does the next step. Not to be called while a sync is on its way: both hold the journal.
@@ -56,7 +71,10 @@ impl Process {
                 checkpoint,
                 mut captured,
             } => match captured.try_recv() {
-                Ok(captured) => checkpoint.finish(captured).map(|()| Stepped::Done),
+                Ok(captured) => checkpoint.finish(captured).map(|()| {
+                    self.checkpoints.done = self.checkpoints.begun;
+                    Stepped::Done
+                }),
                 Err(oneshot::error::TryRecvError::Empty) => {
                     self.checkpoint = Checkpointing::Capturing {
                         checkpoint,
@@ -78,11 +96,13 @@ impl Process {
     fn begin(&mut self) -> Result<Stepped, Error> {
         // A broker's cleaner asks for checkpoints until its work is durable.
         let mut logs = self.hosted().values().map(|hosted| &hosted.reader);
-        let is_asked_for = logs.any(|log| log.durable_clean_offset() < log.cleaned().clean_offset);
+        let is_asked_for = logs.any(|log| log.durable_clean_offset() < log.cleaned().clean_offset)
+            || self.checkpoints.done < self.checkpoints.asked_for;
         if self.store.checkpoint_pressure() == Pressure::None && !is_asked_for {
             return Ok(Stepped::Nothing);
         }
         self.checkpoint = Checkpointing::Begun(self.store.begin_checkpoint()?);
+        self.checkpoints.begun += 1;
         Ok(Stepped::On)
     }
 

@@ -16,7 +16,7 @@ use tokio::sync::oneshot::{self, Receiver};
 
 use super::chance::Chance;
 use super::counts::Counter;
-use super::plan::{NodeId, TRANSACTIONAL_GROUPS};
+use super::plan::{NodeId, TRANSACTIONAL_GROUPS, is_plain};
 use super::process::Hosted;
 use super::schedule::MS;
 use super::violation::{Check, Checked, broken};
@@ -67,6 +67,8 @@ impl World {
             .groups
             .iter()
             .chain(&self.plan.transactional)
+            // Often, so that tombstones go while a broker is not looking.
+            .chain(self.plan.schemas.iter().cycle().take(6))
             .collect();
         let (id, group) = (
             NodeId(chance.place(self.plan.nodes)),
@@ -110,8 +112,7 @@ impl World {
             hosted,
             stage,
         } = cleaning;
-        let needs_check =
-            matches!(stage, Stage::Prepared(..)) && !TRANSACTIONAL_GROUPS.contains(&group);
+        let needs_check = matches!(stage, Stage::Prepared(..)) && is_plain(group);
         match self.advance(id, group, &hosted, stage) {
             Ok(Some(stage)) => {
                 // The ledger must know all records before any is removed.

@@ -31,6 +31,7 @@ counters! {
     AgedBatches: "batches that went because they were too old",
     Leaders: "leaders elected",
     Retractions: "times that a leader's proposals were taken back",
+    OverruledProposals: "times that a leader proposed and followed its successor in one turn",
     InstalledSnapshots: "snapshots that a replica took from another",
     ComparedStates: "states compared with another of the same index",
     LostCachedBatches: "acknowledged batches that went with a page cache",
@@ -53,11 +54,35 @@ counters! {
     BalancedMoves: "moves that the balancer asked for",
     ReplacingMoves: "of those, in place of a dead broker",
     RemovedBrokers: "brokers decommissioned and removed",
+    Recoveries: "partitions recovered from one replica",
+    RecoveriesAmidMoves: "of those, while they were being moved",
+    RepeatedRecoveries: "recoveries that a restart made begin again",
+    RefusedRecoveries: "recoveries that the controller refused",
+    AbandonedBatches: "acknowledged batches that went with a lost majority",
+    ReturnedReplicas: "times that a broker found or ran a replica that was given up",
+    Revocations: "revocations acknowledged",
+    RefusedBehindRevocation: "changes of rights that only a broker's old image allowed",
+    RefusedAmidRevocation: "changes of rights that a revocation overtook before their plan",
+    RaisedLevels: "times that the feature level rose",
+    RaisedByVouching: "of those, with a broker whose registration lacks its level",
+    HeldBackLevels: "times that an old broker held the feature level back",
+    RefusedOldBrokers: "registrations refused for a program below the feature level",
+    RefusedFeatures: "changes refused for a feature above the level",
+    RegisteredSchemas: "registrations of schemas acknowledged",
+    DeletedSubjects: "permanent deletions of subjects acknowledged",
+    OvertakenSchemaChanges: "changes of the registry that another had overtaken",
+    RereadRegistries: "times that a broker noticed a missed change and read the registry again",
 }
 
 /// A number for each [`Counter`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Counts([u64; Counter::ALL.len()]);
+
+impl Default for Counts {
+    fn default() -> Self {
+        Self([0; Counter::ALL.len()])
+    }
+}
 
 impl Counts {
     pub(super) fn add(&mut self, counter: Counter, count: u64) {

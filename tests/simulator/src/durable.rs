@@ -38,6 +38,16 @@ pub(super) fn holds(
     })
 }
 
+/// Whether a start from this image finds `replica` as the only member of its group.
+pub(super) fn is_alone(image: SimFs, config: &Config, replica: ReplicaId) -> bool {
+    let logs = open(image, config).map(|opened| opened.logs);
+    let mut own = logs
+        .iter()
+        .flatten()
+        .filter(|found| found.log.id() == LogId(replica.0));
+    own.any(|found| Members::as_of(&found.applied).is_alone(replica))
+}
+
 /// What a start from an image would find.
 #[derive(Debug, Default)]
 pub(super) struct Survey {

@@ -5,11 +5,10 @@ use highwater_partition::PartitionRole;
 use highwater_storage::fs::CrashMode;
 use highwater_storage::{LogReader, Offset};
 
-use super::caching::CACHED_GROUP;
 use super::durable;
 use super::ledger::{BatchNumber, Seen};
 use super::node::Placed;
-use super::plan::{NodeId, TRANSACTIONAL_GROUPS};
+use super::plan::{NodeId, is_plain};
 use super::schedule::{MS, SECOND};
 use super::violation::{Check, Checked, broken};
 use super::world::{Event, World};
@@ -177,11 +176,7 @@ impl World {
     /// Reads every replica from end to end.
     fn drain(&mut self) -> Checked {
         for placed in self.placed.clone() {
-            if placed.is_removed
-                || placed.is_coordinator
-                || placed.group == CACHED_GROUP
-                || TRANSACTIONAL_GROUPS.contains(&placed.group)
-            {
+            if placed.is_removed || placed.is_coordinator || !is_plain(placed.group) {
                 continue;
             }
             let process = self.nodes[placed.node.0].process.as_ref();

@@ -52,6 +52,8 @@ struct Places {
     by_batch: BTreeMap<BatchNumber, u64>,
     /// The offset after the last record that was acknowledged.
     acked_end: u64,
+    /// The groups that it was recovered from.
+    predecessors: Vec<GroupId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -175,8 +177,10 @@ impl Ledger {
             return phantom("a batch that says that it stands elsewhere");
         }
         let number = BatchNumber(header.base_timestamp_ms.unsigned_abs());
+        let places = self.groups.get(&group);
+        let is_own = |of| of == group || places.is_some_and(|it| it.predecessors.contains(&of));
         match self.sent.get(&number) {
-            Some(sent) if sent.group != group => return phantom("a batch of another group"),
+            Some(sent) if !is_own(sent.group) => return phantom("a batch of another group"),
             Some(sent) if sent.batch[SENT_FROM..] != frame.payload[SENT_FROM..] => {
                 return phantom("a batch that was changed");
             }
@@ -239,6 +243,43 @@ impl Ledger {
         });
         places.by_batch.insert(number, base);
         Ok(())
+    }
+
+    /// How far a log, whose last frames may not be committed, holds what is known to be.
+    pub(super) fn agreed_end(&self, group: GroupId, start: Offset, frames: &[Frame]) -> Offset {
+        let Some(places) = self.groups.get(&group) else {
+            return start;
+        };
+        let mut end = start;
+        for frame in frames {
+            let last = places.placed.range(..frame.next_offset().0).next_back();
+            let Some((base, placed)) = last.filter(|(_, it)| it.end > frame.base_offset.0) else {
+                continue;
+            };
+            let sent = &self.sent[&placed.batch].batch;
+            if *base != frame.base_offset.0 || sent[SENT_FROM..] != frame.payload[SENT_FROM..] {
+                break;
+            }
+            end = frame.next_offset();
+        }
+        end
+    }
+
+    /// A new group continues with the batches of an old one below `end`. Answers how many
+    /// acknowledged ones stand behind that.
+    pub(super) fn recover(&mut self, old: GroupId, new: GroupId, end: Offset) -> u64 {
+        let before = self.groups.entry(old).or_default();
+        let all = before.placed.iter().map(|(base, placed)| (*base, *placed));
+        let (kept, lost): (BTreeMap<_, _>, _) = all.partition(|(_, it)| it.end <= end.0);
+        let places = Places {
+            by_batch: kept.iter().map(|(base, it)| (it.batch, *base)).collect(),
+            placed: kept,
+            acked_end: end.0,
+            predecessors: [&before.predecessors[..], &[old]].concat(),
+        };
+        self.groups.insert(new, places);
+        let is_acked = |it: &&Placed| self.sent[&it.batch].fate == Fate::Acked;
+        lost.values().filter(is_acked).count() as u64
     }
 
     /// The batches that were acknowledged and end above `log_start` must be among `found`, which is

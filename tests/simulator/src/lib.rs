@@ -18,10 +18,12 @@
 //! the same partitions.
 //! [`Options::caches`] adds a partition with `write.caching` (`caching`), and
 //! [`Options::clones`] processes on copies of the disks of running brokers (`clones`). With
-//! [`Options::managed`], the real controller places and moves the replicas (`managed`).
+//! [`Options::managed`], the real controller places and moves the replicas (`managed`); such a run
+//! may also change rights and feature levels, or recover partitions. [`Options::schemas`] adds the
+//! schema registry (`schemas`). Those clients use brokers through a `session`.
 //!
 //! `beginning` builds the `world`, which is the loop; `turn`, `link`,
-//! `traffic`, `perils`, `damage` (with `harm` and `filling`), `membership`,
+//! `traffic`, `perils`, `backlog`, `damage` (with `harm` and `filling`), `membership`,
 //! `replica_repair`, `range_repair` and `ending` are what it does. `ledger` (batches), `witness`
 //! (what replicas say) and `durable` (disks) are the judges. `node`, `process`, `checkpointing`,
 //! `disk` and `threads` stand in for a broker's threads, `log_copy` for what copies logs from
@@ -33,6 +35,7 @@
 
 mod ageing;
 mod attempt;
+mod backlog;
 mod beginning;
 mod bug;
 mod caching;
@@ -66,6 +69,8 @@ mod range_repair;
 mod refill;
 mod replica_repair;
 mod schedule;
+mod schemas;
+mod session;
 mod shrink;
 mod threads;
 mod trace;

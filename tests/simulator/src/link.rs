@@ -13,10 +13,12 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use highwater_consensus::{GroupId, Outcome};
+use highwater_controller as controller;
 use highwater_coordinator::transaction::{self, Action, Protocol};
 use highwater_coordinator::{self as coordinator, Dialect};
 use highwater_machines::{Command, GroupMachine};
 use highwater_partition as partition;
+use tokio::sync::oneshot;
 
 use super::attempt::Attempt;
 use super::chance::Chance;
@@ -32,6 +34,11 @@ use super::world::{Event, World};
 const POLL: u64 = 10 * MS;
 /// How long an actor waits for an answer, in microseconds.
 const PATIENCE: u64 = 500 * MS;
+/// How long it waits for something to be so, in microseconds.
+const LONG_PATIENCE: u64 = 5 * SECOND;
+
+/// Looks at the world for an actor. True if it is to look again.
+type Look = Box<dyn FnMut(&mut World) -> bool>;
 
 /// A client. It ends some time after the trouble, or with the promise that it saw broken.
 pub(super) type Actor = Pin<Box<dyn Future<Output = Checked>>>;
@@ -41,6 +48,7 @@ pub(super) type Actor = Pin<Box<dyn Future<Output = Checked>>>;
 pub(super) enum Step {
     Coordinator(GroupId, Box<coordinator::Command>),
     Partition(GroupId, partition::Command),
+    Controller(Box<controller::Command>),
 }
 
 /// The actors of a run.
@@ -62,6 +70,7 @@ struct Shared {
     is_calm: bool,
     next_id: u64,
     outbox: Vec<(u64, Step)>,
+    looks: Vec<Look>,
     answers: BTreeMap<u64, Outcome<GroupMachine>>,
     counts: Counts,
 }
@@ -70,6 +79,7 @@ impl Step {
     pub(super) fn group(&self) -> GroupId {
         match self {
             Self::Coordinator(group, _) | Self::Partition(group, _) => *group,
+            Self::Controller(_) => controller::CONTROLLER_GROUP,
         }
     }
 
@@ -78,6 +88,7 @@ impl Step {
         let mut command = match self {
             Self::Coordinator(_, command) => *command,
             Self::Partition(_, command) => return Command::Partition(command),
+            Self::Controller(command) => return Command::Controller(*command),
         };
         let arrival = Duration::from_micros(now.0);
         match &mut command {
@@ -108,6 +119,7 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Partition(group, command) => write!(f, "{command:?} of group {}", group.0),
+            Self::Controller(command) => write!(f, "{command:?}"),
             Self::Coordinator(_, command) => match &**command {
                 coordinator::Command::Heartbeat(it) => {
                     let owned = Vec::from_iter(it.owned.iter().map(|owned| owned.index.0));
@@ -151,8 +163,14 @@ impl Link {
 
     /// Sends a step at once. The future gives its outcome, if one comes in time.
     pub(super) fn send(&self, step: Step) -> impl Future<Output = Option<Outcome<GroupMachine>>> {
-        let (call, by) = (self.new_id(), self.0.borrow().now.plus(PATIENCE));
+        let call = self.new_id();
         self.0.borrow_mut().outbox.push((call, step));
+        self.answer(call)
+    }
+
+    /// The outcome of a call, if one comes in time.
+    pub(super) fn answer(&self, call: u64) -> impl Future<Output = Option<Outcome<GroupMachine>>> {
+        let by = self.0.borrow().now.plus(PATIENCE);
         poll_fn(move |_| {
             let mut shared = self.0.borrow_mut();
             match shared.answers.remove(&call) {
@@ -160,6 +178,25 @@ impl Link {
                 answer => Poll::Ready(answer),
             }
         })
+    }
+
+    /// Lets `look` at the world after each poll until it finds something, for a few seconds.
+    pub(super) async fn until<T: 'static>(
+        &self,
+        mut look: impl FnMut(&mut World) -> Option<T> + 'static,
+    ) -> Option<T> {
+        let by = self.0.borrow().now.plus(LONG_PATIENCE);
+        let (answer, answered) = oneshot::channel();
+        let mut answer = Some(answer);
+        self.0.borrow_mut().looks.push(Box::new(move |world| {
+            if let Some(found) = look(world)
+                && let Some(answer) = answer.take()
+            {
+                drop(answer.send(found));
+            }
+            answer.is_some() && world.now() < by
+        }));
+        answered.await.ok()
     }
 
     pub(super) fn pause(&self) -> impl Future<Output = ()> {
@@ -186,6 +223,7 @@ impl Actors {
             is_calm: false,
             next_id: 0,
             outbox: Vec::new(),
+            looks: Vec::new(),
             answers: BTreeMap::new(),
             counts: Counts::default(),
         })));
@@ -231,6 +269,9 @@ impl World {
                 Poll::Pending => self.actors.running.push((missing, actor)),
             }
         }
+        let mut looks = std::mem::take(&mut link.borrow_mut().looks);
+        looks.retain_mut(|look| look(self));
+        link.borrow_mut().looks = looks;
         let Shared { outbox, chance, .. } = &mut *link.borrow_mut();
         for (call, step) in outbox.drain(..) {
             self.send_step(call, &step, chance);
@@ -254,13 +295,18 @@ impl World {
         let is_doubled =
             self.now().0 + late < self.plan.trouble && step.may_be_late() && chance.percent(10);
         for delay in [soon].into_iter().chain(is_doubled.then_some(late)) {
-            self.next_attempt += 1;
-            self.actors.calls.insert(self.next_attempt, call);
-            self.attempts
-                .insert(self.next_attempt, Attempt::Step(step.clone()));
-            self.schedule
-                .after(delay, Event::Request(NodeId(node), self.next_attempt));
+            self.call(call, NodeId(node), step, delay);
         }
+    }
+
+    /// Lets a step reach a broker after `delay`. Its outcome is that of `call`.
+    pub(super) fn call(&mut self, call: u64, to: NodeId, step: &Step, delay: u64) {
+        self.next_attempt += 1;
+        self.actors.calls.insert(self.next_attempt, call);
+        self.attempts
+            .insert(self.next_attempt, Attempt::Step(step.clone()));
+        self.schedule
+            .after(delay, Event::Request(to, self.next_attempt));
     }
 
     pub(super) fn hosted_at(&self, node: usize, group: GroupId) -> Option<&Hosted> {

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use highwater_simulator::{self as sim, Bug, Counter, Counts, Options, Time};
 
 const USAGE: &str = "\
-usage: sim --seed N | --seeds A..B [--plain] [--cached] [--cloned] [--managed] [--bug NAME]
-           [--verbose] [--shrink] [--perils N,N...|none]
+usage: sim --seed N | --seeds A..B [--plain] [--cached] [--cloned] [--managed] [--administered]
+           [--recovered] [--schemas] [--bug NAME] [--verbose] [--shrink] [--perils N,N...|none]
        sim --large | --costs";
 
 /// What the command line asks for.
@@ -108,6 +108,9 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Wanted> {
             "--cached" => options.caches = true,
             "--cloned" => options.clones = true,
             "--managed" => options.managed = true,
+            "--administered" => options.administered = true,
+            "--recovered" => options.recovered = true,
+            "--schemas" => options.schemas = true,
             "--bug" => {
                 let name = words.next()?;
                 let named = |bug: &Bug| format!("{bug:?}") == name;

@@ -5,6 +5,7 @@
 //! out is simulated: `agent` stands in for a broker's tasks, `reconciling` for its reconciler, and
 //! `moving` for the leaders' part of a move. `operator` adds and removes brokers, moves partitions,
 //! and lets brokers and racks die. `judge` has the checks, and `scale` the run of a large cluster.
+//! Some runs add `rights` and `upgrades`, others `recovery`.
 
 mod agent;
 mod cost;
@@ -12,7 +13,10 @@ mod judge;
 mod moving;
 mod operator;
 mod reconciling;
+mod recovery;
+mod rights;
 mod scale;
+mod upgrades;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,6 +32,7 @@ use highwater_storage::RaftIndex;
 use operator::Deed;
 pub use scale::{Scaled, run_large};
 
+use crate::Options;
 use crate::chance::Chance;
 use crate::plan::{GroupPlan, NodeId, Peril, Plan, WRITE_ONCE_BYTES};
 use crate::schedule::{SECOND, Time};
@@ -75,11 +80,16 @@ pub(crate) struct Management {
     locations: BTreeMap<ReplicaId, Location>,
     /// The members of each group at the highest index that a replica has applied.
     members: BTreeMap<GroupId, (RaftIndex, Members)>,
+    revoked: rights::Revoked,
+    programs: upgrades::Programs,
+    /// Whether the operator recovers partitions.
+    recovers: bool,
+    recoveries: recovery::Recoveries,
 }
 
 impl Management {
     /// Draws a managed run, and changes the plan to fit it.
-    pub(crate) fn draw(plan: &mut Plan, mut chance: Chance) -> Self {
+    pub(crate) fn draw(plan: &mut Plan, mut chance: Chance, options: &Options) -> Self {
         plan.is_managed = true;
         plan.nodes = FOUNDERS + 1 + chance.place(4);
         let racks = *chance.pick(&["", "", "abcabca", "aabbcca", "abababa"]);
@@ -111,7 +121,7 @@ impl Management {
         plan.max_value_bytes = plan.max_value_bytes.min(1000);
         plan.is_differential = chance.percent(50);
         plan.storage.write_once_bytes = u64::from(plan.is_differential) * WRITE_ONCE_BYTES;
-        Self {
+        let mut management = Self {
             deeds,
             racks: racks.chars().map(String::from).collect(),
             small_disk: chance.percent(25).then_some(small),
@@ -119,7 +129,27 @@ impl Management {
             moves_at_once: 1 + chance.place(4),
             spare: (FOUNDERS..plan.nodes).map(NodeId).collect(),
             ..Self::default()
+        };
+        if options.administered {
+            // Only a broker that is cut off stays behind for long. A dead one would hold the
+            // feature level back for good.
+            plan.perils.push(Peril::Partition);
+            management.deeds.retain(|deed| *deed != Deed::Death);
         }
+        if options.recovered {
+            management.add_recoveries(plan);
+        }
+        management
+    }
+
+    /// The controller must outlive the majority of a partition, which takes brokers beside its
+    /// voters. None dies, because it may hold the only replica of a recovered partition.
+    fn add_recoveries(&mut self, plan: &mut Plan) {
+        (plan.nodes, plan.coordinator) = (plan.nodes.max(FOUNDERS + 2), None);
+        (self.recovers, self.spare) = (true, BTreeSet::new());
+        self.deeds
+            .retain(|deed| !matches!(deed, Deed::Death | Deed::Join));
+        self.deeds.extend([Deed::LoseMajority; 3]);
     }
 
     /// Whether a broker's process must not start now.
@@ -134,6 +164,12 @@ impl Management {
 }
 
 impl World {
+    /// Lets rights and programs change.
+    pub(crate) fn begin_administration(&mut self) {
+        self.begin_rights();
+        self.begin_upgrades();
+    }
+
     /// Sends a command from one broker to the controller. Its answer is lost: the images show what
     /// came of it.
     fn ask(&mut self, from: NodeId, command: &Command) {

@@ -1,5 +1,6 @@
 //! The product's state machines as a simulated shard runs them: watched, and perhaps with a bug.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use highwater_consensus::GroupId;
 use highwater_consensus::machine::{
     CommittedEntry, Decision, InvalidEntry, Machine, NewEntry, Role, Timestamp,
 };
+use highwater_controller as controller;
 use highwater_coordinator::Heard;
 use highwater_machines::{Command, Error, GroupMachine, Response};
 use highwater_storage::{LazySnapshot, Offset, RaftIndex, Term};
@@ -40,6 +42,8 @@ pub(super) struct Notebook(Arc<Mutex<Notes>>);
 pub(super) struct Notes {
     pub(super) states: Vec<StateHash>,
     pub(super) counts: Counts,
+    /// The groups that have proposed.
+    proposers: BTreeSet<GroupId>,
     /// Responses that a bug gives before they are due.
     pub(super) early: Vec<(AttemptId, Response)>,
 }
@@ -78,6 +82,20 @@ impl Observed {
     }
 }
 
+/// The counter of a refusal that few runs meet.
+fn counter_of(error: &Error, is_registration: bool) -> Option<Counter> {
+    use controller::Error::{BrokerOutdated, CannotRecover, FeatureNotEnabled};
+    match error {
+        Error::Controller(BrokerOutdated { .. }) if is_registration => {
+            Some(Counter::RefusedOldBrokers)
+        }
+        Error::Controller(BrokerOutdated { .. }) => Some(Counter::HeldBackLevels),
+        Error::Controller(FeatureNotEnabled { .. }) => Some(Counter::RefusedFeatures),
+        Error::Controller(CannotRecover { .. }) => Some(Counter::RefusedRecoveries),
+        _ => None,
+    }
+}
+
 #[deny(
     clippy::missing_trait_methods,
     reason = "a default would hide the product's method"
@@ -100,7 +118,15 @@ impl Machine for Observed {
         heard: &mut Heard,
     ) -> Result<Decision<Response>, Error> {
         let decide = |command| self.machine.decide(command, next_index, now, heard);
-        let decision = self.planted.decide(command, decide)?;
+        let is_registration = matches!(
+            command,
+            Command::Controller(controller::Command::RegisterBroker(_))
+        );
+        let decision = self.planted.decide(command, decide).inspect_err(|error| {
+            if let Some(counter) = counter_of(error, is_registration) {
+                self.notes.notes().counts.add(counter, 1);
+            }
+        })?;
         if let Some(response) = self.planted.early_response(&decision) {
             self.notes.notes().early.push((attempt, response));
         }
@@ -109,6 +135,7 @@ impl Machine for Observed {
 
     fn proposed(&mut self, index: RaftIndex, entry: &NewEntry) {
         self.last_proposed = Some(index);
+        self.notes.notes().proposers.insert(self.group);
         self.machine.proposed(index, entry);
     }
 
@@ -144,6 +171,14 @@ impl Machine for Observed {
     }
 
     fn role_changed(&mut self, role: Role) {
+        if let Role::Follower {
+            leader: Some(_), ..
+        } = role
+        {
+            let notes = &mut *self.notes.notes();
+            let is_overruled = notes.proposers.remove(&self.group);
+            (notes.counts).add(Counter::OverruledProposals, is_overruled.into());
+        }
         self.planted.role_changed();
         self.machine.role_changed(role);
     }

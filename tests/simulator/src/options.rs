@@ -20,8 +20,40 @@ pub struct Options {
     pub clones: bool,
     /// Runs the controller and its balancer, and leaves out failing and damaged disks.
     pub managed: bool,
+    /// A managed run in which rights change, and brokers have programs of different feature levels.
+    pub administered: bool,
+    /// A managed run in which partitions lose their majority and are recovered.
+    pub recovered: bool,
+    /// Adds the schema registry, in place of the coordinator and all partitions but one.
+    pub schemas: bool,
     /// The numbers of the seed's perils that happen; `None`: all.
     pub only_perils: Option<Vec<u32>>,
+}
+
+impl Options {
+    /// With the kind of run that the bug needs.
+    pub(super) fn for_bug(&self) -> Self {
+        let mut options = self.clone();
+        match self.bug {
+            Some(Bug::LostTailForgotten) => options.caches = true,
+            Some(Bug::CloneAdmitted) => options.clones = true,
+            Some(Bug::MoveEndsEarly | Bug::OrphansDeleted) => options.managed = true,
+            Some(
+                Bug::RightsOfOldImage
+                | Bug::RightsCheckedBeforePlan
+                | Bug::LevelRaisedPastBroker
+                | Bug::OldBrokerAdmitted
+                | Bug::LevelRaisedUnused,
+            ) => options.administered = true,
+            Some(Bug::SilenceNotAwaited | Bug::RecoveryReportedEarly) => options.recovered = true,
+            Some(Bug::SchemaAppendedAnywhere | Bug::SchemasFromOwnReplica) => {
+                options.schemas = true
+            }
+            _ => {}
+        }
+        options.managed |= options.administered || options.recovered;
+        options
+    }
 }
 
 impl fmt::Display for Options {
@@ -31,6 +63,9 @@ impl fmt::Display for Options {
             (self.caches, " --cached"),
             (self.clones, " --cloned"),
             (self.managed, " --managed"),
+            (self.administered, " --administered"),
+            (self.recovered, " --recovered"),
+            (self.schemas, " --schemas"),
         ];
         for (_, flag) in flags.into_iter().filter(|(is_set, _)| *is_set) {
             f.write_str(flag)?;

@@ -1,5 +1,7 @@
 //! What befalls the simulated cluster.
 
+use std::ops::RangeInclusive;
+
 use highwater_consensus::ShardOperation;
 use highwater_storage::fs::{CrashMode, Fault, FsOperation};
 
@@ -69,11 +71,7 @@ impl World {
             Peril::PowerLossOfAll => self.lose_power(),
             Peril::Partition => self.cut_off(node, true),
             Peril::OneWayPartition => self.cut_off(node, false),
-            Peril::Pause => {
-                let until = self.now().plus(self.fate.within(100 * MS..=6 * SECOND));
-                self.nodes[node.0].paused_until = until;
-                self.schedule.at(until, Event::Resume(node));
-            }
+            Peril::Pause => self.pause(node, 100 * MS..=6 * SECOND),
             Peril::SlowDisk => {
                 let until = self.now().plus(self.fate.within(SECOND..=10 * SECOND));
                 self.nodes[node.0].slow_until = until;
@@ -88,9 +86,17 @@ impl World {
             Peril::DiskLost => self.lose_disk(),
             Peril::ClockSet => self.set_clock(),
             Peril::Operator => self.manage(node),
+            Peril::Backlog => self.deliver_backlog(),
             Peril::Cloning => self.start_clone(node)?,
         }
         Ok(())
+    }
+
+    /// A process hangs for so many microseconds.
+    pub(super) fn pause(&mut self, id: NodeId, lasts: RangeInclusive<u64>) {
+        let until = self.now().plus(self.fate.within(lasts));
+        self.nodes[id.0].paused_until = until;
+        self.schedule.at(until, Event::Resume(id));
     }
 
     /// The power of all brokers goes, and comes back.
@@ -266,7 +272,7 @@ impl World {
     }
 
     /// Asks a group's leader to hand over to a random replica.
-    fn transfer_leader(&mut self) {
+    pub(super) fn transfer_leader(&mut self) {
         if self.placed.is_empty() {
             return;
         }

@@ -9,6 +9,7 @@ use highwater_storage as storage;
 use super::caching::CACHED_GROUP;
 use super::chance::Chance;
 use super::schedule::{MS, SECOND};
+use super::schemas::SCHEMA_GROUP;
 
 /// Batches that the producers of a run make, about, at most.
 const MOST_BATCHES: u64 = 2_500;
@@ -20,6 +21,12 @@ pub(super) const COORDINATOR_GROUP: u64 = 9;
 pub(super) const WRITE_ONCE_BYTES: u64 = 512;
 /// The partitions that only transactions write to.
 pub(super) const TRANSACTIONAL_GROUPS: [GroupId; 2] = [GroupId(7), GroupId(8)];
+
+/// Whether the ledger knows the records of this group. The others have judges of their own.
+pub(super) fn is_plain(group: GroupId) -> bool {
+    let others = [GroupId(COORDINATOR_GROUP), CACHED_GROUP, SCHEMA_GROUP];
+    !others.contains(&group) && !TRANSACTIONAL_GROUPS.contains(&group)
+}
 
 /// A broker: its place among the simulated ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -67,6 +74,8 @@ pub(super) enum Peril {
     Cloning,
     /// Brokers come and go, and partitions are moved. Only in managed runs.
     Operator,
+    /// A leader hangs, and old appends wait for it. In one run of eight.
+    Backlog,
 }
 
 impl Peril {
@@ -119,6 +128,8 @@ pub(super) struct Plan {
     pub(super) transactional: Vec<GroupPlan>,
     /// A partition with `write.caching`, in the runs that ask for it.
     pub(super) cached: Option<GroupPlan>,
+    /// The log of the schema registry, in the runs that ask for it.
+    pub(super) schemas: Option<GroupPlan>,
     pub(super) producers_per_group: usize,
     pub(super) readers: usize,
     /// Longest pause between two batches of a producer in microseconds.
@@ -159,6 +170,7 @@ impl Plan {
             coordinator: None,
             transactional: Vec::new(),
             cached: None,
+            schemas: None,
             producers_per_group: chance.place(3) + 1,
             readers: chance.place(3) + 1,
             think_time: chance.within(10..=400) * MS,
@@ -236,6 +248,25 @@ impl Plan {
         (self.compacts, self.retention_ms) = (false, None);
     }
 
+    /// Adds the log of the schema registry, and keeps one partition beside it.
+    pub(super) fn add_schemas(&mut self, chance: &mut Chance) {
+        self.schemas = Some(Self::draw_group(chance, self.nodes, SCHEMA_GROUP.0));
+        self.groups.truncate(1);
+        self.trouble += 10 * SECOND;
+        self.think_time = self.think_time.max(200 * MS);
+        self.transactional.clear();
+        (self.coordinator, self.retention_ms, self.compacts) = (None, None, true);
+        self.perils.retain(|peril| *peril != Peril::ClockSet);
+    }
+
+    /// Makes backlogs two perils of three. Many do nothing, so perils come often.
+    pub(super) fn add_backlogs(&mut self) {
+        let count = 1 + 2 * self.perils.len();
+        self.perils
+            .extend(std::iter::repeat_n(Peril::Backlog, count));
+        self.peril_gap = self.peril_gap.min(SECOND);
+    }
+
     /// Every group: the partitions, and the coordinator where there is one.
     pub(super) fn all_groups(&self) -> impl Iterator<Item = &GroupPlan> {
         self.groups
@@ -243,6 +274,7 @@ impl Plan {
             .chain(&self.coordinator)
             .chain(&self.transactional)
             .chain(&self.cached)
+            .chain(&self.schemas)
     }
 
     fn draw_group(chance: &mut Chance, nodes: usize, group: u64) -> GroupPlan {

@@ -26,7 +26,7 @@ use super::ageing::Timekeeping;
 use super::bug::Bug;
 use super::caching::CACHED_GROUP;
 use super::chance::Chance;
-use super::checkpointing::Checkpointing;
+use super::checkpointing::{Checkpointing, Checkpoints};
 use super::clones::Admissions;
 use super::disk::SyncInFlight;
 use super::managed::Agent;
@@ -42,7 +42,7 @@ pub(super) const CONTROLLER_LIMITS: controller::Limits = controller::Limits {
     default_replication_factor: 0,
 };
 
-type Confirmation = oneshot::Receiver<Result<RaftIndex, Error>>;
+pub(super) type Confirmation = oneshot::Receiver<Result<RaftIndex, Error>>;
 
 /// See the module's documentation.
 pub(super) struct Process {
@@ -64,6 +64,7 @@ pub(super) struct Process {
     /// Syncs that ended.
     pub(super) syncs: u64,
     pub(super) checkpoint: Checkpointing,
+    pub(super) checkpoints: Checkpoints,
     pub(super) wants_ticks: bool,
     /// Whether a turn is planned.
     pub(super) is_turn_planned: bool,
@@ -155,6 +156,7 @@ impl Process {
             sync: None,
             syncs: 0,
             checkpoint: Checkpointing::Idle,
+            checkpoints: Checkpoints::default(),
             wants_ticks: true,
             is_turn_planned: false,
             is_checkpoint_planned: false,
@@ -170,9 +172,7 @@ impl Process {
 
     /// Starts a replica with the next turn, on the log that was found or on a new one.
     pub(super) fn start_replica(&mut self, placed: &Placed, found: Option<RecoveredLog>) {
-        let config = Arc::new(topic_config(placed.segment_bytes, self.retention_ms));
-        let shared = Arc::new(PartitionShared::new(config, Arc::<Leaderships>::default()));
-        let aside = self.aside.remove(&placed.replica);
+        let aside = self.take_aside(placed.replica);
         let origin = match found.map(FoundLog::new).or(aside) {
             Some(found) => LogSource::Recovered(found),
             None => LogSource::New {
@@ -186,6 +186,12 @@ impl Process {
                 term: highwater_storage::Term(0),
             },
         };
+        self.start_from(placed, origin);
+    }
+
+    pub(super) fn start_from(&mut self, placed: &Placed, origin: LogSource) {
+        let config = Arc::new(topic_config(placed.segment_bytes, self.retention_ms));
+        let shared = Arc::new(PartitionShared::new(config, Arc::<Leaderships>::default()));
         let (answer, answered) = oneshot::channel();
         let (bug, published) = (self.bug, Arc::clone(&shared));
         let (group, is_coordinator) = (placed.group, placed.is_coordinator);
@@ -224,6 +230,16 @@ impl Process {
         self.aside.keys().copied()
     }
 
+    pub(super) fn take_aside(&mut self, replica: ReplicaId) -> Option<FoundLog> {
+        self.aside.remove(&replica)
+    }
+
+    /// The group in which a replica runs here.
+    pub(super) fn group_of(&self, replica: ReplicaId) -> Option<GroupId> {
+        let found = self.hosted.iter().find(|(_, it)| it.replica == replica);
+        found.map(|(group, _)| *group)
+    }
+
     pub(super) fn is_starting(&self) -> bool {
         !self.starting.is_empty()
     }
@@ -246,7 +262,7 @@ impl Process {
         placed: &Placed,
     ) -> oneshot::Receiver<Result<(), Error>> {
         let (answer, deleted) = oneshot::channel();
-        let found = self.aside.remove(&placed.replica);
+        let found = self.take_aside(placed.replica);
         self.operate(ShardOperation::Delete {
             group: placed.group,
             replica: placed.replica,
@@ -257,7 +273,7 @@ impl Process {
         deleted
     }
 
-    fn no_longer_host(&mut self, placed: &Placed) {
+    pub(super) fn no_longer_host(&mut self, placed: &Placed) {
         let is_it = |hosted: &Hosted| hosted.replica == placed.replica;
         if self.hosted.get(&placed.group).is_some_and(is_it) {
             self.hosted.remove(&placed.group);

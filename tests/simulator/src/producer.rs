@@ -63,6 +63,12 @@ impl Producer {
         }
     }
 
+    /// Its partition was recovered: it gives up what is not done, and takes a new id.
+    pub(super) fn begin_anew(&mut self, group: GroupId) {
+        let id = self.id.map(|id| ProducerId(id.0 + 1000));
+        *self = Self::new(group, id, self.target);
+    }
+
     pub(super) fn is_idempotent(&self) -> bool {
         self.id.is_some()
     }

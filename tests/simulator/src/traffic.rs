@@ -10,10 +10,9 @@ use highwater_storage::{Error as StorageError, Offset};
 
 use super::attempt::Attempt;
 use super::bug::Bug;
-use super::caching::CACHED_GROUP;
 use super::durable;
 use super::ledger::BatchNumber;
-use super::plan::{COORDINATOR_GROUP, NodeId, TRANSACTIONAL_GROUPS};
+use super::plan::{NodeId, is_plain};
 use super::process::Hosted;
 use super::producer::{AttemptId, Producer};
 use super::schedule::MS;
@@ -467,9 +466,4 @@ fn told_of(error: &replica::Error, asked: &Attempt) -> Checked<Told> {
         Refusal::UnknownGroup | Refusal::Failed { .. } => Told::NotLeader(None),
         _ => Told::Refused,
     })
-}
-
-/// Whether the ledger knows the records of this group. The others have judges of their own.
-fn is_plain(group: GroupId) -> bool {
-    group.0 != COORDINATOR_GROUP && group != CACHED_GROUP && !TRANSACTIONAL_GROUPS.contains(&group)
 }

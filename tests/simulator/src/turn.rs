@@ -167,6 +167,7 @@ impl World {
                 if raft.reject { " no" } else { "" }
             ),
         );
+        self.keep_for_backlog(from, &message);
         self.plant_in_message(to, &mut message);
         self.transmit(self.origin(from), to, &message);
         Ok(())

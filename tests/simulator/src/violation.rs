@@ -66,6 +66,22 @@ pub enum Check {
     RedundancyKept,
     /// A broker has the replicas that the controller gives it, and no others.
     BrokersFollow,
+    /// A recovery gives up only replicas whose brokers have been silent for long enough.
+    OnlyLostAbandoned,
+    /// A recovery that is reported outlasts a power loss.
+    RecoveryIsDurable,
+    /// A user whose revocation is acknowledged stays without its right, and changes nothing.
+    RevocationHolds,
+    /// The registered process of every broker knows the cluster's feature level.
+    LevelFitsBrokers,
+    /// The feature level rises only for a feature that is used, before that is stored, and never
+    /// falls.
+    LevelFollowsUse,
+    /// An id names the same schema on every broker and at all times.
+    SchemaIdGivenOnce,
+    /// Every broker shows the registrations and deletions that were acknowledged before it was
+    /// asked.
+    SchemaChangesHold,
     /// When the faults are over every group takes writes and every replica catches up.
     Liveness,
 }
@@ -102,6 +118,13 @@ impl fmt::Display for Check {
             Self::LogsComeBack => "a durable log comes back",
             Self::RedundancyKept => "moves keep the redundancy",
             Self::BrokersFollow => "brokers follow the controller",
+            Self::OnlyLostAbandoned => "a recovery gives up only what is lost",
+            Self::RecoveryIsDurable => "a reported recovery is durable",
+            Self::RevocationHolds => "a revocation holds",
+            Self::LevelFitsBrokers => "every broker knows the feature level",
+            Self::LevelFollowsUse => "the feature level follows the use of features",
+            Self::SchemaIdGivenOnce => "an id names one schema",
+            Self::SchemaChangesHold => "acknowledged changes of schemas hold",
             Self::Liveness => "writes resume and replicas converge",
         })
     }

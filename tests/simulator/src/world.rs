@@ -8,6 +8,7 @@ use highwater_consensus::{DiskRead, NewFile, PeerMessage, ReplicaId};
 use super::Options;
 use super::ageing::Ageing;
 use super::attempt::Attempt;
+use super::backlog::Backlog;
 use super::bug::{Bug, InWorld};
 use super::caching::Caching;
 use super::chance::Chance;
@@ -23,7 +24,7 @@ use super::membership::Move;
 use super::network::Network;
 use super::node::{Node, Placed};
 use super::perils::Perils;
-use super::plan::{NodeId, Plan};
+use super::plan::{NodeId, Peril, Plan};
 use super::producer::{AttemptId, Producer};
 use super::range_repair::RangeRepairs;
 use super::schedule::{MS, Schedule, Time};
@@ -57,6 +58,8 @@ pub(super) enum Event {
     Ask(NodeId, Box<highwater_controller::Command>),
     LookForDirt,
     Restart(NodeId),
+    /// A broker goes down until then, in a managed run.
+    SwitchOff(NodeId, Time),
     /// The next tick of the clone with this run id.
     StepClone(u64),
     EndShortage(NodeId),
@@ -121,6 +124,7 @@ pub(super) struct World {
     pub(super) compaction: Compaction,
     pub(super) caching: Caching,
     pub(super) clones: Clones,
+    pub(super) backlog: Backlog,
     pub(super) management: Management,
     /// When the trouble was over, once it is.
     pub(super) calm_since: Option<Time>,
@@ -222,6 +226,10 @@ impl World {
                 Ok(())
             }
             Event::Restart(node) => self.restart(node),
+            Event::SwitchOff(node, until) => {
+                self.switch_off(node, until);
+                Ok(())
+            }
             Event::Produce(producer) => {
                 self.produce(producer);
                 Ok(())
@@ -298,7 +306,8 @@ impl World {
             return;
         }
         // Clients have connections of their own, which may be read first.
-        let peers_wait = *self.jitter.pick(&[0, MS]);
+        let is_one_turn = self.plan.perils.contains(&Peril::Backlog);
+        let peers_wait = *self.jitter.pick(&[0, MS]) * u64::from(!is_one_turn);
         for event in std::mem::take(&mut self.nodes[id.0].unread) {
             let is_of_peer = matches!(event, Event::Deliver(..));
             self.schedule

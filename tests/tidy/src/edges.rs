@@ -153,6 +153,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     (
         "highwater-simulator",
         &[
+            "highwater-access",
             "highwater-cluster",
             "highwater-consensus",
             "highwater-controller",
@@ -161,6 +162,8 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-machines",
             "highwater-partition",
             "highwater-proto",
+            "highwater-registry",
+            "highwater-schema",
             "highwater-storage",
             "highwater-topic",
         ],

@@ -1,9 +1,10 @@
 //! Bugs of the state machines. They twist what goes into the product's machine and what comes out.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_consensus::machine::{Decision, Machine};
+use highwater_controller as controller;
 use highwater_coordinator::classic::Identity;
 use highwater_coordinator::{self as coordinator, KafkaCommit, transaction};
 use highwater_machines::{Command, Error, GroupMachine, Response};
@@ -26,6 +27,8 @@ pub(crate) struct InMachine {
     transactions: RefCell<BTreeMap<ProducerId, u64>>,
     /// Whether no offsets were fetched in the present role.
     is_loading: Cell<bool>,
+    /// The run ids of the brokers that have registered here.
+    runs: RefCell<BTreeSet<u64>>,
 }
 
 impl InMachine {
@@ -62,9 +65,40 @@ impl InMachine {
             (Some(Bug::MarkerWithoutNumber), Command::Partition(command)) => {
                 self.renumber_marker(command);
             }
+            (
+                Some(Bug::SchemaAppendedAnywhere),
+                Command::Partition(partition::Command::ProduceAt { batch, header, .. }),
+            ) => {
+                command = Command::Partition(partition::Command::Produce {
+                    batch: batch.clone(),
+                    header: *header,
+                    first_sequence: partition::FirstSequence::Zero,
+                    transaction: None,
+                });
+            }
+            (Some(bug), Command::Controller(command)) => self.twist_for_controller(bug, command),
             _ => {}
         }
         decide(command)
+    }
+
+    fn twist_for_controller(&self, bug: Bug, command: &mut controller::Command) {
+        use controller::Command::{RaiseFeatureLevel, RecoverPartition, RegisterBroker};
+        match (bug, command) {
+            (Bug::LevelRaisedPastBroker, RegisterBroker(broker)) => {
+                self.runs.borrow_mut().insert(broker.start.run_id);
+            }
+            (Bug::LevelRaisedPastBroker, RaiseFeatureLevel { capable_runs, .. }) => {
+                capable_runs.extend(self.runs.borrow().iter());
+            }
+            (Bug::OldBrokerAdmitted, RegisterBroker(broker)) => {
+                broker.start.feature_level = controller::LATEST_FEATURE_LEVEL;
+            }
+            (Bug::SilenceNotAwaited, RecoverPartition(recover)) => {
+                (recover.traces.values_mut()).for_each(|it| *it = controller::Trace::Useless);
+            }
+            _ => {}
+        }
     }
 
     fn commit_as_anyone(

@@ -92,10 +92,11 @@ impl World {
         let Some(process) = &node.process else {
             return Ok(());
         };
-        let me = registration(id, node.life, self.management.racks.get(id.0).cloned());
+        let mut me = registration(id, node.life, self.management.racks.get(id.0).cloned());
         let image = process.agent.view.image();
         let pause = self.jitter.within(INTERVAL / 2..=INTERVAL);
         self.schedule.after(pause, Event::Tend(id, node.life));
+        me.start = self.with_program(id, me.start);
         self.management.seen_at.insert(id, now);
         self.witness_image(id, &image)?;
         self.witness_members(id)?;
@@ -109,9 +110,15 @@ impl World {
         }
         self.start_controller(id);
         self.lead(id, &image);
-        if image.broker(me.id).is_some_and(|it| it.start == me.start) {
+        if image
+            .broker(me.id)
+            .is_some_and(|it| it.start.run_id == me.start.run_id)
+        {
             self.create_topics(id);
             self.move_replicas(id, &image);
+            if self.management.recovers {
+                self.look_for_recoveries(id);
+            }
             return self.reconcile(id, &image);
         }
         let command = match self.management.newest.cluster_id() {

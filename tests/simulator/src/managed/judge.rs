@@ -27,6 +27,12 @@ impl World {
         if version <= management.newest.version() {
             return Ok(());
         }
+        self.witness_rights(image)?;
+        self.witness_level(image)?;
+        if self.management.recovers {
+            self.witness_recoveries(image)?;
+        }
+        let management = &mut self.management;
         (management.newest, management.changed_at) = (Arc::clone(image), self.schedule.now());
         let controllers = image.controller_replicas();
         (management.routes).extend(controllers.map(|at| (at.id, node_of(at.broker))));
@@ -91,7 +97,8 @@ impl World {
                 };
                 let mut voters = members.voters.iter().chain(&members.outgoing);
                 let are_kept = voters.all(|id| partition.everybody().any(|at| at.id == *id));
-                if !are_kept || members.voters.len() != topic.replication_factor as usize {
+                let are_all = members.voters.len() == topic.replication_factor as usize;
+                if !are_kept || !are_all && partition.recovery.is_none() {
                     let detail = format!("{members:?} are the members of {partition:?}");
                     return broken(Check::RedundancyKept, detail);
                 }
@@ -115,6 +122,9 @@ impl World {
         }
         if since(self.management.changed_at, self.now()) < 3 * CALM {
             return Some("the image has changed lately".to_owned());
+        }
+        if let Some((topic, index, _)) = image.recovered().next() {
+            return Some(format!("{:?} lacks replicas", topic.partition(index)));
         }
         let absence = self.absence(leader);
         let live = BTreeSet::from_iter(image.brokers().map(|broker| broker.id));

@@ -4,19 +4,18 @@
 use std::sync::Arc;
 
 use highwater_consensus::machine::Role;
-use highwater_consensus::{Error, GroupId, MemberChange, ReplicaStatus, ShardOperation};
+use highwater_consensus::{GroupId, MemberChange, ReplicaStatus, ShardOperation};
 use highwater_controller::reassignment::{Step, steps};
 use highwater_controller::{AWAY_AFTER, ClusterImage, Command, MembersReport, Partition};
 use highwater_proto::{PartitionIndex, TopicId};
-use highwater_storage::{RaftIndex, Term};
+use highwater_storage::Term;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::broker_of;
 use crate::bug::Bug;
 use crate::plan::NodeId;
+use crate::process::Confirmation;
 use crate::world::World;
-
-type Confirmation = oneshot::Receiver<Result<RaftIndex, Error>>;
 
 /// What one process has begun.
 #[derive(Default)]

@@ -27,6 +27,8 @@ pub(super) enum Deed {
     RackOutage,
     /// A broker never comes back.
     Death,
+    /// Only in runs with recoveries.
+    LoseMajority,
 }
 
 impl Deed {
@@ -123,7 +125,8 @@ impl World {
                 self.management.leaving.insert(node);
                 self.switch_off(node, Time(u64::MAX));
             }
-            Deed::Decommission | Deed::Move | Deed::Death => {}
+            Deed::LoseMajority if has_topics => self.lose_majority(),
+            Deed::Decommission | Deed::Move | Deed::Death | Deed::LoseMajority => {}
         }
     }
 
@@ -135,7 +138,7 @@ impl World {
     }
 
     /// Keeps a broker down until then, at least.
-    pub(super) fn switch_off(&mut self, id: NodeId, until: Time) {
+    pub(crate) fn switch_off(&mut self, id: NodeId, until: Time) {
         let known = self.management.off_until.entry(id).or_default();
         *known = until.max(*known);
         if self.nodes[id.0].process.is_some() {

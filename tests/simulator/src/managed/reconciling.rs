@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_consensus::{Error, Members};
+use highwater_consensus::{Error, GroupId, Members};
 use highwater_controller::reconcile::{Action, Location, Plan, Presence, Scope, reconcile};
 use highwater_controller::{ClusterImage, Command};
 use highwater_proto::BrokerId;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
+use super::recovery::Recovering;
 use super::{SEGMENT_BYTES, broker_of};
+use crate::counts::Counter;
 use crate::node::Placed;
 use crate::plan::NodeId;
 use crate::violation::{Check, Checked, broken};
@@ -23,6 +25,10 @@ pub(super) struct Reconciling {
     deletions: Vec<oneshot::Receiver<Result<(), Error>>>,
     /// Whether it has reported something, which may have been lost.
     has_reported: bool,
+    /// Its recoveries, by their new groups.
+    pub(super) recovering: BTreeMap<GroupId, Recovering>,
+    /// Whether it has met a recovery. It then looks at all topics each time.
+    is_out_of_step: bool,
 }
 
 impl Reconciling {
@@ -40,6 +46,7 @@ impl Reconciling {
         match action {
             Action::StartReplica(start) => self.running.insert(start.location, Presence::Running),
             Action::DeleteReplica { location, .. } => self.running.remove(location),
+            Action::Detach { location, .. } => self.running.insert(*location, Presence::Detached),
             _ => None,
         };
     }
@@ -66,7 +73,16 @@ impl World {
             of_changes => {
                 present.extend(&state.running);
                 let plan = reconcile(state.last.as_deref(), image, &Scope::All, me, &present);
-                if !plan.unknown.is_empty() || of_changes.is_some_and(|it| it != plan) {
+                let abandoned = &self.management.recoveries.abandoned;
+                let is_stray = |at: &Location| !abandoned.contains(&at.replica);
+                let is_recovery = |it: &Action| matches!(it, Action::RecoverAsSoleVoter(_));
+                if !state.is_out_of_step {
+                    (self.counts).add(Counter::ReturnedReplicas, plan.unknown.len() as u64);
+                }
+                state.is_out_of_step |=
+                    !plan.unknown.is_empty() || plan.actions.iter().any(is_recovery);
+                let overlooks = !state.is_out_of_step && of_changes.is_some_and(|it| it != plan);
+                if overlooks || plan.unknown.iter().any(is_stray) {
                     let detail = format!("{id} has unknown replicas, or overlooks some: {plan:?}");
                     return broken(Check::BrokersFollow, detail);
                 }
@@ -86,6 +102,8 @@ impl World {
             return Ok(());
         };
         process.agent.reconciling.note(&action);
+        let is_abandoned =
+            |at: &Location| self.management.recoveries.abandoned.contains(&at.replica);
         match action {
             Action::ReportRemoval { replica } => {
                 process.agent.reconciling.has_reported = true;
@@ -100,7 +118,17 @@ impl World {
                 };
                 process.start_replica(&placed, None);
             }
-            Action::DeleteReplica { location, group } => {
+            Action::RecoverAsSoleVoter(start) => {
+                process.agent.reconciling.has_reported = true;
+                return self.recover_as_sole_voter(id, &start);
+            }
+            Action::Detach { location, group } if is_abandoned(&location) => {
+                let group = process.group_of(location.replica).unwrap_or(group);
+                process.detach(&Placed::new(group, location.replica, id, SEGMENT_BYTES));
+            }
+            // The configs that change here are none that a simulated replica uses.
+            Action::Reconfigure { .. } => {}
+            Action::DeleteReplica { location, group } if !is_abandoned(&location) => {
                 let placed = Placed::new(group, location.replica, id, SEGMENT_BYTES);
                 let deleted = process.delete_replica(&placed);
                 process.agent.reconciling.deletions.push(deleted);

@@ -14,10 +14,16 @@ const KEPT: [u64; 3] = [532, 682, 1069];
 const KEPT_PLAIN: [u64; 3] = [1307, 1491, 1637];
 /// In these a coordinator lost replicas, because the brokers that could take them were dead.
 const KEPT_MANAGED: [u64; 3] = [49, 57, 58];
+/// In this a broker's first read of the registry paused, and missed a deletion.
+const KEPT_SCHEMAS: u64 = 20;
+/// In these a proposal is overruled before Raft has handed it over, unless the replica does so.
+const OVERRULING: [u64; 2] = [7, 23];
 /// Seeds that reach what few do. Others may do so after a change of the simulator.
 const RARE: [u64; 2] = [40, 98];
 /// The same with a cached partition.
 const RARE_CACHED: u64 = 5;
+/// The same with recoveries.
+const RARE_RECOVERED: u64 = 13;
 
 /// Runs seeds that must be clean.
 fn clean(seeds: impl IntoIterator<Item = u64, IntoIter: Send>, options: &Options) -> Counts {
@@ -41,7 +47,7 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
     let is_thorough = std::env::var_os("THOROUGH").is_some();
     let seeds = |few, many| 0..if is_thorough { many } else { few };
     let usual = Options::default();
-    let distinct = BTreeSet::from_iter(seeds(10, 100).chain(KEPT).chain(RARE));
+    let distinct = BTreeSet::from_iter(seeds(10, 100).chain(KEPT).chain(RARE).chain(OVERRULING));
     let mut counts = clean(distinct, &usual);
     counts += clean(KEPT_PLAIN, &with(|it| it.is_plain = true));
     for (counter, least) in [
@@ -63,12 +69,28 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
         counts[Counter::BalancedMoves] > counts[Counter::ReplacingMoves],
         "{counts}"
     );
+    let administered = with(|it| it.administered = true);
+    counts += clean(seeds(2, 6), &administered);
+    let recovered = with(|it| it.recovered = true);
+    counts += clean(seeds(1, 10).chain([RARE_RECOVERED]), &recovered);
+    let schemas = with(|it| it.schemas = true);
+    counts += clean(seeds(1, 16).chain([KEPT_SCHEMAS]), &schemas);
     // Few seeds get there, and which ones changes with the simulator.
-    for seed in 100..500 {
-        if counts[Counter::RepairedWhileFilling] > 0 {
-            break;
+    for (counter, options) in [
+        (Counter::RepairedWhileFilling, &usual),
+        (Counter::OverruledProposals, &usual),
+        (Counter::RaisedByVouching, &administered),
+        (Counter::RefusedOldBrokers, &administered),
+        (Counter::RefusedFeatures, &administered),
+        (Counter::AbandonedBatches, &recovered),
+        (Counter::RereadRegistries, &schemas),
+    ] {
+        for seed in 100..500 {
+            if counts[counter] > 0 {
+                break;
+            }
+            counts += clean([seed], options);
         }
-        counts += clean([seed], &usual);
     }
     assert!(Counter::ALL.iter().all(|it| counts[*it] > 0), "{counts}");
     assert!(counts[Counter::Handovers] > 80, "{counts}");
@@ -96,7 +118,14 @@ fn a_segment_is_fetched_whole_where_logs_are_compacted() {
 #[test]
 fn the_same_seed_does_the_same_again() {
     let (usual, managed) = (Options::default(), with(|it| it.managed = true));
-    for (seed, options) in [(1, &usual), (16, &usual), (27, &usual), (1, &managed)] {
+    let schemas = with(|it| it.schemas = true);
+    for (seed, options) in [
+        (1, &usual),
+        (16, &usual),
+        (27, &usual),
+        (1, &managed),
+        (1, &schemas),
+    ] {
         let [first, second] = [(); 2].map(|()| sim::run(seed, options).unwrap());
         assert_eq!(first, second, "seed {seed}{options}");
     }

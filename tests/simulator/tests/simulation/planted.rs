@@ -43,6 +43,15 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::PartitionGivenEarly, Check::OneOwner, 9),
     (Bug::NoOffsetAfterMove, Check::OffsetsOnlyGrow, 9),
     (Bug::LeaseUnderPause, Check::OffsetsOnlyGrow, 9),
+    (Bug::RightsOfOldImage, Check::RevocationHolds, 0),
+    (Bug::RightsCheckedBeforePlan, Check::RevocationHolds, 0),
+    (Bug::LevelRaisedPastBroker, Check::LevelFitsBrokers, 2),
+    (Bug::OldBrokerAdmitted, Check::LevelFitsBrokers, 1),
+    (Bug::LevelRaisedUnused, Check::LevelFollowsUse, 0),
+    (Bug::SilenceNotAwaited, Check::OnlyLostAbandoned, 1),
+    (Bug::RecoveryReportedEarly, Check::RecoveryIsDurable, 2),
+    (Bug::SchemaAppendedAnywhere, Check::SchemaIdGivenOnce, 0),
+    (Bug::SchemasFromOwnReplica, Check::SchemaChangesHold, 1),
 ];
 
 #[test]
