@@ -14,12 +14,12 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
 
 use highwater_storage::fs::{CrashMode, DirEntry, Fault, File, Fs, LockGuard, Map, Result, SimFs};
 use highwater_storage::{Error, Store, Ticket};
 
 use super::bug::Bug;
+use super::worker::Job;
 
 /// Where the journal's files are.
 const JOURNAL: &str = "journal/";
@@ -50,7 +50,7 @@ struct Hold {
 #[derive(Debug)]
 pub(super) struct SyncInFlight {
     go: Sender<()>,
-    thread: JoinHandle<std::result::Result<Ticket, Error>>,
+    thread: Job<std::result::Result<Ticket, Error>>,
 }
 
 /// How a sync began.
@@ -170,7 +170,7 @@ impl SimDisk {
             go: may_go,
         });
         let (store, gate) = (Arc::clone(store), Arc::clone(&self.gate));
-        let thread = std::thread::spawn(move || {
+        let thread = Job::start(move || {
             let synced = store.sync();
             // No sync was held at the gate. Dropping this end of the channel tells the waiter.
             gate.hold().take();
@@ -178,7 +178,7 @@ impl SimDisk {
         });
         match has_reached.recv() {
             Ok(()) => SyncBegun::Held(SyncInFlight { go, thread }),
-            Err(_) => SyncBegun::Ended(joined(thread)),
+            Err(_) => SyncBegun::Ended(thread.join()),
         }
     }
 
@@ -194,16 +194,8 @@ impl SyncInFlight {
     /// Lets the disk make the bytes durable, or fail if it has died, and answers what the sync did.
     pub(super) fn end(self) -> std::result::Result<Ticket, Error> {
         drop(self.go);
-        joined(self.thread)
+        self.thread.join()
     }
-}
-
-fn joined(
-    thread: JoinHandle<std::result::Result<Ticket, Error>>,
-) -> std::result::Result<Ticket, Error> {
-    thread
-        .join()
-        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 impl Gate {

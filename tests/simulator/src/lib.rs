@@ -79,6 +79,7 @@ mod transactions;
 mod turn;
 mod violation;
 mod witness;
+mod worker;
 mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

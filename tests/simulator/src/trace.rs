@@ -1,7 +1,7 @@
 //! What happened, as lines: one number for all of them, and the last ones in full.
 
 use std::collections::VecDeque;
-use std::fmt;
+use std::fmt::{self, Write};
 
 use super::schedule::Time;
 
@@ -30,16 +30,16 @@ impl Trace {
     }
 
     pub(super) fn note(&mut self, time: Time, event: fmt::Arguments<'_>) {
-        let line = format!("{time} {event}");
+        let oldest = (self.last.len() == KEPT_LINES).then(|| self.last.pop_front());
+        let mut line = oldest.flatten().unwrap_or_default();
+        line.clear();
+        write!(line, "{time} {event}").expect("a string takes any text");
         for byte in line.bytes() {
             self.hash = (self.hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
         }
         self.lines += 1;
         if self.prints {
             println!("{line}");
-        }
-        if self.last.len() == KEPT_LINES {
-            self.last.pop_front();
         }
         self.last.push_back(line);
     }
