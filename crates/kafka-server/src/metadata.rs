@@ -268,7 +268,7 @@ impl<'a> LeaderHints<'a> {
 
 #[cfg(test)]
 mod tests {
-    use highwater_controller::BrokerState;
+    use highwater_operations::BrokerState;
 
     use super::*;
 
