@@ -44,6 +44,7 @@ use bytes::Bytes;
 
 use crate::SlowLog;
 
+#[doc(hidden)] // Its name in the first release.
 pub use error::FsOperation as Operation;
 pub use error::{Error, FsOperation, Shortage};
 pub use memory::MemoryFs;
@@ -53,7 +54,6 @@ pub use real::RealFs;
 #[cfg(target_os = "linux")]
 pub use sendfile::FileRegion;
 pub use sim::{CrashMode, Fault, Image, SimFs};
-#[doc(hidden)] // Its name in the first release.
 pub use unwritten::Unwritten;
 
 /// What files are padded and filled with.
