@@ -122,8 +122,11 @@ impl Gathering {
 
     /// The shard has taken its input, so a round may begin.
     pub(super) fn taken(&mut self, now: Instant) {
-        let has_rounds = matches!(self.phase, Phase::Rounds { .. });
-        self.round = has_rounds.then(|| (now + self.length, 0));
+        self.round = self.has_rounds().then(|| (now + self.length, 0));
+    }
+
+    pub(super) fn has_rounds(&self) -> bool {
+        matches!(self.phase, Phase::Rounds { .. })
     }
 
     fn end_window(&mut self, now: Instant) {

@@ -26,6 +26,8 @@ pub struct Inbox<M: Machine> {
     pub requests: Vec<Request<M>>,
     /// When the first of the commands was sent.
     pub(super) queued_at: Option<Instant>,
+    /// Whether the shard takes its input in rounds.
+    pub(super) has_rounds: bool,
 }
 
 impl<M: Machine> Default for Inbox<M> {
@@ -36,6 +38,7 @@ impl<M: Machine> Default for Inbox<M> {
             messages: Vec::new(),
             requests: Vec::new(),
             queued_at: None,
+            has_rounds: false,
         }
     }
 }
@@ -253,6 +256,7 @@ impl<M: Machine> Mailbox<M> {
             inbox.queued_at = state.waiting.queued_at.take();
             state.gathering.taken(now);
         }
+        inbox.has_rounds = state.gathering.has_rounds();
         !state.is_closed || !inbox.is_empty()
     }
 

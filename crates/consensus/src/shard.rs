@@ -166,6 +166,9 @@ impl<M: Machine> Shard<M> {
             released: Released::default(),
             counters: &counters,
         };
+        if inbox.has_rounds {
+            context.turn.mark_patient();
+        }
         self.synced();
         for group in std::mem::take(&mut self.postponed) {
             self.with_group(group, |_| Ok(()));

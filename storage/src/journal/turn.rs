@@ -19,6 +19,7 @@ pub struct Ticket(pub u64);
 pub struct Turn {
     records: Buffer,
     needs_sync: bool,
+    is_patient: bool,
     cached_bytes: u64,
     segments: Vec<Arc<Frontier>>,
 }
@@ -31,6 +32,7 @@ impl Turn {
         Self {
             records: buffer,
             needs_sync: false,
+            is_patient: false,
             cached_bytes: 0,
             segments: Vec::new(),
         }
@@ -39,6 +41,12 @@ impl Turn {
     /// Whether this turn has no records that must be durable before a response is sent.
     pub fn is_empty(&self) -> bool {
         !self.needs_sync
+    }
+
+    /// Says that its records have waited in order to share their cost. The journal then prefers
+    /// fewer bytes to a faster sync.
+    pub fn mark_patient(&mut self) {
+        self.is_patient = true;
     }
 
     /// Adds a record that must be durable before a response is sent.
@@ -100,6 +108,7 @@ impl Turn {
         Parts {
             records: self.records,
             needs_sync: self.needs_sync,
+            is_patient: self.is_patient,
             cached_bytes: self.cached_bytes,
             segments: self.segments,
         }
@@ -118,6 +127,7 @@ pub(crate) struct Mark {
 pub(super) struct Parts {
     pub(super) records: Buffer,
     pub(super) needs_sync: bool,
+    pub(super) is_patient: bool,
     pub(super) cached_bytes: u64,
     pub(super) segments: Vec<Arc<Frontier>>,
 }

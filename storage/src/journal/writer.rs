@@ -70,6 +70,8 @@ struct Gathering {
     ticket: Ticket,
     /// Whether somebody waits for what is here.
     needs_sync: bool,
+    /// Whether one of the turns [is patient](Turn::mark_patient).
+    is_patient: bool,
     spare: Vec<Buffer>,
 }
 
@@ -162,6 +164,7 @@ impl Journal {
         }
         gathering.turns.push(parts.records);
         gathering.segments.extend(parts.segments);
+        gathering.is_patient |= parts.is_patient;
         if parts.needs_sync {
             gathering.ticket.0 += 1;
             gathering.needs_sync = true;
@@ -276,18 +279,19 @@ impl Journal {
     }
 
     fn write_gathered(&self, writer: &mut Writer) -> Result<Ticket> {
-        let (mut turns, segments, ticket, needs_sync) = {
+        let (mut turns, segments, ticket, needs_sync, is_patient) = {
             let mut gathering = lock(&self.gathering);
             let turns = std::mem::take(&mut gathering.turns);
             let needs_sync = std::mem::take(&mut gathering.needs_sync);
             let segments = std::mem::take(&mut gathering.segments);
-            (turns, segments, gathering.ticket, needs_sync)
+            let is_patient = std::mem::take(&mut gathering.is_patient);
+            (turns, segments, gathering.ticket, needs_sync, is_patient)
         };
         let written = sync_or_poison(&*self.fs, &segments).and_then(|()| {
             let spared = self.references.replace_frames(&*self.fs, &mut turns);
             self.referenced_bytes.fetch_add(spared, Ordering::Relaxed);
             self.written_bytes.fetch_add(spared, Ordering::Relaxed);
-            let written = writer.write_group(&turns);
+            let written = writer.write_group(&turns, is_patient);
             written.map_err(|error| self.refuse_or_poison(error))
         });
         match written {
@@ -363,7 +367,11 @@ impl Gathering {
 
 impl Writer {
     /// Writes one group, syncs it and returns the bytes it took.
-    fn write_group(&mut self, turns: &[Buffer]) -> std::result::Result<u64, Failure> {
+    fn write_group(
+        &mut self,
+        turns: &[Buffer],
+        is_patient: bool,
+    ) -> std::result::Result<u64, Failure> {
         let records = || turns.iter().flat_map(Buffer::slices);
         let record_bytes: usize = records().map(<[u8]>::len).sum();
         let bytes = group_file_bytes(record_bytes as u64);
@@ -372,7 +380,7 @@ impl Writer {
         // Do this before the file holds a group, so that a directory that temporarily cannot be
         // opened delays no written data.
         self.supply.sync_name(&mut current.open)?;
-        current.zero_ahead(bytes)?;
+        current.zero_ahead(bytes, is_patient)?;
         let header = GroupHeader {
             number: self.next_group,
             synced_through: self.synced_group,
@@ -434,10 +442,11 @@ impl Writer {
 
 impl Current {
     /// Writes zeros after the next group, of `bytes`, if that pays.
-    fn zero_ahead(&mut self, bytes: u64) -> fs::Result<()> {
+    fn zero_ahead(&mut self, bytes: u64, is_patient: bool) -> fs::Result<()> {
         let (open, end) = (&mut self.open, self.position + bytes);
         let room = second_header_position(open.file.len()) - end;
-        let len = usize::try_from(open.zeros.behind(bytes, end, room)).expect("a few blocks");
+        let len = open.zeros.behind(bytes, is_patient, end, room);
+        let len = usize::try_from(len).expect("a few blocks");
         if len == 0 {
             return Ok(());
         }
