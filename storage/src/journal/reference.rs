@@ -69,15 +69,19 @@ impl References {
         spared
     }
 
-    /// The first frames for each segment that has enough.
+    /// The first frames for each segment that has enough, unless they are a burst among small
+    /// writes. Those have gathered behind a stall, which a sync of all the others would prolong.
     fn choose<'a>(&self, turns: &'a [Buffer]) -> Vec<&'a Written> {
         let mut sums = BTreeMap::new();
         for written in turns.iter().flat_map(Buffer::written) {
             let segment = (written.frontier.log().id(), written.frontier.generation());
-            sums.entry(segment).or_insert((written, 0)).1 += written.bytes;
+            let (_, bytes, end) = sums.entry(segment).or_insert((written, 0, 0));
+            (*bytes, *end) = (*bytes + written.bytes, written.end.position);
         }
-        let large = sums.into_values().filter(|it| it.1 >= self.least_bytes);
-        large.map(|(first, _)| first).collect()
+        let large = sums.into_values().filter(|(first, bytes, end)| {
+            *bytes >= self.least_bytes && first.frontier.count_large_write(*bytes, *end)
+        });
+        large.map(|(first, ..)| first).collect()
     }
 
     fn mark(&self, fs: &dyn Fs) -> fs::Result<()> {

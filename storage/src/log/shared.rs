@@ -190,6 +190,8 @@ pub(crate) struct Frontier {
     has_name: AtomicBool,
     /// Whether the segment has left its log, so it need not be made durable.
     is_retired: AtomicBool,
+    /// Of the bytes since the last sync, about so many came in large writes.
+    large_bytes: AtomicU64,
 }
 
 impl Frontier {
@@ -208,6 +210,7 @@ impl Frontier {
             durable: Mutex::new(durable),
             has_name: AtomicBool::new(has_name),
             is_retired: AtomicBool::new(false),
+            large_bytes: AtomicU64::new(0),
         }
     }
 
@@ -252,7 +255,15 @@ impl Frontier {
         if end.position > durable.position {
             *durable = end;
         }
+        self.large_bytes.store(0, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Counts a large write that ends at `position`. Returns whether at least half of what a sync
+    /// up to there would write came in such.
+    pub(crate) fn count_large_write(&self, bytes: u64, position: u64) -> bool {
+        let large_bytes = self.large_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        2 * large_bytes >= position.saturating_sub(self.lock().position)
     }
 
     /// See [`File::begin_sync`](crate::fs::File::begin_sync).

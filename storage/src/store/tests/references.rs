@@ -61,6 +61,17 @@ fn the_bytes_of_one_segment_in_one_sync_decide() {
 }
 
 #[test]
+fn a_burst_among_small_writes_stays_in_the_journal_and_a_load_does_not() {
+    let fs = SimFs::new(1);
+    let (store, mut log) = written(&fs, &[(1, 1000); 12]);
+    let referred = [13, 14, 15, 16].map(|index| {
+        append_synced(&store, &mut log, &[batch(index, 1, LARGE)]);
+        store.referenced_bytes() / LARGE as u64
+    });
+    assert_eq!(referred, [0, 0, 1, 2]);
+}
+
+#[test]
 fn frames_around_references_survive_any_part_of_them_reaching_the_segment() {
     let fs = SimFs::new(1);
     let mut batches = vec![(1, SMALL), (1, LARGE), (2, LARGE), (2, SMALL), (2, LARGE)];
