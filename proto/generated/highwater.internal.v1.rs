@@ -53,6 +53,9 @@ pub struct AlterPolicyCommand {
     /// Random bytes, which become the mask key if this creates the first user.
     #[prost(bytes = "bytes", tag = "5")]
     pub mask_key: ::prost::bytes::Bytes,
+    /// The fingerprint that the changed user must still have. Empty: any.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub expected_user: ::prost::bytes::Bytes,
     /// What the client asked for, without `validate_only`.
     #[prost(oneof = "alter_policy_command::Change", tags = "1, 2, 3")]
     pub change: ::core::option::Option<alter_policy_command::Change>,

@@ -22,6 +22,9 @@ pub enum Error {
     /// The user exists.
     #[error("user `{0}` exists already")]
     UserExists(String),
+    /// Another change of the user came between the check of a request and its effect.
+    #[error("user `{0}` was changed while this request was under way: log in again, and repeat it")]
+    UserChanged(String),
     /// The cluster would hold too much.
     #[error("a cluster holds at most {most} {what}: remove some first")]
     Full {
@@ -55,6 +58,7 @@ impl Error {
             Self::Invalid(_) => Reason::InvalidRequest,
             Self::UnknownUser(_) | Self::UnknownVerifier(..) => Reason::ResourceNotFound,
             Self::UserExists(_) => Reason::DuplicateResource,
+            Self::UserChanged(_) => Reason::PolicyViolation,
             Self::Full { .. } | Self::ChangeTooLarge { .. } => Reason::LimitExceeded,
         }
     }

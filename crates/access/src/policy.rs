@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use crate::named_enum::named_enum;
 use crate::{
-    Delta, Effect, Login, Operation, Principal, Quotas, Resource, Rule, RuleFilter, RuleSet, User,
+    Delta, Effect, Login, Mechanism, Operation, Principal, Quotas, Resource, Rule, RuleFilter,
+    RuleSet, User,
 };
 
 named_enum! {
@@ -148,6 +149,20 @@ impl Policy {
     /// The user of this name.
     pub fn user(&self, name: &str) -> Option<&Arc<User>> {
         self.users.get(name)
+    }
+
+    /// A digest of what is stored about the user of this name, or of its absence. Brokers of all
+    /// versions must agree on it.
+    pub fn fingerprint_of(&self, name: &str) -> Vec<u8> {
+        let mut stored = Vec::new();
+        if let Some(user) = self.user(name) {
+            stored.extend([u8::from(user.is_admin), u8::from(user.is_blocked)]);
+            for verifier in &user.verifiers {
+                stored.extend(&verifier.stored_key);
+                stored.extend(verifier.valid_until_ms.unwrap_or(i64::MAX).to_be_bytes());
+            }
+        }
+        Mechanism::Sha256.sign(&stored, name)
     }
 
     /// All users, by name.

@@ -102,6 +102,9 @@ pub enum Command {
         by: Actor,
         /// Random bytes, which become the mask key if this creates the first user.
         mask_key: Bytes,
+        /// The [fingerprint](highwater_access::Policy::fingerprint_of) that the changed user must
+        /// still have. Empty: any.
+        expected_user: Bytes,
     },
     /// Reassign partitions.
     MoveReplicas(MoveReplicas),

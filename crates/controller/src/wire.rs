@@ -137,7 +137,8 @@ variants! {
         } as AllowReplacementCommand;
         ContinueMoves { ; without avoid, dead } as ContinueMovesCommand;
         RemoveBroker { broker: broker_id } as RemoveBrokerCommand;
-        AlterPolicy { change: change, by: by, mask_key: mask_key } as AlterPolicyCommand;
+        AlterPolicy { change: change, by: by, mask_key: mask_key, expected_user: expected_user }
+            as AlterPolicyCommand;
         AlterClusterConfig { set: set, unset: unset } as ClusterConfigAltered;
         SetMaintenance { broker: broker_id, enabled: enabled } as MaintenanceSet;
         !Found;

@@ -95,10 +95,10 @@ pub(super) async fn alter(
     }
     let confirmed = &access.confirm_login(&call.caller).await;
     let alter = |name, edits| async move {
-        confirmed.clone()?;
+        let newest = confirmed.as_ref().map_err(Clone::clone)?;
         match action(&edits) {
             Ok(action) => access
-                .alter_confirmed(&call.caller, Change::User(name, action), false)
+                .alter_confirmed(&call.caller, newest, Change::User(name, action), false)
                 .await
                 .map(Ok),
             Err(refusal) => Ok(Err(refusal)),

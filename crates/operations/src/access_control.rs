@@ -146,29 +146,30 @@ impl AccessControl {
         if let Some(lacking) = needed.filter(|it| !caller.can(*it, Resource::Cluster)) {
             caller.may(lacking, Resource::Cluster)?;
         }
-        self.confirm_login(caller).await?;
-        self.alter_confirmed(caller, change, validate_only).await
+        let newest = self.confirm_login(caller).await?;
+        self.alter_confirmed(caller, &newest, change, validate_only)
+            .await
     }
 
-    /// Waits until this broker has the cluster's newest policy.
+    /// Waits until this broker has the cluster's newest policy, and returns that.
     ///
     /// # Errors
     /// `SESSION_EXPIRED` if that ends the caller's password, and those of the controller.
-    pub async fn confirm_login(&self, caller: &Caller) -> Result<(), ApiError> {
+    pub async fn confirm_login(&self, caller: &Caller) -> Result<Arc<Policy>, ApiError> {
         await_newest(&self.controller, caller, &self.authorizer.policy()).await
     }
 
-    /// As [`alter`](Self::alter), for each change of a request that has passed
+    /// As [`alter`](Self::alter), for each change of a request, with the policy from
     /// [`confirm_login`](Self::confirm_login). One of them may replace the caller's own password.
     pub async fn alter_confirmed(
         &self,
         caller: &Caller,
+        newest: &Policy,
         change: Change,
         validate_only: bool,
     ) -> Result<Outcome, ApiError> {
         // The caller is judged after the wait. Asking for a right that it has then changes nothing,
         // and so cannot undo a revocation that is under way.
-        let newest = self.controller.newest_image(caller.deadline()).await?;
         if let Some(permission) = self.needed(caller.login(), &change) {
             caller.may(permission, Resource::Cluster)?;
         }
@@ -178,7 +179,12 @@ impl AccessControl {
             address: login.address.map(|ip| ip.to_string()).unwrap_or_default(),
             at_ms: self.clock.now_ms(),
         };
-        let planned = self.plan(newest.policy(), &change)?;
+        let planned = self.plan(newest, &change)?;
+        // Nor may a change of itself overwrite one that comes first, such as a password's reset.
+        let expected_user = match &change {
+            Change::User(name, _) if name == login.principal.name() => newest.fingerprint_of(name),
+            _ => Vec::new(),
+        };
         self.check_deletion(&planned)?;
         let mut warnings = self.warnings(&change);
         if self.removes_last_administrator(&planned) {
@@ -202,7 +208,7 @@ impl AccessControl {
             // In a task, so that a client cannot avoid the audit by hanging up.
             let (this, caller) = (self.clone(), caller.clone());
             let storing = tokio::spawn(async move {
-                let stored = this.store(&change, by).await;
+                let stored = this.store(&change, by, expected_user).await;
                 audit::record(&this.audit, &caller, &change, &stored);
                 stored
             });
@@ -267,7 +273,7 @@ impl AccessControl {
                 at_ms: self.clock.now_ms(),
                 ..Actor::default()
             };
-            self.store(&change, by).await?;
+            self.store(&change, by, Vec::new()).await?;
             self.audit
                 .record(Event::new("first_admin").with("user", name));
         }
@@ -340,12 +346,18 @@ impl AccessControl {
         Ok(newest.plan(change, self.clock.now_ms(), &[])?)
     }
 
-    async fn store(&self, change: &Change, by: Actor) -> Result<ChangedRules, ApiError> {
+    async fn store(
+        &self,
+        change: &Change,
+        by: Actor,
+        expected_user: Vec<u8>,
+    ) -> Result<ChangedRules, ApiError> {
         self.controller.require(Feature::Security).await?;
         let command = Command::AlterPolicy {
             change: Box::new(change.clone()),
             by,
             mask_key: Bytes::copy_from_slice(&rand::random::<[u8; 32]>()),
+            expected_user: expected_user.into(),
         };
         match self.controller.ask(command).await? {
             Response::PolicyAltered {

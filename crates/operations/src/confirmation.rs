@@ -32,13 +32,25 @@ pub(crate) async fn confirm_by<T>(
     caller: &Caller,
     check: impl Fn() -> Result<T, ApiError>,
 ) -> Result<T, ApiError> {
+    // No policy binds a local client.
+    match caller.authorizer().is_enforcing() && caller.login().method != Method::Local {
+        true => confirm_with_newest_image(controller, caller, check).await,
+        false => check(),
+    }
+}
+
+/// The same for a change that is planned on the newest image, whoever asks.
+///
+/// # Errors
+/// As [`confirm_by`].
+pub(crate) async fn confirm_with_newest_image<T>(
+    controller: &ControllerClient,
+    caller: &Caller,
+    check: impl Fn() -> Result<T, ApiError>,
+) -> Result<T, ApiError> {
     let authorizer = caller.authorizer();
     let known = authorizer.policy();
     let checked = check()?;
-    // No policy binds a local client.
-    if !authorizer.is_enforcing() || caller.login().method == Method::Local {
-        return Ok(checked);
-    }
     await_newest(controller, caller, &known).await?;
     match Arc::ptr_eq(&known, &authorizer.policy()) {
         true => Ok(checked),
@@ -46,7 +58,7 @@ pub(crate) async fn confirm_by<T>(
     }
 }
 
-/// Waits until this broker has the cluster's newest policy.
+/// Waits until this broker has the cluster's newest policy, and returns that.
 ///
 /// # Errors
 /// `SESSION_EXPIRED` if that ends a `known` password of a caller who has logged in with one, and
@@ -55,7 +67,7 @@ pub(crate) async fn await_newest(
     controller: &ControllerClient,
     caller: &Caller,
     known: &Policy,
-) -> Result<(), ApiError> {
+) -> Result<Arc<Policy>, ApiError> {
     let (login, newest) = (
         caller.login(),
         controller.newest_image(caller.deadline()).await?,
@@ -63,7 +75,7 @@ pub(crate) async fn await_newest(
     let name = login.principal.name();
     match has_shown_password(login) && loses_password(known, newest.policy(), name) {
         true => Err(session_expired()),
-        false => Ok(()),
+        false => Ok(Arc::clone(newest.policy())),
     }
 }
 

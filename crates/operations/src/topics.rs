@@ -144,6 +144,17 @@ impl Topics {
         let deadline = self.in_force_by(caller);
         let topic = Resource::Topic(&change.name);
         confirm(&self.controller, caller, Permission::AlterConfigs, topic).await?;
+        self.alter_confirmed(caller, change, ownership, deadline)
+            .await
+    }
+
+    async fn alter_confirmed(
+        &self,
+        caller: &Caller,
+        change: AlterTopic,
+        ownership: Ownership,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
         self.check_owner(&change.name, ownership)?;
         self.check_configs(change.set.len())?;
         self.check_configs(change.unset.len())?;

@@ -62,7 +62,6 @@ counters! {
     ReturnedReplicas: "times that a broker found or ran a replica that was given up",
     Revocations: "revocations acknowledged",
     RefusedBehindRevocation: "changes of rights that only a broker's old image allowed",
-    RefusedAmidRevocation: "changes of rights that a revocation overtook before their plan",
     RaisedLevels: "times that the feature level rose",
     RaisedByVouching: "of those, with a broker whose registration lacks its level",
     HeldBackLevels: "times that an old broker held the feature level back",

@@ -10,6 +10,7 @@ use highwater_net::audit::audited;
 use highwater_proto::{ApiError, BrokerId, Reason, TopicIdPartition};
 
 use super::{Placement, audit_transfer, brokers, may_alter};
+use crate::confirmation::confirm_with_newest_image;
 
 /// How long a replica that is in sync may take to become the leader.
 const ELECTION_WAIT: Duration = Duration::from_secs(10);
@@ -38,8 +39,7 @@ impl Placement {
         target: Option<Vec<BrokerId>>,
         allow_resize: bool,
     ) -> Result<(), ApiError> {
-        self.confirm(caller).await?;
-        self.controller.newest_image(caller.deadline()).await?;
+        confirm_with_newest_image(&self.controller, caller, || may_alter(caller)).await?;
         let (place, partition) = self.find(named)?;
         let topic = named.topic.to_owned();
         let Some(target) = target else {

@@ -13,6 +13,7 @@ use highwater_topic::config_keys::{self, Key, Overrides, ValueType, list_items};
 
 use super::Topics;
 use crate::Ownership;
+use crate::confirmation::confirm_with_newest_image;
 
 /// Changes of the configs of one topic.
 #[derive(Clone, Debug)]
@@ -47,9 +48,12 @@ impl Topics {
         name: &str,
         change: ConfigEdits,
     ) -> Result<(), ApiError> {
-        caller.may(Permission::AlterConfigs, Resource::Topic(name))?;
-        self.check_configs(change.edits.len())?;
-        self.controller.newest_image(caller.deadline()).await?;
+        let deadline = self.in_force_by(caller);
+        let check = || {
+            caller.may(Permission::AlterConfigs, Resource::Topic(name))?;
+            self.check_configs(change.edits.len())
+        };
+        confirm_with_newest_image(&self.controller, caller, check).await?;
         let topic = self.find(caller, Permission::AlterConfigs, name)?;
         let (mut set, mut unset) = (Overrides::new(), Vec::new());
         for (name, edit) in change.edits {
@@ -80,7 +84,8 @@ impl Topics {
             unset,
             validate_only: change.validate_only,
         };
-        self.alter(caller, change, Ownership::Respect).await
+        self.alter_confirmed(caller, change, Ownership::Respect, deadline)
+            .await
     }
 }
 

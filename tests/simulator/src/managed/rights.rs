@@ -181,30 +181,28 @@ impl Rights {
         let node = NodeId(self.link.chance().place(self.nodes));
         let session = Session::open(&self.link, node).await?;
         let may = |image: &ClusterImage| by.is_none_or(|user| user.administers(image.policy()));
-        let or_count = |is_allowed: bool, refusal| {
-            (!is_allowed).then(|| self.link.count(refusal));
-            is_allowed.then_some(())
-        };
         may(&*session.image(0).await?).then_some(())?;
-        if self.bug != Some(Bug::RightsOfOldImage) {
-            let confirmed = session.newest_image().await?;
-            or_count(may(&confirmed), Counter::RefusedBehindRevocation)?;
+        let mut image = session.newest_image().await?;
+        if self.bug != Some(Bug::RightsOfOldImage) && !may(&image) {
+            self.link.count(Counter::RefusedBehindRevocation);
+            return None;
         }
-        let image = session.newest_image().await?;
-        if !matches!(
-            self.bug,
-            Some(Bug::RightsOfOldImage | Bug::RightsCheckedBeforePlan)
-        ) {
-            or_count(may(&image), Counter::RefusedAmidRevocation)?;
+        if self.bug == Some(Bug::RightsCheckedBeforePlan) {
+            image = session.newest_image().await?;
         }
         if image.policy().plan(&change, 0, &[]).ok()?.is_empty() {
             return Some(image.version());
         }
         session.require(Feature::Security).await?;
+        let expected_user = match (&change, by) {
+            (Change::User(name, _), Some(_)) => image.policy().fingerprint_of(name),
+            _ => Vec::new(),
+        };
         let command = Command::AlterPolicy {
             change: Box::new(change),
             by: Actor::default(),
             mask_key: Bytes::from_static(&[1; 32]),
+            expected_user: expected_user.into(),
         };
         session.ask(command).await?;
         Some(session.newest_image().await?.version())

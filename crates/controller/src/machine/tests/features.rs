@@ -61,6 +61,7 @@ fn a_policy_needs_level_3_and_is_stored_with_that_version() {
         change: Box::new(Change::User("eve".to_owned(), UserAction::SetBlocked(true))),
         by: Actor::default(),
         mask_key: Bytes::from_static(b"key"),
+        expected_user: Bytes::new(),
     };
     assert_eq!(Command::decode(block().encode().unwrap()), Ok(block()));
     let (mut controller, feature) = (mixed(), Feature::Security);
@@ -79,6 +80,43 @@ fn a_policy_needs_level_3_and_is_stored_with_that_version() {
     assert!(restored.policy().user("eve").unwrap().is_blocked);
     assert_eq!(restored.policy().mask_key(), b"key");
     assert_eq!(restored.policy_index().0, restored.version());
+}
+
+#[test]
+fn a_user_does_not_overwrite_a_change_of_itself_that_came_first() {
+    use highwater_access::{Actor, Change, Mechanism, UserAction, Verifier};
+    let set = |password: &str, expected_user: &[u8]| {
+        let verifier = Verifier::from_password(Mechanism::Sha256, &password.into(), b"salt", 4096);
+        let (set, remove) = (vec![verifier], Vec::new());
+        Command::AlterPolicy {
+            change: Box::new(Change::User(
+                "ada".to_owned(),
+                UserAction::EditVerifiers { set, remove },
+            )),
+            by: Actor::default(),
+            mask_key: Bytes::from_static(b"key"),
+            expected_user: Bytes::copy_from_slice(expected_user),
+        }
+    };
+    let mut controller = mixed();
+    controller.done(raise(3, &[10, 20]));
+    controller.done(set("first", &[]));
+    let first = controller.machine.view().policy().fingerprint_of("ada");
+    let own = || set("her own", &first);
+    assert_eq!(Command::decode(own().encode().unwrap()), Ok(own()));
+    controller.done(own());
+    assert!(matches!(
+        controller.handle(own()),
+        Ok(Decision::Answer { .. })
+    ));
+
+    let second = controller.machine.view().policy().fingerprint_of("ada");
+    controller.done(set("reset", &[]));
+    let refusal = highwater_access::Error::UserChanged("ada".to_owned());
+    assert_eq!(
+        controller.refusal_of(set("too late", &second)),
+        refusal.into()
+    );
 }
 
 #[test]
