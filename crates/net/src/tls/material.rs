@@ -9,9 +9,11 @@ use highwater_auth::revocation::{Refusal, RevocationLists};
 use highwater_auth::tls::{Form, Identity, certificates};
 use highwater_config::{AuthMethod, Config};
 use highwater_proto::BrokerId;
+use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoClientAuth;
+use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
@@ -338,6 +340,7 @@ fn server_config(
     verifier: Arc<dyn ClientCertVerifier>,
     protocol: &[u8],
 ) -> Result<ServerConfig, Problem> {
+    let checks_clients = verifier.offer_client_auth();
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(versions)
         .map_err(unusable)?
@@ -345,6 +348,11 @@ fn server_config(
         .with_single_cert(identity.chain.clone(), identity.key.clone_key())
         .map_err(unusable)?;
     config.alpn_protocols = vec![protocol.to_vec()];
+    // A resumed session shows no certificate and gets new tickets, so it would outlast any.
+    if checks_clients {
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+    }
     Ok(config)
 }
 
@@ -356,6 +364,7 @@ fn client_config(identity: &Identity, trusted: RootCertStore) -> Result<ClientCo
         .with_client_auth_cert(identity.chain.clone(), identity.key.clone_key())
         .map_err(unusable)?;
     config.alpn_protocols = vec![HTTP_2.to_vec()];
+    config.resumption = Resumption::disabled();
     Ok(config)
 }
 

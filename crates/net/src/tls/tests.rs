@@ -85,6 +85,29 @@ async fn brokers_show_each_other_who_they_are() {
     assert!(!origin.may_be(BrokerId(1)), "broker 2 is not broker 1");
 }
 
+#[tokio::test]
+async fn no_session_is_resumed_where_a_certificate_is_checked() {
+    let authority = Authority::new();
+    let (one, two) = (broker(1, &authority), broker(2, &authority));
+    let (mut listener, address) = listen(&one, Side::Peers, 8).await;
+    // As a broker of an older version, which would resume.
+    let mut config = rustls::ClientConfig::clone(&two.current.load().dial);
+    config.resumption = rustls::client::Resumption::default();
+    let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
+    for _ in 0..2 {
+        let dialling = async {
+            let stream = TcpStream::connect(address).await.unwrap();
+            let name = broker_name(BrokerId(1)).try_into().unwrap();
+            let mut stream = connector.connect(name, stream).await.unwrap();
+            stream.write_all(b"x").await.unwrap();
+            stream.read_u8().await.unwrap();
+            stream.get_ref().1.handshake_kind()
+        };
+        let (kind, _) = tokio::join!(dialling, answer(&mut listener));
+        assert_ne!(kind, Some(rustls::HandshakeKind::Resumed));
+    }
+}
+
 /// The error that the dialer gets if the other end is not acceptable.
 async fn refused(from: &Tls, id: u32, to: &Tls) -> String {
     let (mut listener, address) = listen(to, Side::Peers, 8).await;
