@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { createHash, generateKeyPairSync, sign, X509Certificate } from "node:crypto";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { connect } from "node:http2";
 import { get } from "node:https";
@@ -246,6 +247,20 @@ test("a session has the rights of the address that each request comes from", asy
   });
   const answer = Buffer.concat(await call.end(Buffer.alloc(5)).toArray());
   assert.match(answer.toString(), /User:traveller.*127\.0\.0\.1/s);
+});
+
+test("the token of a session changes no user over gRPC", async (t) => {
+  const { token } = await cluster.api("POST /session");
+  const grpc = connect(`http://127.0.0.1:${cluster.brokers.get(1).client}`);
+  t.after(() => grpc.destroy());
+  const call = grpc.request({
+    ":method": "POST",
+    ":path": "/highwater.v1.AccessService/AlterUser",
+    "content-type": "application/grpc",
+    authorization: `Bearer ${token}`,
+  });
+  const [headers] = await once(call.end(Buffer.alloc(5)), "response");
+  assert.match(decodeURIComponent(headers["grpc-message"]), /changes no user/);
 });
 
 test("a quota binds a user at the brokers that it is relayed to", async () => {

@@ -31,6 +31,7 @@ pub(super) fn serve(
             config: operations.config.clone(),
             authenticator: operations.authenticator.clone(),
             authorizer: operations.authorizer.clone(),
+            controller: operations.access.controller.clone(),
             budget: operations.budget.clone(),
             relay: relay.clone(),
             stop: stop.clone(),

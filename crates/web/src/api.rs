@@ -121,6 +121,9 @@ impl Api {
             let memory = &share.memory;
             let body = body::read(self, memory, body, registry::MAX_BODY_BYTES, &mut paid).await?;
             let acting = async {
+                if !request.is_query() {
+                    visitor.confirm(&self.sources).await?;
+                }
                 let user = self.clients.of(&visitor.client).await?;
                 let acting = registry::act(memory, user.client.schemas(), &request, &body);
                 paid_for(
@@ -179,6 +182,10 @@ impl Api {
             parameters.add_segment(name, segment)?;
         }
         let acting = async {
+            // Records are taken without the controller, as over the other protocols.
+            if !route.is_query() && !has_records {
+                visitor.confirm(&self.sources).await?;
+            }
             let call = Call {
                 api: self,
                 request,

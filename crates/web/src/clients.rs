@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater_access::Login;
+use highwater_access::{Login, Method};
 use highwater_client::{Client, Producer, Reason, TopicId};
 use highwater_cluster::Relay;
 use highwater_net::WebClient;
@@ -21,7 +21,7 @@ const CLIENT_ID: &str = "highwater-web";
 /// A client is dropped after this time without a request.
 const IDLE: Duration = Duration::from_secs(60);
 /// How long a call is tried. Somebody waits at a page.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a record is tried: through an election, and within the patience of common proxies.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(25);
 const PRODUCER_BUFFER_BYTES: usize = 8 << 20;
@@ -108,8 +108,17 @@ impl Clients {
         if let Some(entry) = entries.iter().find(|entry| entry.login == *login) {
             return Ok(Rc::clone(entry));
         }
-        if entries.len() >= self.most {
-            let unused = (0..entries.len()).filter(|at| !is_in_use(&entries[*at]));
+        // One user has a login for each of its addresses, and leaves a quarter to the others.
+        // Clients without a login cannot be told apart.
+        let is_own = |at: &usize| entries[*at].login.principal == login.principal;
+        let own = Vec::from_iter((0..entries.len()).filter(is_own));
+        let rivals = if login.method != Method::None && own.len() >= self.most - self.most / 4 {
+            Some(own)
+        } else {
+            (entries.len() >= self.most).then(|| Vec::from_iter(0..entries.len()))
+        };
+        if let Some(rivals) = rivals {
+            let unused = rivals.into_iter().filter(|at| !is_in_use(&entries[*at]));
             let oldest = unused.min_by_key(|at| entries[*at].used_at.get());
             let oldest = oldest.ok_or_else(|| Error::busy("logins", "server.web.max_logins"))?;
             entries.swap_remove(oldest);

@@ -31,7 +31,7 @@ mod turns;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use highwater_cluster::Relay;
+use highwater_cluster::{ControllerClient, Relay};
 use highwater_config::Config;
 use highwater_net::Listener;
 use highwater_net::access::Authorizer;
@@ -50,6 +50,8 @@ pub struct Sources {
     pub authenticator: Arc<Authenticator>,
     /// Knows who is an administrator.
     pub authorizer: Arc<Authorizer>,
+    /// Has the newest passwords.
+    pub controller: ControllerClient,
     /// Pays for requests and answers.
     pub budget: Budget,
     /// Connects to the brokers in a client's name.

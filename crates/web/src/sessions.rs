@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater_access::Login;
+use highwater_access::{Login, Method};
 use highwater_auth::Secret;
 use highwater_net::login::{Session, SessionToken, session_expired};
 use highwater_net::{ConnectionInfo, WebClient};
@@ -15,6 +15,7 @@ use serde_json::json;
 
 use crate::Sources;
 use crate::answer::Document;
+use crate::clients::REQUEST_TIMEOUT;
 use crate::error::Error;
 
 const MAX_TOKENS: usize = 4096;
@@ -30,6 +31,23 @@ pub(crate) struct Visitor {
 }
 
 impl Visitor {
+    /// Checks a password against the cluster's newest policy. The brokers that make a change check
+    /// the rights by that, but take this one's word for the login.
+    pub(crate) async fn confirm(&self, sources: &Sources) -> Result<(), Error> {
+        let is_by_password =
+            |it: &&Arc<Session>| matches!(it.login.method, Method::Plain | Method::Scram);
+        let Some(session) = self.session.as_ref().filter(is_by_password) else {
+            return Ok(());
+        };
+        let refused = |error| Error::from(error).without_effect();
+        let controller = sources.controller.with_timeout(REQUEST_TIMEOUT);
+        controller.read_barrier().await.map_err(refused)?;
+        match sources.authenticator.is_valid(session) {
+            true => Ok(()),
+            false => Err(refused(session_expired())),
+        }
+    }
+
     /// Does `work` until the login ends, which the brokers that serve its calls do not look at.
     pub(crate) async fn during_login<T>(
         &self,

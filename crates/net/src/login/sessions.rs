@@ -51,6 +51,8 @@ impl Identity {
 pub struct Session {
     pub login: Arc<Login>,
     verifier: Option<Verifier>,
+    /// Where the credential was shown.
+    listener: Arc<str>,
     /// Present if the credential needs it.
     certificate: Option<CertificateDer<'static>>,
     expiry_ms: AtomicI64,
@@ -73,6 +75,7 @@ impl Session {
                 is_admin: method == Method::Local,
             }),
             verifier: identity.verifier,
+            listener: Arc::clone(&origin.listener),
             certificate: (origin.certificate.clone()).filter(|_| identity.needs_certificate),
             expiry_ms: AtomicI64::new(identity.expiry_ms),
             ended: CancellationToken::new(),
@@ -99,6 +102,19 @@ impl Session {
     /// finds out that a certificate is revoked.
     pub(super) fn misses_certificate_at(&self, origin: &Origin) -> bool {
         self.certificate.is_some() && self.certificate != origin.certificate
+    }
+
+    /// Refuses a change of users with a token of another listener. The console keeps its token in
+    /// a browser, and whoever takes it from there must not trade it for a password.
+    pub(crate) fn check_change_of_users(&self, origin: &Origin) -> Result<(), ApiError> {
+        if self.listener == origin.listener {
+            return Ok(());
+        }
+        let message = format!(
+            "a token of the listener `{}` changes no user: log in at this port",
+            self.listener
+        );
+        Err(ApiError::new(Reason::PolicyViolation, message))
     }
 
     /// Cancelled when the session ends. Its calls must end with it.

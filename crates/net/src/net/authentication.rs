@@ -119,8 +119,12 @@ async fn authenticate(
             .into()
     });
     let session = authenticator.by_header(origin, header).await?;
-    if session.is_none() {
-        authenticator.admit_anonymous(origin)?;
+    match &session {
+        None => authenticator.admit_anonymous(origin)?,
+        Some(session) if request.uri().path() == ALTER_USER => {
+            session.check_change_of_users(origin)?;
+        }
+        Some(_) => {}
     }
     let login = session.as_ref().map(|session| session.login_at(origin));
     Ok(session.zip(login))
