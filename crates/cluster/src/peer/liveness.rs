@@ -20,6 +20,11 @@ const MAX_SHARDS: usize = 1024;
 /// Maximum brokers listed in a heartbeat. More than a cluster has.
 const MAX_HEARD: usize = 4096;
 
+/// A run of a broker that is heard for less than this is short.
+const SHORT_RUN_MS: u64 = 60_000;
+/// Short runs in a row that make a crash loop.
+const SHORT_RUNS_OF_A_LOOP: u32 = 3;
+
 /// When a broker counts as down.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
@@ -92,6 +97,10 @@ struct Other {
     is_up: bool,
     /// When any broker last reportedly heard from it; initially, when monitoring began.
     last_sign_ms: Option<u64>,
+    /// When its present run was first heard.
+    run_began_ms: u64,
+    /// The short runs in a row before that one, and when the first of them began.
+    short_runs: Option<(u32, u64)>,
 }
 
 /// The state reported by a peer's heartbeats.
@@ -213,6 +222,16 @@ impl Liveness {
         self.silence_ms(broker).max(stall_ms.unwrap_or(0))
     }
 
+    /// Milliseconds for which `broker` has been ending soon after each start; 0 if it is not.
+    pub(super) fn crash_loop_ms(&self, broker: BrokerId) -> u64 {
+        match self.others.get(&broker).and_then(|other| other.short_runs) {
+            Some((SHORT_RUNS_OF_A_LOOP.., since_ms)) => {
+                self.last_tick_ms.unwrap_or(0).saturating_sub(since_ms)
+            }
+            _ => 0,
+        }
+    }
+
     /// Handles a heartbeat from the process `run_id` of broker `from`.
     pub(super) fn heard(
         &mut self,
@@ -228,6 +247,7 @@ impl Liveness {
             .heard
             .as_ref()
             .is_some_and(|heard| heard.run_id != run_id);
+        other.time_run(has_restarted, now_ms);
         if has_restarted {
             other.heard = None;
             other.answered = 0;
@@ -306,6 +326,19 @@ impl Liveness {
 }
 
 impl Other {
+    /// Counts its short runs, with each heartbeat.
+    fn time_run(&mut self, has_restarted: bool, now_ms: u64) {
+        let heard_ms = self.heard.as_ref().map(|heard| heard.at_ms);
+        if heard_ms.is_some_and(|at_ms| at_ms >= self.run_began_ms + SHORT_RUN_MS) {
+            self.short_runs = None;
+        } else if has_restarted {
+            self.short_runs.get_or_insert((0, self.run_began_ms)).0 += 1;
+        }
+        if has_restarted || heard_ms.is_none() {
+            self.run_began_ms = now_ms;
+        }
+    }
+
     /// Whether its heartbeats come.
     fn is_heard(&self, limits: &Limits, now_ms: u64) -> bool {
         // Half an interval on top: a heartbeat that is due is not missing yet.
@@ -459,6 +492,22 @@ mod tests {
         pair.b_run += 1;
         pair.intervals(3);
         assert!(!pair.a.is_leaving(B));
+    }
+
+    #[test]
+    fn three_short_runs_in_a_row_are_a_crash_loop_until_one_lasts() {
+        let mut pair = Pair::up();
+        pair.intervals(700);
+        let loops_after_restart = |pair: &mut Pair| {
+            pair.b_run += 1;
+            pair.intervals(50);
+            pair.a.crash_loop_ms(B)
+        };
+        let seen = [(); 5].map(|()| loops_after_restart(&mut pair));
+        assert_eq!(seen, [0, 0, 0, 19_900, 24_900]);
+        pair.intervals(600);
+        assert_eq!(pair.a.crash_loop_ms(B), 0);
+        assert_eq!(loops_after_restart(&mut pair), 0);
     }
 
     #[test]

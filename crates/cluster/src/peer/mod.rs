@@ -341,6 +341,11 @@ impl Peers {
         Duration::from_millis(self.shared.liveness().outage_ms(broker))
     }
 
+    /// How long `broker` has been ending soon after each start.
+    pub(crate) fn crash_loop(&self, broker: BrokerId) -> Duration {
+        Duration::from_millis(self.shared.liveness().crash_loop_ms(broker))
+    }
+
     /// The other brokers that are up and are heard after this call. One that has just stopped still
     /// counts as up, and is waited for during some heartbeats.
     pub async fn confirmed_up(&self) -> BTreeSet<BrokerId> {

@@ -24,7 +24,8 @@ impl ControllerClient {
         let patience = Duration::from_millis(self.config().cluster.replace_dead_after_ms);
         let replaces = self.is_balancing() && !patience.is_zero();
         let is_dead = |id: &BrokerId| {
-            replaces && self.peers.outage(*id) >= patience && !image.is_in_maintenance(*id)
+            let useless_for = self.peers.outage(*id).max(self.peers.crash_loop(*id));
+            replaces && useless_for >= patience && !image.is_in_maintenance(*id)
         };
         let dead = down.iter().copied().filter(is_dead).collect();
         Absence { down, dead }
