@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use highwater_cluster::ControllerClient;
 use highwater_consensus::machine::Role;
-use highwater_controller::{Balancer, ClusterView, Command};
+use highwater_controller::{Balancer, ClusterView};
 use tracing::{info, warn};
 
 /// Interval between checks.
@@ -32,8 +32,7 @@ async fn look(controller: &ControllerClient, cluster: &ClusterView) -> Duration 
         return INTERVAL;
     }
     let may_relocate = image.may_relocate(&absence);
-    let (avoid, dead) = Default::default();
-    let command = Command::ContinueMoves { avoid, dead };
+    let command = controller.continuation().await;
     match controller.execute_here(command).await {
         Ok(_) if undoes => info!("moves to dead brokers are undone"),
         Ok(_) => {}

@@ -191,7 +191,6 @@ impl ControllerClient {
                 cancel.down = self.brokers_away();
                 Command::CancelMoves(cancel)
             }
-            Command::ContinueMoves { .. } => self.continuation().await,
             command => {
                 let disks = self.disks_for(&command).await;
                 let command = avoiding(self.with_defaults(command), &self.brokers_down());

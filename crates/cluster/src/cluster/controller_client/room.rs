@@ -1,11 +1,12 @@
 //! Gives the commands that choose brokers for replicas the disks to choose by.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use highwater_controller::{Absence, ClusterImage, Command, Disks};
 use highwater_proto::{ApiError, BrokerId};
+use highwater_storage::mutex::lock;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
@@ -29,13 +30,9 @@ struct Surveyed {
 }
 
 impl LastSurvey {
-    fn lock(&self) -> MutexGuard<'_, Surveyed> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether the caller is to make the next one.
     fn claim_next(&self, up: BTreeSet<BrokerId>) -> bool {
-        let asked = &mut self.lock().asked;
+        let asked = &mut lock(&self.0).asked;
         let is_due =
             (asked.as_ref()).is_none_or(|(at, then)| at.elapsed() >= SURVEY_LIFE || *then != up);
         if is_due {
@@ -69,14 +66,14 @@ impl ControllerClient {
             && self.last_survey.claim_next(&brokers - &absence.down)
             && let Ok(Ok(disks)) = timeout(SURVEY_WAIT, self.disks(&image, &absence)).await
         {
-            self.last_survey.lock().disks = Arc::new(disks);
+            lock(&self.last_survey.0).disks = Arc::new(disks);
         }
-        Some(Arc::clone(&self.last_survey.lock().disks))
+        Some(Arc::clone(&lock(&self.last_survey.0).disks))
     }
 
     /// [`Command::ContinueMoves`] with what this broker knows. No replica goes to another broker
     /// unless all that are up have just described their disks.
-    pub(super) async fn continuation(&self) -> Command {
+    pub async fn continuation(&self) -> Command {
         let (image, asked) = (self.cluster.image(), self.absence());
         let mut disks = None;
         if image.may_relocate(&asked) {
