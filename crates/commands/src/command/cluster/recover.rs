@@ -54,7 +54,8 @@ struct Row {
     lost: Vec<u32>,
     /// The broker whose replica it is recovered from; null if no replica is left.
     survivor: Option<u32>,
-    /// What the survivor holds; records acknowledged from `log_end_offset` on are lost.
+    /// What the survivor holds. Records acknowledged from `log_end_offset` on are lost, and from
+    /// `high_watermark` on they may be: another leader may have overruled the survivor's.
     log_start_offset: Option<u64>,
     log_end_offset: Option<u64>,
     high_watermark: Option<u64>,
@@ -424,6 +425,9 @@ fn table(lost: &[OfflinePartition]) -> String {
             &survivor.map_or("0".to_owned(), |at| match is_coordinator(partition) {
                 _ if partition.is_lossless => "nothing".to_owned(),
                 true => String::new(),
+                false if at.high_watermark < at.log_end_offset => {
+                    format!("{}, perhaps {}", at.log_end_offset, at.high_watermark)
+                }
                 false => at.log_end_offset.to_string(),
             }),
         ]);
