@@ -18,6 +18,9 @@ pub(super) struct Rescaling {
     resized: BTreeSet<String>,
     /// By state log and old partition.
     watermarks: BTreeMap<String, BTreeMap<u32, i64>>,
+    /// By state log, the old number of tasks if each had a time of its own. Behind moved topics
+    /// they share one.
+    timed_apart: BTreeMap<String, u32>,
 }
 
 impl Rescaling {
@@ -37,12 +40,12 @@ impl Rescaling {
             step.partitions = tasks;
             resized.insert(topics::state(app, &step.stage));
         }
+        let mut timed_apart = BTreeMap::new();
         for stage in &mut plan.stages {
-            if stage
-                .state_topic
-                .as_ref()
-                .is_some_and(|it| resized.contains(it))
-            {
+            if let Some(log) = stage.state_topic.clone().filter(|it| resized.contains(it)) {
+                if stage.inputs.iter().any(|it| it.moved_format.is_none()) {
+                    timed_apart.insert(log, stage.tasks);
+                }
                 stage.tasks = tasks;
                 for input in stage
                     .inputs
@@ -67,6 +70,7 @@ impl Rescaling {
             tasks,
             resized,
             watermarks: BTreeMap::new(),
+            timed_apart,
         })
     }
 
@@ -100,6 +104,11 @@ impl Rescaling {
     pub(super) fn finish(self) -> Vec<SavedRecord> {
         let mut records = Vec::new();
         for (topic, watermarks) in self.watermarks {
+            // A task without one may still get events of any time.
+            let is_missing = |tasks: &u32| watermarks.len() < *tasks as usize;
+            if self.timed_apart.get(&topic).is_some_and(is_missing) {
+                continue;
+            }
             let lowest = watermarks.into_values().min().unwrap_or(i64::MIN);
             records.extend((0..self.tasks).map(|partition| SavedRecord {
                 topic: topic.clone(),
@@ -110,5 +119,61 @@ impl Rescaling {
             }));
         }
         records
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_streams_plan::{Input, Stage, StepState};
+
+    use super::*;
+
+    /// The watermarks of three tasks, after two have stored these.
+    fn rescaled(moved_format: Option<u32>, stored: &[&str]) -> Vec<Vec<u8>> {
+        let log = topics::state("app", "stage");
+        let stage = Stage {
+            tasks: 2,
+            inputs: vec![Input {
+                moved_format,
+                ..Input::default()
+            }],
+            state_topic: Some(log.clone()),
+            ..Stage::default()
+        };
+        let step = StepState {
+            stage: "stage".to_owned(),
+            partitions: 2,
+            paired_stores: Some(BTreeSet::new()),
+            ..StepState::default()
+        };
+        let mut head = Head {
+            savepoint: 1,
+            app: "app".to_owned(),
+            plan: Plan {
+                stages: vec![stage],
+                state: [("step".to_owned(), step)].into(),
+                ..Plan::default()
+            },
+            offsets: Vec::new(),
+            topics: Vec::new(),
+        };
+        let mut rescaling = Rescaling::new(&mut head, 3).unwrap();
+        for (partition, watermark) in (0..).zip(stored) {
+            rescaling.place(SavedRecord {
+                topic: log.clone(),
+                partition,
+                key: Some(Binary(WATERMARK_KEY.into())),
+                value: Some(Binary(watermark.as_bytes().into())),
+                headers: Vec::new(),
+            });
+        }
+        Vec::from_iter(rescaling.finish().into_iter().map(|it| it.value.unwrap().0))
+    }
+
+    #[test]
+    fn no_task_begins_later_than_an_old_one_stood() {
+        assert_eq!(rescaled(None, &["70", "50"]), [b"50"; 3]);
+        assert_eq!(rescaled(None, &["70"]).len(), 0);
+        assert_eq!(rescaled(Some(1), &["70"]), [b"70"; 3]);
     }
 }
