@@ -242,13 +242,14 @@ impl Disk {
 }
 
 fn open_database(path: &Path) -> fjall::Result<Database> {
-    // Without its journal, although that is empty, fjall numbers new writes from zero, and a merge
-    // then prefers the old values.
-    if path.join("keyspaces").try_exists()? && !path.join("0.jnl").try_exists()? {
-        return Err(io::Error::other("the file 0.jnl is missing").into());
-    }
-    if path.join("keyspaces").try_exists()? {
-        for keyspace in fs::read_dir(path.join("keyspaces"))? {
+    let keyspaces = path.join("keyspaces");
+    if keyspaces.try_exists()? {
+        // Without its journal, although that is empty, fjall numbers new writes from zero, and a
+        // merge then prefers the old values.
+        if !path.join("0.jnl").try_exists()? {
+            return Err(io::Error::other("the file 0.jnl is missing").into());
+        }
+        for keyspace in fs::read_dir(keyspaces)? {
             check_manifest(&keyspace?.path())?;
         }
     }

@@ -144,7 +144,7 @@ async fn reset(
         }
         return Err(error);
     }
-    discard_state(client, app, left).await
+    discard_state(client, &producer, app, left).await
 }
 
 pub(super) async fn write_plan(
@@ -160,6 +160,7 @@ pub(super) async fn write_plan(
 /// Deletes the topics with an app's state, and leaves only `left` in its plan topic.
 pub(super) async fn discard_state(
     client: &Client,
+    producer: &Producer,
     app: &StoredApp,
     left: &[(&str, Value)],
 ) -> Result<(), Error> {
@@ -173,7 +174,6 @@ pub(super) async fn discard_state(
         admin.delete_topic(&topic.name, Some(topic.id)).await?;
     }
     let plan = topics::plan(&app.name);
-    let producer = client.producer().override_owner().build()?;
     for (key, value) in left {
         let value = value.to_string();
         drop(
@@ -186,5 +186,5 @@ pub(super) async fn discard_state(
     for key in app.records.keys().filter(|key| !is_left(key)) {
         drop(producer.send(Record::to(&plan).key(key)).await?);
     }
-    producer.close().await
+    producer.flush().await
 }

@@ -170,7 +170,7 @@ async fn clear(
             (PLAN_KEY, json!(unfinished)),
             (REREADINGS_KEY, json!(rereadings)),
         ];
-        discard_state(client, &app, &left).await?;
+        discard_state(client, producer, &app, &left).await?;
     }
     for topic in others {
         admin.create_topic(new_topic(topic)).await?;
