@@ -10,6 +10,7 @@ use highwater_proto::TopicId;
 
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
+use crate::likeness::Likeness;
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::retry::Retry;
 use crate::topic::{checkpoint_topic, copied_topics};
@@ -250,7 +251,19 @@ impl<'a> Finish<'a> {
         let last = last.filter(|last| last.base_offset.0 < at.target);
         let mut missing = None;
         if let Some((source, topic)) = self.original(copied).await? {
-            let rest = source.rest(&topic.partition(index), at.source).await?;
+            let original = &topic.partition(index);
+            let (cluster, partition) = (self.target, &copied.checkpoints.partition(index));
+            let log = CheckpointLog { cluster, partition };
+            if let (Some(last), _) = log.last().await?
+                && let Likeness::Differs(offset) =
+                    log.compare(&last, (source, original), target).await?
+            {
+                return Err(Error::permanent(format!(
+                    "the copy is ended, but what is missing cannot be counted: offset {offset} in \
+                     {original} differs from its copy, so the source has lost records"
+                )));
+            }
+            let rest = source.rest(original, at.source).await?;
             missing = Some(rest.end - rest.start);
         }
         Ok(Ending {

@@ -106,7 +106,11 @@ impl Origin {
         offset: u64,
     ) -> Result<Checkpoint> {
         let (left_at, mut start) = (self.last.map.first().source, self.start());
-        if end < left_at {
+        // The target may have given the offsets of lost records to others.
+        let (cluster, partition) = (context.source, &self.checkpoints);
+        let log = CheckpointLog { cluster, partition };
+        let likeness = log.compare(&self.last, (context.target, target), source);
+        if end < left_at || matches!(likeness.await?, Likeness::Differs(_)) {
             let problem = "the target has lost records that the source has from it";
             return Err(conflict(&target.topic, problem));
         }

@@ -329,3 +329,16 @@ async fn a_copy_of_a_topic_without_an_id_is_continued_from_that_topic_only() {
     assert_eq!(pair.run().await, "");
     assert_eq!(pair.target.log(TOPIC).values().last(), Some(&40));
 }
+
+#[tokio::test]
+async fn a_first_cluster_that_has_reused_offsets_is_neither_counted_nor_copied_to() {
+    let pair = failed_over().await;
+    pair.source.log(TOPIC).end = 29;
+    produce(&pair.source, &[60, 61, 62, 63]);
+    let (options, source) = (quick(), &pair.source as &dyn Cluster);
+    let counting = Finish::new(Some(source), &pair.target, &options, &drop);
+    let error = counting.topic(TOPIC).await.unwrap_err();
+    assert!(error.message.contains("offset 29"), "{error}");
+    let said = copy(&pair.target, &pair.source, quick()).await;
+    assert!(said.contains("the target has lost records"), "{said}");
+}
