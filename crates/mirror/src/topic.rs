@@ -278,7 +278,12 @@ async fn check_untouched(cluster: &dyn Cluster, target: &Topic, checkpoints: &To
             continue;
         };
         let records = &target.partition(index);
-        let start = cluster.rest(records, last.map.first().target).await?.start;
+        let own_from = last.map.first().target;
+        // Its own records may have been deleted since.
+        if last.is_final && !last.keeps_offsets && cluster.bounds(records).await?.start > own_from {
+            return Err(foreign_records());
+        }
+        let start = cluster.rest(records, own_from).await?.start;
         if let Some(next) = cluster.header_from(records, start).await?
             && !last.has_written(&next)
         {

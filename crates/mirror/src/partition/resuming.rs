@@ -1,21 +1,22 @@
 //! Finds where the copy of a partition stands, and checks that it can go on from there.
 
+use std::collections::HashSet;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchHeader;
+use highwater_proto::batch::{BatchHeader, Records};
 
 use super::{PartitionCopy, Position};
 use crate::checkpoint::Checkpoint;
 use crate::context::Context;
 use crate::likeness::{Likeness, compare};
 use crate::offset_map::Anchor;
-use crate::repack::{find_record, find_record_in};
+use crate::repack::{MAX_DECOMPRESSED_BYTES, find_record, find_record_in};
 use crate::topic::{OF_ANOTHER_TOPIC, foreign_records, is_compacted, open_transaction};
 use crate::way_back::{Origin, finished};
-use crate::{Bounds, ErrorKind, Fetched, Result};
+use crate::{Bounds, Error, ErrorKind, Fetched, Result};
 
 impl PartitionCopy<'_> {
     /// Finds the position from what the target holds. Also returns the source's bounds.
@@ -142,13 +143,17 @@ impl PartitionCopy<'_> {
             let epoch = BatchHeader::parse(batch)?.leader_epoch;
             is_in_doubt |= position.source_epoch.replace(epoch) != Some(epoch);
         }
-        if is_in_doubt && let Some(checkpoint) = &position.checkpoint {
-            let now = Instant::now();
+        if !is_in_doubt {
+            return Ok(());
+        }
+        let now = Instant::now();
+        if let Some(checkpoint) = &position.checkpoint {
             // If the target has grown meanwhile, compaction may have taken that copy.
             self.check_unchanged(position).await?;
             self.verify(checkpoint, position.next.target).await?;
-            position.verified_at = now;
         }
+        self.check_passed_offsets(position).await?;
+        position.verified_at = now;
         Ok(())
     }
 
@@ -171,7 +176,14 @@ impl PartitionCopy<'_> {
             .fetch_some(&self.target, end - 1, 1)
             .await
         {
-            Err(error) if error.kind == ErrorKind::OffsetOutOfRange => return Ok(()),
+            Err(error) if error.kind == ErrorKind::OffsetOutOfRange => {
+                // Offsets behind a finish are no copies, also when their records are deleted.
+                return match (checkpoint.is_final, checkpoint.keeps_offsets) {
+                    (false, _) => Ok(()),
+                    (true, false) => Err(foreign_records()),
+                    (true, true) => self.check_source_has_gap(first..end).await,
+                };
+            }
             fetched => fetched?,
         };
         if fetched.stable_end < end {
@@ -184,7 +196,12 @@ impl PartitionCopy<'_> {
                 header.producer == Some(checkpoint.stamp(header.base_offset.0))
             }
             // Readers get nothing for markers, aborted records and gaps alike.
-            None if is_compacted(self.context.target, &self.target.topic).await? => true,
+            None if is_compacted(self.context.target, &self.target.topic).await? => {
+                let (gap, map) = (self.gap_before(first, end).await?, &checkpoint.map);
+                let originals = map.to_source(gap)..map.to_source(end - 1).saturating_add(1);
+                self.check_source_has_no_values(originals).await?;
+                true
+            }
             None if checkpoint.keeps_offsets => {
                 let gap = self.gap_before(first, end).await?;
                 self.check_source_has_gap(gap..end).await?;
@@ -262,23 +279,75 @@ impl PartitionCopy<'_> {
 
     /// Checks that the source has no record in a `gap` of a target that keeps offsets.
     async fn check_source_has_gap(&self, gap: Range<u64>) -> Result<()> {
+        let check = |batch: Bytes| match find_record_in(batch, gap.clone())? {
+            Some(record) => Err(self.conflict(&format!(
+                "the source's record at offset {} differs from its copy, which is a gap or an \
+                 aborted transaction",
+                record.offset
+            ))),
+            None => Ok(()),
+        };
+        self.scan_source(gap.clone(), check).await
+    }
+
+    /// Checks that the offsets which were passed after the last copy still hold nothing to copy.
+    /// If they do, the next attempt begins behind that copy.
+    async fn check_passed_offsets(&self, position: &Position) -> Result<()> {
+        let (last, next) = (position.checkpoint.as_ref(), position.next);
+        let passed = last.map_or(0, |last| last.map.to_source(next.target))..next.source;
+        let check = |batch: Bytes| {
+            let is_copy = (position.origin.as_ref()).is_some_and(|it| it.has_copied(&batch));
+            if is_copy || find_record_in(batch, passed.clone())?.is_none() {
+                return Ok(());
+            }
+            let problem = format!("{} has given offsets to other records", self.source);
+            Err(Error::transient(problem))
+        };
+        self.scan_source(passed.clone(), check).await
+    }
+
+    /// Checks that compaction explains why the target shows no copy of these source `offsets`:
+    /// each record is a tombstone, or followed by one.
+    async fn check_source_has_no_values(&self, offsets: Range<u64>) -> Result<()> {
+        let mut keys = HashSet::new();
+        let collect = |batch: Bytes| -> Result<()> {
+            for record in Records::open(batch, MAX_DECOMPRESSED_BYTES)? {
+                let record = record?;
+                if offsets.contains(&record.offset.0) {
+                    let key = record.key.as_deref().map(<[u8]>::to_vec);
+                    match record.value {
+                        Some(_) => keys.insert(key),
+                        None => keys.remove(&key),
+                    };
+                }
+            }
+            Ok(())
+        };
+        self.scan_source(offsets.clone(), collect).await?;
+        match keys.is_empty() {
+            true => Ok(()),
+            false => Err(foreign_records()),
+        }
+    }
+
+    /// Visits the batches that the source still has at these `offsets`. They may reach beyond them.
+    async fn scan_source(
+        &self,
+        offsets: Range<u64>,
+        mut visit: impl FnMut(Bytes) -> Result<()>,
+    ) -> Result<()> {
+        if offsets.is_empty() {
+            return Ok(());
+        }
         let source = self.context.source;
         let bounds = source.bounds(&self.source).await?;
-        let mut offset = gap.start.max(bounds.start);
-        while offset < gap.end.min(bounds.stable_end) {
+        let mut offset = offsets.start.max(bounds.start);
+        while offset < offsets.end.min(bounds.stable_end) {
             let fetched = match source.fetch_some(&self.source, offset, 1).await {
                 Err(error) if error.kind == ErrorKind::OffsetOutOfRange => break,
                 fetched => fetched?,
             };
-            for batch in fetched.batches {
-                if let Some(record) = find_record_in(batch, gap.clone())? {
-                    return Err(self.conflict(&format!(
-                        "the source's record at offset {} differs from its copy, which is a gap \
-                         or an aborted transaction",
-                        record.offset
-                    )));
-                }
-            }
+            fetched.batches.into_iter().try_for_each(&mut visit)?;
             offset = fetched.next_offset.max(offset + 1);
         }
         Ok(())

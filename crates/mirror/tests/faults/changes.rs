@@ -254,3 +254,27 @@ async fn a_later_topic_that_begins_with_the_prefix_is_copied_unless_it_is_a_copy
     let ended = select(mirror.run_matching(&topics, &is_wanted), creating).await;
     assert!(matches!(ended, Either::Right(_)) && !has("ooorders"));
 }
+
+#[tokio::test]
+async fn a_follower_copies_records_that_take_the_offsets_of_a_lost_gap() {
+    let pair = Pair::new();
+    let errors = follow(&pair, Duration::from_secs(60), OFFSETS.len() + 1, || {
+        pair.source.log(TOPIC).epoch = 1;
+        pair.source.log(TOPIC).end = END - 1;
+        produce(&pair.source, &[40, 41]);
+    })
+    .await;
+    assert_eq!(errors, "");
+    assert_eq!(pair.target.log(TOPIC).values()[OFFSETS.len()..], [40, 41]);
+}
+
+#[tokio::test]
+async fn a_transaction_in_a_compacted_target_is_noticed_opposite_a_marker_too() {
+    let pair = Pair::copied().await;
+    configure(&pair.target, "cleanup.policy", "compact");
+    pair.source.log(TOPIC).put(END - 1, 40);
+    pair.source.log(TOPIC).end += 1;
+    pair.target.log(TOPIC).end += 2;
+    let said = pair.run().await;
+    assert!(said.contains("another producer"), "{said}");
+}

@@ -342,3 +342,15 @@ async fn a_first_cluster_that_has_reused_offsets_is_neither_counted_nor_copied_t
     let said = copy(&pair.target, &pair.source, quick()).await;
     assert!(said.contains("the target has lost records"), "{said}");
 }
+
+#[tokio::test]
+async fn a_copy_is_not_resumed_behind_own_records_that_were_deleted() {
+    let pair = failed_over().await;
+    pair.target.log(TOPIC).start = COPIES + 3;
+    let resuming = Options {
+        resume: true,
+        ..options()
+    };
+    let said = copy(&pair.source, &pair.target, resuming).await;
+    assert!(said.contains("another producer"), "{said}");
+}
