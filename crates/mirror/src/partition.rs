@@ -35,6 +35,8 @@ pub(crate) struct PartitionCopy<'a> {
     max_message_bytes: Cell<usize>,
     /// The last position that the target confirmed.
     position: RefCell<Option<Position>>,
+    /// On the way back: where the copies of the source's own records begin, once it was looked up.
+    turn: Cell<Option<Found>>,
     /// The source's last stable offset, as last seen.
     source_end: Cell<u64>,
     pub(crate) copied_records: Cell<u64>,
@@ -90,6 +92,7 @@ impl<'a> PartitionCopy<'a> {
             has_checkpoints: index < route.checkpoints.partitions,
             max_message_bytes: route.max_message_bytes.into(),
             position: RefCell::default(),
+            turn: Cell::default(),
             source_end: Cell::default(),
             copied_records: Cell::default(),
             complete_at: Cell::default(),
@@ -114,10 +117,11 @@ impl<'a> PartitionCopy<'a> {
             _ => Found::Within(next.target),
         };
         let is_way_back = position.checkpoint.as_ref().is_some_and(|it| it.round > 0);
+        let is_at_turn = self.is_at_turn(&position, source, found).await?;
         let target = match (&position.origin, found) {
             // A group that has read all copies and nothing else also gets what was never copied.
-            (Some(origin), _) if source == origin.start() => {
-                origin.translate(&self.context, source).await?
+            (Some(origin), _) if is_at_turn => {
+                origin.translate(&self.context, origin.start()).await?
             }
             (Some(origin), Found::Before(_)) if source < origin.start() => {
                 origin.translate(&self.context, source).await?
@@ -129,6 +133,23 @@ impl<'a> PartitionCopy<'a> {
             target: target.min(next.target),
             is_final: source <= next.source && !position.must_skip(),
         }))
+    }
+
+    /// Whether, on the way back, the offset `source` lies between the source's last copy and its
+    /// first own record. Gaps can lie there too. `found` is its place among the checkpoints.
+    async fn is_at_turn(&self, position: &Position, source: u64, found: Found) -> Result<bool> {
+        let (Some(origin), Some(last)) = (&position.origin, &position.checkpoint) else {
+            return Ok(false);
+        };
+        if source <= origin.start() || position.keeps_offsets {
+            return Ok(source == origin.start());
+        }
+        let turn = match self.turn.get() {
+            Some(turn) => turn,
+            None => self.log().translate(last, origin.start()).await?,
+        };
+        self.turn.set(Some(turn));
+        Ok(matches!((found, turn), (Found::Within(at), Found::Within(turn)) if at == turn))
     }
 
     /// Whether the copy was finished after this run began.

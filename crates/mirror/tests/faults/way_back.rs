@@ -354,3 +354,22 @@ async fn a_copy_is_not_resumed_behind_own_records_that_were_deleted() {
     let said = copy(&pair.source, &pair.target, resuming).await;
     assert!(said.contains("another producer"), "{said}");
 }
+
+#[tokio::test]
+async fn a_group_in_the_gap_behind_the_last_copy_gets_the_records_that_stayed_behind() {
+    let keeping = Options {
+        keep_offsets: true,
+        ..options()
+    };
+    let Pair { source, target } = Pair::new();
+    source.groups.take();
+    commit(&source, "idle", END);
+    assert_eq!(copy(&source, &target, keeping).await, "");
+    produce(&source, &[40, 41]);
+    finish(None, &target).await;
+    produce(&target, &[50, 51]);
+    commit(&target, "busy", END + 1);
+    assert!(!copy(&target, &source, options()).await.contains("error"));
+    assert_eq!(unread(&source, "idle"), [40, 41, 50, 51]);
+    assert_eq!(unread(&source, "busy"), [51]);
+}
