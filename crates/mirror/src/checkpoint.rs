@@ -56,6 +56,11 @@ impl Checkpoint {
         self.source_topic == topic || self.source_topic.0.is_nil()
     }
 
+    /// Whether it is about the same two topics as the `later` one.
+    pub(crate) fn has_topics_of(&self, later: &Self) -> bool {
+        self.target_topic == later.target_topic && self.is_from(later.source_topic)
+    }
+
     /// Whether its producer has written this batch, at whatever offset.
     pub(crate) fn has_written(&self, batch: &BatchHeader) -> bool {
         batch.producer.is_some_and(|it| it.id == self.producer.id)

@@ -114,9 +114,7 @@ impl CheckpointLog<'_> {
         let (start, mut found) = (self.offsets().await?.start, last.clone());
         while found.is_final || found.map.first().target >= end {
             match self.find((start..found.offset).rev()).await? {
-                Some(it) if (it.target_topic, it.round) == (last.target_topic, last.round) => {
-                    found = it;
-                }
+                Some(it) if it.has_topics_of(last) && it.round == last.round => found = it,
                 _ => return Ok(None),
             }
         }
@@ -189,8 +187,8 @@ impl CheckpointLog<'_> {
         while !range.is_empty() {
             let middle = range.start.midpoint(range.end);
             match self.find(middle..range.end).await? {
-                // Left over from a deleted target topic of the same name.
-                Some(old) if old.target_topic != last.target_topic => range.start = old.offset + 1,
+                // Left over from a deleted topic of the same name, on either side.
+                Some(old) if !old.has_topics_of(last) => range.start = old.offset + 1,
                 Some(found) if is_before(found.map.first()) => {
                     range.start = found.offset + 1;
                     before = Some(found);

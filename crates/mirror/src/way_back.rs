@@ -18,6 +18,8 @@ pub(crate) struct Origin {
     /// Where its checkpoints are, in the source.
     checkpoints: Partition,
     last: Checkpoint,
+    /// Whether the source has taken the place of the topic that the target was copied from.
+    is_successor: bool,
 }
 
 impl Origin {
@@ -40,8 +42,25 @@ impl Origin {
             return Ok(None);
         };
         let checkpoints = partition.clone();
-        let origin = Self { checkpoints, last };
-        let is_named = !origin.last.source_topic.0.is_nil();
+        let is_named = !last.source_topic.0.is_nil();
+        let mut is_successor = false;
+        if let Some(own) = own.filter(|own| is_named && own.is_final) {
+            let ended = own.map.first();
+            let is_other = match own.source_topic.0.is_nil() {
+                true => ended.source == 0 && !source.topic_id.0.is_nil(),
+                false => own.source_topic != source.topic_id,
+            };
+            if is_other {
+                // Rounds cannot order copies from different topics. The later has the earlier.
+                let start = context.target.bounds(target).await?.start;
+                is_successor = last.map.first().source.max(start) >= ended.target;
+            }
+        }
+        let origin = Self {
+            checkpoints,
+            last,
+            is_successor,
+        };
         let is_it = is_named || origin.may_be(context, [source, target], own).await?;
         Ok(is_it.then_some(origin))
     }
@@ -82,12 +101,13 @@ impl Origin {
         BatchHeader::parse(batch).is_ok_and(|header| self.last.has_written(&header))
     }
 
-    /// Whether the direction changes: the target's last checkpoint `own` is from an earlier round.
+    /// Whether the direction changes: the target's last checkpoint `own` is from an earlier round,
+    /// or from a topic that the source has replaced.
     ///
     /// # Errors
     /// The copy in the other direction may still run.
     pub(crate) fn is_after(&self, own: Option<&Checkpoint>) -> Result<bool> {
-        let is_after = own.is_none_or(|own| own.round < self.last.round);
+        let is_after = self.is_successor || own.is_none_or(|own| own.round < self.last.round);
         if is_after && !self.last.is_final {
             let problem = "the source is a copy of the target, and that copy is not finished";
             let remedy = "check the direction. If it is right, first finish that copy in the \

@@ -373,3 +373,24 @@ async fn a_group_in_the_gap_behind_the_last_copy_gets_the_records_that_stayed_be
     assert_eq!(unread(&source, "idle"), [40, 41, 50, 51]);
     assert_eq!(unread(&source, "busy"), [51]);
 }
+
+#[tokio::test]
+async fn a_standby_follows_a_first_cluster_that_was_rebuilt_from_it() {
+    let (standby, rebuilt) = (failed_over().await.target, Memory::default());
+    assert_eq!(copy(&standby, &rebuilt, options()).await, "");
+    let said = copy(&rebuilt, &standby, options()).await;
+    assert!(said.starts_with("error"), "{said}");
+    finish(Some(&standby), &rebuilt).await;
+    produce(&rebuilt, &[60, 61]);
+    let groups = [("old", 9), ("new", COPIES + 4)];
+    for (group, offset) in groups {
+        commit(&rebuilt, group, offset);
+    }
+    for _ in 0..2 {
+        assert_eq!(copy(&rebuilt, &standby, options()).await, "");
+        assert_eq!(standby.log(TOPIC).values(), rebuilt.log(TOPIC).values());
+        for (group, _) in groups {
+            assert_eq!(unread(&standby, group), unread(&rebuilt, group));
+        }
+    }
+}
