@@ -4,16 +4,19 @@ mod plan;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use highwater_client::access::{Limits, Outcome, QuotaEntity, Rule, User};
 
 use self::plan::{Plan, Sides, Step};
 use crate::retry::Retry;
+use crate::way_back::partly_finished;
 use crate::{Cluster, Error, ErrorKind, Event, HighwaterCluster, Mirror, Options, Result, Trust};
 
 /// What the failures of an [`AccessCopy`] are about.
 const SUBJECT: &str = "access rules, quotas and users";
+/// How long a finish may take to reach all of its topics.
+const FINISHING: Duration = Duration::from_secs(10);
 
 /// Who may do what in a cluster.
 #[derive(Clone, Debug, Default)]
@@ -85,6 +88,9 @@ impl<'a> AccessCopy<'a> {
         }
         let following = async {
             self.run(trust).await;
+            // That ends at the first finished topic. If all are, the records end meanwhile.
+            tokio::time::sleep(FINISHING.saturating_add(self.options.interval)).await;
+            self.fail(SUBJECT.into(), partly_finished());
             std::future::pending().await
         };
         tokio::select! {

@@ -201,3 +201,9 @@ pub(crate) fn finished() -> Error {
         "if nothing else has written to the target, add --resume; otherwise copy the other way",
     )
 }
+
+/// The error for a copy of access whose topics are finished only in part.
+pub(crate) fn partly_finished() -> Error {
+    Error::permanent("the copy of a selected topic is finished, and that of others goes on")
+        .remedy("select only topics whose copy is not finished, or leave out --access")
+}

@@ -158,3 +158,19 @@ def test_rules_and_quotas_come_over_kafkas_protocol(tmp_path: Path) -> None:
         target.cli(f"{command} --prune")
         for listing in ("rules", "quota list"):
             assert target.cli_json(listing) == source.cli_json(listing)
+
+
+def test_access_that_a_finished_topic_holds_back_is_reported(tmp_path: Path) -> None:
+    with Site(tmp_path, "east").running() as east, Site(tmp_path, "west").running() as west:
+        for topic in ("early", "late"):
+            east.cli(f"topic create {topic}")
+            east.cli(f"produce {topic}", stdin="a\n")
+        copy = "import --from profile:east --regex .* --access -i 100ms"
+        with Process(tmp_path / "import.log", *west.command(f"{copy} --follow")) as follower:
+            follower.wait_for_output("copied 2 records")
+            west.cli("import --from profile:east early --finish")
+            follower.wait_for_output("that of others goes on")
+        refused = attempt(*west.command(f"{copy} --finish"))
+        assert (refused.returncode, "that of others goes on" in refused.stderr) == (1, True)
+        for _ in range(2):
+            west.cli("import --from profile:east late --access --finish")

@@ -9,7 +9,7 @@ use futures::future::join_all;
 
 use super::Mirror;
 use crate::topic::{self, Standing, copied_topics};
-use crate::way_back::finished;
+use crate::way_back::{finished, partly_finished};
 use crate::{Error, ErrorKind, Result, Topic};
 
 const COPY_ALONE: &str =
@@ -48,6 +48,7 @@ impl<'a> Mirror<'a> {
         let standings = self.standings(topics).await;
         let is_proven = has_copy(&standings);
         let doubt = match standings.iter().any(Result::is_err) {
+            _ if has_finished(&standings) && is_proven => Some(partly_finished()),
             _ if has_finished(&standings) => Some(finished()),
             _ if is_proven => None,
             true => Some(unproven("a topic is refused")),
