@@ -61,16 +61,26 @@ impl fmt::Display for Step {
 
 pub(super) fn plan(sides: &Sides<'_>) -> Plan {
     let mut plan = Plan::default();
-    let (gains, deleted) = plan.users(sides);
-    plan.rules(sides, &deleted);
+    let (gains, leaving) = plan.users(sides);
+    plan.rules(sides, &leaving);
     plan.quotas(sides);
     plan.steps.extend(gains);
     plan
 }
 
+/// The users that are removed from the target.
+#[derive(Default)]
+struct Leaving<'a> {
+    /// Deleted first, with their rules.
+    deleted: BTreeSet<&'a str>,
+    /// Blocked or denied something. A cluster that takes certificates or tokens deletes them only
+    /// when that is lifted, which is done last.
+    restricted: BTreeSet<&'a str>,
+}
+
 impl Plan {
-    /// Plans what users lose. Returns the steps by which they gain, and those who are deleted.
-    fn users<'a>(&mut self, sides: &Sides<'a>) -> (Vec<Step>, BTreeSet<&'a str>) {
+    /// Plans what users lose. Returns the steps by which they gain, and those who leave.
+    fn users<'a>(&mut self, sides: &Sides<'a>) -> (Vec<Step>, Leaving<'a>) {
         let (Some(source), Some(target)) = (&sides.source.users, &sides.target.users) else {
             return Default::default();
         };
@@ -80,9 +90,33 @@ impl Plan {
         let (deleted, kept): (Vec<_>, Vec<_>) =
             extra.partition(|it| sides.prunes || was_copied(*it));
         self.keep("users", kept.len());
-        let delete = |name: &&String| Step::User((*name).clone(), UserAction::Delete);
-        self.steps.extend(deleted.iter().map(delete));
-        let mut gains = Vec::new();
+        let (mut gains, mut leaving) = (Vec::new(), Leaving::default());
+        for name in deleted {
+            let step = |action| Step::User(name.clone(), action);
+            let is_own = |rule: &&Rule| rule.principal.user_name() == Some(name.as_str());
+            let mut rules = sides.target.rules.iter().flatten().filter(is_own);
+            let user = &target[name];
+            if !user.is_blocked && !rules.any(|rule| rule.effect == Effect::Deny) {
+                self.steps.push(step(UserAction::Delete));
+                leaving.deleted.insert(name.as_str());
+                continue;
+            }
+            // The block keeps the entry when its password goes.
+            let bare = User {
+                is_blocked: user.is_blocked || !user.verifiers.is_empty(),
+                ..User::default()
+            };
+            let (losses, _) = user_actions(&bare, Some(user), sides.now_ms);
+            self.steps.extend(losses.into_iter().map(step));
+            if bare.is_blocked {
+                gains.push(step(UserAction::SetBlocked(false)));
+            }
+            // Rules that the source has for the name would go with the entry.
+            if !sides.source.rules.iter().flatten().any(|it| is_own(&it)) {
+                gains.push(step(UserAction::Delete));
+            }
+            leaving.restricted.insert(name.as_str());
+        }
         for (name, wanted) in source {
             let (losses, gained) = user_actions(wanted, target.get(name), sides.now_ms);
             if name != sides.me {
@@ -95,10 +129,10 @@ impl Plan {
                 self.remarks.push(remark);
             }
         }
-        (gains, deleted.into_iter().map(String::as_str).collect())
+        (gains, leaving)
     }
 
-    fn rules(&mut self, sides: &Sides<'_>, deleted: &BTreeSet<&str>) {
+    fn rules(&mut self, sides: &Sides<'_>, leaving: &Leaving<'_>) {
         let (Some(source), Some(target)) = (&sides.source.rules, &sides.target.rules) else {
             return;
         };
@@ -107,7 +141,7 @@ impl Plan {
             !rule
                 .principal
                 .user_name()
-                .is_some_and(|it| deleted.contains(it))
+                .is_some_and(|it| leaving.deleted.contains(it))
         };
         let added = source
             .iter()
@@ -115,8 +149,11 @@ impl Plan {
         let extra = target.difference(source).filter(remains);
         let extra = extra.filter(|rule| rule.principal.user_name() != Some(sides.me));
         let was_copied = |rule| sides.copied.rules.iter().any(|it| it.contains(rule));
+        let leaves = |rule: &Rule| {
+            (rule.principal.user_name()).is_some_and(|it| leaving.restricted.contains(it))
+        };
         let (removed, kept): (Vec<_>, Vec<_>) =
-            extra.partition(|it| sides.prunes || was_copied(*it));
+            extra.partition(|it| sides.prunes || was_copied(*it) || leaves(it));
         self.keep("rules", kept.len());
         let removed = removed.into_iter().map(|rule| (false, rule));
         let mut changes = Vec::from_iter(added.map(|rule| (true, rule)).chain(removed));
@@ -324,6 +361,30 @@ mod tests {
                 .steps
                 .is_empty()
         );
+    }
+
+    #[test]
+    fn a_blocked_or_denied_user_loses_its_password_first_and_is_deleted_last() {
+        let blocked = User {
+            is_blocked: true,
+            ..user("ada", &[("secret", None)])
+        };
+        let users = [blocked, user("bob", &[("secret", None)])];
+        let (target, none) = (
+            access(&users, &[rule("bob", Effect::Deny, 1)]),
+            access(&[], &[]),
+        );
+        let expected = [
+            "user \"ada\": edit-credentials",
+            "user \"bob\": block",
+            "user \"bob\": edit-credentials",
+            "rules: add 0, remove 1",
+            "user \"ada\": unblock",
+            "user \"ada\": delete",
+            "user \"bob\": unblock",
+            "user \"bob\": delete",
+        ];
+        assert_eq!(lines(&planned(&none, &target, &none, true)), expected);
     }
 
     #[test]
