@@ -45,18 +45,15 @@ impl<'a> Assignment<'a> {
         self.session.plan().tasks().all(|task| self.owns(task))
     }
 
-    pub(super) fn has_tasks_to_start(&self) -> bool {
-        let mut tasks = self.session.plan().tasks();
-        tasks.any(|task| self.owns(task) && !self.started.contains(&task))
+    /// The tasks of which all partitions have arrived, and that are not started.
+    pub(super) fn tasks_to_start(&self) -> Vec<TaskId> {
+        let tasks = self.session.plan().tasks();
+        Vec::from_iter(tasks.filter(|task| self.owns(*task) && !self.started.contains(task)))
     }
 
-    /// Starts the tasks of which all partitions have arrived.
-    pub(super) async fn start_tasks(&mut self) {
-        for task in Vec::from_iter(self.session.plan().tasks()) {
-            if self.owns(task) && self.started.insert(task) {
-                self.send(task, Command::Run(task)).await;
-            }
-        }
+    pub(super) async fn start(&mut self, task: TaskId) {
+        self.started.insert(task);
+        self.send(task, Command::Run(task)).await;
     }
 
     pub(super) async fn revoke(&mut self, partitions: Vec<TopicPartition>) {

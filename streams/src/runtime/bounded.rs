@@ -30,7 +30,9 @@ pub(super) async fn run(
         }
     }
     set_ends(session).await?;
-    assignment.start_tasks().await;
+    for task in assignment.tasks_to_start() {
+        assignment.start(task).await;
+    }
     let finishing = async {
         while !set_ends(session).await? {
             tokio::time::sleep(POLL_INTERVAL).await;

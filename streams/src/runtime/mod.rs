@@ -23,6 +23,7 @@ mod session;
 mod settings;
 mod status;
 mod stores;
+mod superseded;
 mod topic_times;
 mod watchdog;
 mod worker;

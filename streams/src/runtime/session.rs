@@ -15,7 +15,7 @@ use super::housekeeping::Housekeeping;
 use super::published::{Publisher, follow_writers};
 use super::stores::Stores;
 use super::watchdog::Watchdog;
-use super::{Instance, Until, bounded, plan_topic, topic_times, worker};
+use super::{Instance, Until, bounded, superseded, topic_times, worker};
 use crate::error::Result;
 use crate::host::Host;
 use crate::task::TaskId;
@@ -23,6 +23,8 @@ use crate::topology::Plan;
 
 /// How long workers get to end before the copy leaves the group without them.
 const ABORT_TIME: Duration = Duration::from_secs(1);
+/// How often a copy whose tasks wait for a later program reads the stored plan again.
+const PLAN_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) enum End {
     Stopped,
@@ -187,34 +189,15 @@ async fn follow_group(
         return bounded::run(session, member, assignment).await;
     }
     loop {
-        if let Some(end) = next_change(member, assignment).await? {
+        let has_waiting_tasks = superseded::start_tasks(session, assignment).await?;
+        let event = tokio::select! {
+            event = member.next() => event?,
+            () = tokio::time::sleep(PLAN_INTERVAL), if has_waiting_tasks => continue,
+        };
+        if let Some(end) = apply(event, assignment).await {
             return Ok(end);
         }
-        if assignment.has_tasks_to_start() && !is_superseded(session).await? {
-            assignment.start_tasks().await;
-        }
     }
-}
-
-/// Whether a later program has a step with state that would miss what this copy reads. The group
-/// gives the tasks of that program to an earlier one while none of its copies is a member.
-async fn is_superseded(session: &Session) -> Result<bool> {
-    let stored = plan_topic::read(&session.instance).await?;
-    let own = &session.deployment.stored.state;
-    let is_lacking = |step: &String| own.get(step).is_none_or(|state| !state.is_used);
-    let mut used = stored.state.iter().filter(|(_, state)| state.is_used);
-    let lacking = used.find(|(step, _)| is_lacking(step));
-    if let Some((step, _)) = lacking {
-        session.instance.warn(
-            "superseded",
-            format_args!(
-                "this copy begins no further task, because the program that started last has the \
-                 step `{step}`, which would miss events. Start a copy of that program, or restart \
-                 this one to go back"
-            ),
-        );
-    }
-    Ok(lacking.is_some())
 }
 
 /// Applies the group's next decision, unless that ends the session.
@@ -222,15 +205,20 @@ pub(super) async fn next_change(
     member: &mut GroupMember,
     assignment: &mut Assignment<'_>,
 ) -> Result<Option<End>> {
-    match member.next().await? {
+    let event = member.next().await?;
+    Ok(apply(event, assignment).await)
+}
+
+async fn apply(event: MemberEvent, assignment: &mut Assignment<'_>) -> Option<End> {
+    match event {
         MemberEvent::Assigned(partitions) => {
             if !assignment.add(partitions) {
-                return Ok(Some(End::TopicsChanged));
+                return Some(End::TopicsChanged);
             }
         }
         MemberEvent::Revoked(partitions) => assignment.revoke(partitions).await,
         MemberEvent::Standbys(tasks) => assignment.set_standbys(&tasks).await,
-        MemberEvent::Lost(_) => return Ok(Some(End::Removed)),
+        MemberEvent::Lost(_) => return Some(End::Removed),
     }
-    Ok(None)
+    None
 }

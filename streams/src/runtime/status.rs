@@ -55,7 +55,8 @@ pub struct Status {
     /// How long the longest call of a function that has not returned has lasted.
     pub longest_call: Duration,
     /// What `highwater app describe` says about this copy's tasks, such as a function that does not
-    /// return or a setting that would let time go on. The wording may change.
+    /// return, a setting that would let time go on, or why a task does not begin. The wording may
+    /// change.
     pub notes: Vec<String>,
 }
 
@@ -80,6 +81,8 @@ pub struct StepStatus {
 pub(super) struct Board {
     pub(super) totals: Status,
     pub(super) tasks: BTreeMap<TaskId, TaskReport>,
+    /// The tasks that the copy has, and leaves to a later program.
+    pub(super) waiting: BTreeMap<TaskId, TaskReport>,
     /// A sentence for each task in which a call is taking long. Its worker cannot report that.
     pub(super) long_calls: BTreeMap<TaskId, String>,
     /// The committed watermark of each task at each output.
@@ -128,11 +131,14 @@ impl Board {
     }
 
     pub(super) fn reports(&self) -> impl Iterator<Item = TaskReport> {
-        self.tasks.iter().map(|(task, report)| {
-            let mut report = report.clone();
-            report.notes.extend(self.long_calls.get(task).cloned());
-            report
-        })
+        self.tasks
+            .iter()
+            .chain(&self.waiting)
+            .map(|(task, report)| {
+                let mut report = report.clone();
+                report.notes.extend(self.long_calls.get(task).cloned());
+                report
+            })
     }
 
     pub(super) fn count(&mut self, stage: &Stage, counts: &Counts) {
@@ -158,6 +164,7 @@ impl Board {
 
     pub(super) fn forget_tasks(&mut self) {
         self.tasks.clear();
+        self.waiting.clear();
         self.long_calls.clear();
         self.totals.longest_call = Duration::ZERO;
         self.output_marks.clear();

@@ -1,10 +1,8 @@
 //! Programs and topics that change between runs.
 
-use std::time::Duration;
-
 use highwater_client::{Offset, Record};
 use highwater_streams::aggregate::{count, sum};
-use highwater_streams::{Topic, Tumbling};
+use highwater_streams::{App, Status, Topic, Tumbling};
 
 use super::{Cluster, app, runs, until, word_count, words};
 use crate::fixture::{minutes, text};
@@ -64,8 +62,7 @@ async fn state_of_another_type_is_refused_unless_it_is_converted() {
     cluster.run(old).await;
 
     cluster.send(&["abc"]).await;
-    let halves =
-        |app: &highwater_streams::App| app.stream(&text("in")).aggregate(sum(|_: &String| 0.5));
+    let halves = |app: &App| app.stream(&text("in")).aggregate(sum(|_: &String| 0.5));
     let (careless, other, careful) = (app(), app(), app());
     halves(&careless);
     cluster
@@ -89,7 +86,7 @@ async fn state_of_another_type_is_refused_unless_it_is_converted() {
 #[tokio::test]
 async fn an_input_may_grow() {
     let direct = || {
-        let app = highwater_streams::App::new("direct").state(highwater_streams::Backend::Memory);
+        let app = App::new("direct").state(highwater_streams::Backend::Memory);
         app.stream(&text("in")).count().to(&Topic::json("direct"));
         app
     };
@@ -126,30 +123,64 @@ async fn an_input_may_grow() {
     assert_eq!(cluster.shown("direct").await, "a=2");
 }
 
+/// Counts `in`. The new program does so in a second step too.
+fn counts(is_new: bool) -> App {
+    let app = app();
+    let events = app.stream(&text("in"));
+    events.count().to(&Topic::json("out"));
+    if is_new {
+        events.count().named("added").to(&Topic::json("added"));
+    }
+    app
+}
+
+fn notes(words: &'static str) -> impl Fn(&Status) -> bool {
+    move |status| status.notes.iter().any(|note| note.contains(words))
+}
+
+fn has_stage(name: &'static str) -> impl Fn(&Status) -> bool {
+    move |status| status.tasks.iter().any(|task| task.stage == name)
+}
+
 #[tokio::test]
 async fn an_old_copy_does_not_read_past_a_new_step_while_the_new_copy_is_away() {
-    let new = || {
-        let app = app();
-        let events = app.stream(&text("in"));
-        events.count().to(&Topic::json("out"));
-        events.count().named("added").to(&Topic::json("added"));
-        app
-    };
-    let (cluster, old) = (Cluster::new(1).await, app());
-    old.stream(&text("in")).count().to(&Topic::json("out"));
-    let mut old = cluster.start(old).await;
+    let cluster = Cluster::new(1).await;
+    let mut old = cluster.start(counts(false)).await;
     until(&mut old, runs(1)).await;
-    let mut copy = cluster.start(new()).await;
+    let mut copy = cluster.start(counts(true)).await;
     until(&mut copy, runs(1)).await;
     copy.stop().await.unwrap();
     cluster.send(&["a"]).await;
-    let reads = until(&mut old, |status| status.summary.records > 0);
-    drop(tokio::time::timeout(Duration::from_secs(3), reads).await);
+    until(&mut old, notes("count/0: this copy does not begin")).await;
     old.stop().await.unwrap();
     cluster.send(&["a"]).await;
-    cluster.run(new()).await;
+    cluster.run(counts(true)).await;
     assert_eq!(cluster.shown("out").await, "a=2");
     assert_eq!(cluster.shown("added").await, "a=2");
+}
+
+#[tokio::test]
+async fn an_old_copy_takes_over_a_stage_that_the_new_program_has_not_changed() {
+    let program = |is_new| {
+        let app = counts(is_new);
+        app.stream(&text("other")).count().named("other");
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.create("other", 1).await;
+    let mut owner = cluster.start(program(false)).await;
+    until(&mut owner, runs(2)).await;
+    let mut heir = cluster.start(program(false)).await;
+    until(&mut heir, runs(1)).await;
+    if has_stage("other")(&heir.status()) {
+        std::mem::swap(&mut owner, &mut heir);
+    }
+    let mut copy = cluster.start(program(true)).await;
+    until(&mut copy, has_stage("count")).await;
+    owner.stop().await.unwrap();
+    copy.stop().await.unwrap();
+    until(&mut heir, has_stage("other")).await;
+    until(&mut heir, notes("has the step `added`")).await;
 }
 
 #[tokio::test]

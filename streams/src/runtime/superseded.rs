@@ -1,0 +1,68 @@
+//! Keeps a copy of an earlier program from reading events that a later program's step would miss.
+//!
+//! The group gives the tasks of the later program to such a copy while none of its own is a member.
+
+use std::collections::BTreeMap;
+
+use highwater_streams_plan::{Plan, Stage, TaskReport, TaskStatus};
+
+use super::assignment::Assignment;
+use super::plan_topic;
+use super::session::Session;
+use crate::error::Result;
+
+/// Starts the tasks that have arrived, except those of stages that a later program with a further
+/// step has changed. Returns whether any waits.
+pub(super) async fn start_tasks(
+    session: &Session,
+    assignment: &mut Assignment<'_>,
+) -> Result<bool> {
+    let (instance, own) = (&session.instance, &session.deployment.stored);
+    let (tasks, mut waiting) = (assignment.tasks_to_start(), BTreeMap::new());
+    let stored = match tasks.is_empty() {
+        true => Plan::default(),
+        false => plan_topic::read(instance).await?,
+    };
+    for task in tasks {
+        let stage = &own.stages[task.stage];
+        let is_same = |it: &Stage| it.name == stage.name && it.format == stage.format;
+        let is_changed = !stored.stages.iter().any(is_same);
+        let Some(step) = lacking_step(own, &stored).filter(|_| is_changed) else {
+            assignment.start(task).await;
+            continue;
+        };
+        let note = format!(
+            "this copy does not begin the task, because {}",
+            reason(step)
+        );
+        let subject = format!("{}/{}", stage.name, task.partition);
+        instance.warn("superseded", format_args!("{subject}: {note}"));
+        let status = TaskStatus {
+            stage: stage.name.clone(),
+            partition: task.partition,
+            owner: session.member_id.clone(),
+            reported_at_ms: instance.now().wall.as_millis(),
+            ..TaskStatus::default()
+        };
+        let notes = vec![note];
+        waiting.insert(task, TaskReport { status, notes });
+    }
+    let waits = !waiting.is_empty();
+    instance.board().waiting = waiting;
+    Ok(waits)
+}
+
+/// A step with state that the stored plan uses, and `own` does not.
+fn lacking_step<'a>(own: &Plan, stored: &'a Plan) -> Option<&'a str> {
+    let is_lacking = |step: &String| own.state.get(step).is_none_or(|state| !state.is_used);
+    let mut used = stored.state.iter().filter(|(_, state)| state.is_used);
+    let lacking = used.find(|(step, _)| is_lacking(step));
+    lacking.map(|(step, _)| step.as_str())
+}
+
+fn reason(step: &str) -> String {
+    format!(
+        "the program that started last has the step `{step}`, which would miss events. Start a \
+         copy of that program, or restart this one to go back"
+    )
+}
