@@ -12,7 +12,7 @@ use super::deployment::Deployment;
 use super::http::Server;
 use super::session::{self, End};
 use super::stores::Stores;
-use super::{Instance, Settings, Status, Summary, joined};
+use super::{Instance, Settings, Status, Summary, joined, superseded};
 use crate::error::{Error, Result};
 use crate::topology::{Graph, Plan};
 
@@ -143,7 +143,7 @@ async fn run_sessions(
     loop {
         let ended = session::run(&instance, &deployment, &stores).await;
         instance.board().forget_tasks();
-        let kept = (!matches!(ended, Ok(End::Outdated))).then_some(deployment.clone());
+        let is_outdated = matches!(ended, Ok(End::Outdated));
         match ended {
             Ok(End::Stopped) => return Ok(()),
             Ok(End::TopicsChanged | End::Outdated) => {}
@@ -162,11 +162,8 @@ async fn run_sessions(
             }
             Err(error) => tolerate(&instance, error)?,
         }
-        match instance
-            .stop
-            .run_until_cancelled(redeploy(&instance, kept))
-            .await
-        {
+        let next = redeploy(&instance, Arc::clone(&deployment), is_outdated);
+        match instance.stop.run_until_cancelled(next).await {
             Some(next) => deployment = next?,
             None => return Ok(()),
         }
@@ -201,14 +198,19 @@ fn is_stale_checkpoint(error: &ClientError, plan: &Plan) -> bool {
 }
 
 /// Waits for the brokers, and plans again if a topic has changed.
-async fn redeploy(instance: &Instance, kept: Option<Arc<Deployment>>) -> Result<Arc<Deployment>> {
+async fn redeploy(
+    instance: &Instance,
+    last: Arc<Deployment>,
+    is_outdated: bool,
+) -> Result<Arc<Deployment>> {
     loop {
         tokio::time::sleep(RETRY_DELAY).await;
         let next = async {
-            match &kept {
-                Some(kept) if kept.is_current(instance).await? => Ok(Arc::clone(kept)),
-                _ => Deployment::new(instance).await.map(Arc::new),
+            if !is_outdated && last.is_current(instance).await? {
+                return Ok(Arc::clone(&last));
             }
+            superseded::wait_to_plan(instance, &last.stored).await?;
+            Deployment::new(instance).await.map(Arc::new)
         };
         match next.await {
             Ok(next) => return Ok(next),

@@ -23,8 +23,6 @@ use crate::topology::Plan;
 
 /// How long workers get to end before the copy leaves the group without them.
 const ABORT_TIME: Duration = Duration::from_secs(1);
-/// How often a copy whose tasks wait for a later program reads the stored plan again.
-const PLAN_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) enum End {
     Stopped,
@@ -192,7 +190,7 @@ async fn follow_group(
         let has_waiting_tasks = superseded::start_tasks(session, assignment).await?;
         let event = tokio::select! {
             event = member.next() => event?,
-            () = tokio::time::sleep(PLAN_INTERVAL), if has_waiting_tasks => continue,
+            () = tokio::time::sleep(superseded::PLAN_INTERVAL), if has_waiting_tasks => continue,
         };
         if let Some(end) = apply(event, assignment).await {
             return Ok(end);

@@ -83,6 +83,8 @@ pub(super) struct Board {
     pub(super) tasks: BTreeMap<TaskId, TaskReport>,
     /// The tasks that the copy has, and leaves to a later program.
     pub(super) waiting: BTreeMap<TaskId, TaskReport>,
+    /// Why the copy stays out of the group.
+    pub(super) absence: Option<String>,
     /// A sentence for each task in which a call is taking long. Its worker cannot report that.
     pub(super) long_calls: BTreeMap<TaskId, String>,
     /// The committed watermark of each task at each output.
@@ -112,6 +114,10 @@ impl Board {
             .behind
             .iter()
             .filter(|(task, _)| !self.tasks.contains_key(task));
+        let notes = self.reports().flat_map(|TaskReport { status, notes }| {
+            let task = format!("{}/{}", status.stage, status.partition);
+            notes.into_iter().map(move |note| format!("{task}: {note}"))
+        });
         Status {
             app: app.to_owned(),
             busy_ratio: self
@@ -121,10 +127,7 @@ impl Board {
                 / self.busy_ratios.len().max(1) as f64,
             tasks: self.tasks.values().map(|it| it.status.clone()).collect(),
             steps: self.steps.values().cloned().collect(),
-            notes: Vec::from_iter(self.reports().flat_map(|TaskReport { status, notes }| {
-                let task = format!("{}/{}", status.stage, status.partition);
-                notes.into_iter().map(move |note| format!("{task}: {note}"))
-            })),
+            notes: notes.chain(self.absence.clone()).collect(),
             ready_standbys: standbys.filter(|(_, behind)| **behind == 0).count(),
             ..self.totals.clone()
         }

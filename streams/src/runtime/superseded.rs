@@ -3,13 +3,18 @@
 //! The group gives the tasks of the later program to such a copy while none of its own is a member.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use highwater_client::Reason;
 use highwater_streams_plan::{Plan, Stage, TaskReport, TaskStatus};
 
 use super::assignment::Assignment;
-use super::plan_topic;
 use super::session::Session;
-use crate::error::Result;
+use super::{Instance, plan_topic};
+use crate::error::{Error, Result};
+
+/// How often a copy that waits for a later program reads the stored plan again.
+pub(super) const PLAN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Starts the tasks that have arrived, except those of stages that a later program with a further
 /// step has changed. Returns whether any waits.
@@ -50,6 +55,32 @@ pub(super) async fn start_tasks(
     let waits = !waiting.is_empty();
     instance.board().waiting = waiting;
     Ok(waits)
+}
+
+/// Waits while the stored plan has a step that `own` lacks. A plan that the copy made then would
+/// count as the later one, and take that step's tasks.
+pub(super) async fn wait_to_plan(instance: &Instance, own: &Plan) -> Result<()> {
+    loop {
+        let stored = match plan_topic::read(instance).await {
+            // The app was deleted, and planning begins it anew.
+            Err(Error::Client(error)) if error.reason() == Reason::UnknownTopicOrPartition => {
+                Plan::default()
+            }
+            stored => stored?,
+        };
+        let note = lacking_step(own, &stored).map(|step| {
+            format!(
+                "topics have changed, and this copy stays out of the group, because {}",
+                reason(step)
+            )
+        });
+        instance.board().absence.clone_from(&note);
+        let Some(note) = note else {
+            return Ok(());
+        };
+        instance.warn("absent", note);
+        tokio::time::sleep(PLAN_INTERVAL).await;
+    }
 }
 
 /// A step with state that the stored plan uses, and `own` does not.

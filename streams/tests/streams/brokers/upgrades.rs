@@ -160,6 +160,23 @@ async fn an_old_copy_does_not_read_past_a_new_step_while_the_new_copy_is_away() 
 }
 
 #[tokio::test]
+async fn an_old_copy_does_not_replace_the_plan_of_a_new_step_when_an_input_grows() {
+    let cluster = Cluster::new(1).await;
+    let mut old = cluster.start(counts(false)).await;
+    until(&mut old, runs(1)).await;
+    let mut copy = cluster.start(counts(true)).await;
+    until(&mut copy, runs(1)).await;
+    copy.stop().await.unwrap();
+    let admin = cluster.client.admin();
+    admin.add_partitions("in", 2).await.unwrap();
+    cluster.send(&["a"]).await;
+    until(&mut old, notes("stays out of the group")).await;
+    old.stop().await.unwrap();
+    cluster.run(counts(true)).await;
+    assert_eq!(cluster.shown("added").await, "a=1");
+}
+
+#[tokio::test]
 async fn an_old_copy_takes_over_a_stage_that_the_new_program_has_not_changed() {
     let program = |is_new| {
         let app = counts(is_new);
