@@ -10,6 +10,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub mod pattern;
+pub mod progress;
 pub mod state_log;
 
 /// The names of the topics that an app creates.

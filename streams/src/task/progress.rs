@@ -43,7 +43,7 @@ impl Progress {
 
     pub(super) const NOT_FILLING: (u64, Time) = (0, Time::MIN);
 
-    /// `None` for an offset that a tool has set.
+    /// `None` for an offset that a tool has set without such metadata.
     pub(crate) fn parse(offset: u64, metadata: &str) -> Option<Self> {
         let time = |text: &str| text.parse().ok().map(Time::from_millis);
         let mut words = metadata.strip_prefix("w1 ")?.split(' ');
@@ -118,5 +118,18 @@ mod tests {
         }
         assert_eq!(again("w1 -5 9 true x").as_deref(), Some("w1 -5 9 true d0"));
         assert_eq!(again("set by hand"), None);
+    }
+
+    #[test]
+    fn a_seek_keeps_the_fill_and_nothing_of_time() {
+        use highwater_streams_plan::progress::after_seek;
+
+        let expected = Progress {
+            fill: (4, Time::from_millis(-8)),
+            ..Progress::start(7, 3)
+        };
+        let metadata = after_seek("w1 -5 9 false loading h20 e3 f4,-8");
+        assert_eq!(Progress::parse(7, &metadata), Some(expected));
+        assert_eq!(after_seek("set by hand"), "");
     }
 }

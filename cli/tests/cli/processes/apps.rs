@@ -119,6 +119,38 @@ async fn a_reset_to_the_end_skips_events_but_no_rows_of_a_table() {
     assert_eq!(records_read().await, 1);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_lookup_gets_its_rows_after_a_seek_past_deleted_events() {
+    let broker = DevBroker::ephemeral();
+    let address = broker.address();
+    let cluster = Client::connect(address).await.unwrap();
+    let program = |looks_up: bool| {
+        let app = App::new("lookup").workers(1).state(Backend::Memory);
+        let rows = app.table(&Topic::<String, _>::text("rows"));
+        let events = app.stream(&Topic::<String, _>::text("events"));
+        let events = events.with_table(&rows, |event, _| Some(event));
+        if looks_up {
+            let found = events.with_table(&rows, |_, row| Some(row.is_some()));
+            found.named("second").to(&Topic::json("found"));
+        }
+        app
+    };
+    for topic in ["events", "rows"] {
+        run(address, &["topic", "create", topic]);
+        send(&cluster, topic, &["k=v"]).await;
+    }
+    program(false).run_to_end_on(&cluster).await.unwrap();
+    send(&cluster, "events", &["k=lost"]).await;
+    let admin = cluster.admin();
+    admin.trim_partition("events", 0, None).await.unwrap();
+    program(true).run_to_end_on(&cluster).await.unwrap_err();
+    run(address, &["group", "seek", "lookup", "--to", "end"]);
+    send(&cluster, "events", &["k=v"]).await;
+    program(true).run_to_end_on(&cluster).await.unwrap();
+    let found = run(address, &["consume", "found", "-o", "start", "-e"]);
+    assert_eq!(String::from_utf8(found.stdout).unwrap(), "true\n");
+}
+
 /// Runs `app dead APP --replay`, and returns how many were replayed, replaced and skipped.
 fn replay(address: &str, app: &str) -> [u64; 3] {
     let words = ["app", "dead", app, "--replay", "--format", "json"];

@@ -1,10 +1,11 @@
 //! `highwater group seek`
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use highwater_client::{Admin, Isolation, Offset, TopicPartition};
+use highwater_client::{Admin, Isolation, Offset, OffsetCommit, TopicPartition};
+use highwater_streams_plan::progress;
 use highwater_terminal::Table;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -76,10 +77,10 @@ struct Sought {
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot seek group \"{}\"", options.group);
     let admin = context.connect(&what).await?.admin();
-    let committed = admin.committed_offsets(&options.group).await;
-    let committed = committed.map_err(|error| explain(&what, &error))?;
+    let committed = admin.commits(&options.group).await;
+    let committed = committed.map_err(|error| explain(&what, &error))?.offsets;
     let mut plan = match (options.to, &options.to_file) {
-        (Some(to), _) => plan(&admin, &what, &options, to, &committed).await?,
+        (Some(to), _) => plan(&admin, &what, &options, to, committed.keys().collect()).await?,
         (None, Some(file)) => plan_by_file(&admin, &what, &options, file, context).await?,
         (None, None) => Vec::new(),
     };
@@ -90,23 +91,26 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
                 .remedy("name the topics: --topics LIST"),
         });
     }
+    let mut commits = Vec::new();
     for sought in &mut plan {
         let place = TopicPartition {
             topic: sought.topic.as_str().into(),
             partition: sought.partition,
         };
-        sought.from = committed.get(&place).map(|offset| offset.0);
+        let before = committed.get(&place);
+        sought.from = before.map(|commit| commit.offset.0);
+        commits.push(OffsetCommit {
+            partition: place,
+            offset: Offset(sought.to),
+            metadata: progress::after_seek(before.map_or("", |commit| commit.metadata.as_str())),
+        });
     }
     if options.dry_run {
         note_target(&options, context);
         context.note("dry run: nothing was changed");
         return context.answer(|| text(&plan), || &plan);
     }
-    let offsets: Vec<_> = plan
-        .iter()
-        .map(|sought| (sought.topic.clone(), sought.partition, Offset(sought.to)))
-        .collect();
-    let set = admin.set_group_offsets(&options.group, &offsets).await;
+    let set = admin.set_group_commits(&options.group, &commits).await;
     set.map_err(|error| explain(&what, &error))?;
     note_target(&options, context);
     context.answer(|| text(&plan), || &plan)
@@ -126,10 +130,10 @@ async fn plan(
     what: &str,
     options: &Options,
     to: OffsetSpec,
-    committed: &BTreeMap<TopicPartition, Offset>,
+    committed: Vec<&TopicPartition>,
 ) -> Result<Vec<Sought>, Failure> {
     let topics: BTreeSet<&str> = if options.topics.is_empty() {
-        committed.keys().map(|place| &*place.topic).collect()
+        committed.into_iter().map(|place| &*place.topic).collect()
     } else {
         options.topics.iter().map(String::as_str).collect()
     };
