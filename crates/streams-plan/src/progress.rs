@@ -14,6 +14,12 @@ pub fn after_seek(metadata: &str) -> String {
     kept.fold(start, |all, word| all + " " + word)
 }
 
+/// The epoch of the last fill that the task has finished. `None` unless an app has committed it.
+pub fn filled_epoch(metadata: &str) -> Option<u64> {
+    let epoch = further_words(metadata)?.find_map(|word| word.strip_prefix('e')?.parse().ok());
+    Some(epoch.unwrap_or(0))
+}
+
 fn further_words(metadata: &str) -> Option<impl Iterator<Item = &str>> {
     Some(metadata.strip_prefix("w1 ")?.split(' ').skip(3))
 }

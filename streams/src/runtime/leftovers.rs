@@ -51,6 +51,13 @@ pub(super) async fn check(
                 stage.name, stage.tasks
             )));
         }
+        if gets_first_moved_topic(plan, stage) && is_filling(instance, plan, old, stage).await? {
+            return Err(Error::Incompatible(format!(
+                "stage `{}` gets a moved topic while a new step still needs its old rows. Run the \
+                 program without that step, and then add the step under another name",
+                stage.name
+            )));
+        }
         for input in &stage.inputs {
             let topic = &input.topic;
             let is_dropped = input
@@ -102,6 +109,30 @@ async fn check_fill(instance: &Instance, plan: &Plan, existing: &Catalog) -> Res
         }
     }
     Ok(())
+}
+
+/// Whether a task of the stage has yet to give or take rows for a step of an earlier upgrade. Only
+/// its offsets say so, and those of a new moved topic would not.
+async fn is_filling(
+    instance: &Instance,
+    plan: &Plan,
+    old: &stored::Plan,
+    stage: &stored::Stage,
+) -> Result<bool> {
+    let offsets = commits(instance).await?.offsets;
+    let is_own = |topic: &str| stage.inputs.iter().any(|input| input.topic == topic);
+    let own = offsets.iter().filter(|(at, _)| is_own(&at.topic));
+    let epochs = own.filter_map(|(_, at)| stored::progress::filled_epoch(&at.metadata));
+    let done = epochs.min().unwrap_or(u64::MAX);
+    let next = plan.stages.iter().filter(|it| it.name == stage.name);
+    let steps = Vec::from_iter(next.flat_map(|it| &it.steps).filter(|it| it.node.is_keyed));
+    let mut open = old.fills.iter().filter(|fill| fill.epoch > done);
+    Ok(open.any(|fill| {
+        steps.iter().any(|step| {
+            fill.steps.contains(&step.node.name)
+                || step.fills.get(&fill.epoch) == Some(&FillRole::GiveRows)
+        })
+    }))
 }
 
 /// Whether events that the stage has read where their producers put them are moved from now on.

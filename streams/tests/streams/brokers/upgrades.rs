@@ -238,6 +238,32 @@ async fn a_new_step_is_refused_where_no_offset_would_tell_its_task_to_fill_it() 
 }
 
 #[tokio::test]
+async fn an_input_that_grows_does_not_leave_a_new_step_without_its_rows() {
+    let program = |works: Option<bool>| {
+        let app = app();
+        let counts = app.stream(&text("in")).count();
+        if let Some(works) = works {
+            let rows = counts.regroup(move |_, _| {
+                assert!(works, "a bad release");
+                ("rows".to_owned(), ())
+            });
+            rows.aggregate(count()).to(&Topic::json("out"));
+        }
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a", "b"]).await;
+    cluster.run(program(None)).await;
+    cluster
+        .assert_refused(program(Some(false)), "a bad release")
+        .await;
+    let admin = cluster.client.admin();
+    admin.add_partitions("in", 2).await.unwrap();
+    let reason = "a new step still needs its old rows";
+    cluster.assert_refused(program(Some(true)), reason).await;
+}
+
+#[tokio::test]
 async fn events_are_not_moved_away_from_state_that_another_hash_has_placed() {
     let (cluster, [old, new]) = (Cluster::new(2).await, [app(), app()]);
     let elsewhere = 1 - highwater_client::partition_of_key(b"a", 2);

@@ -246,3 +246,24 @@ async fn a_step_that_returns_after_a_restore_does_not_read_its_input_again() {
     run(address, &["app", "restore", "sums", &file]);
     assert_eq!(counting("in").await.unwrap().records, 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_number_of_tasks_stays_while_a_new_step_needs_old_rows() {
+    let scene = Scene::new().await;
+    let (address, file) = (scene.broker.address(), scene.file("saved"));
+    let counting = |has_bad_step: bool| {
+        let app = App::new("sums").workers(1).state(Backend::Memory);
+        let counts = app.stream(&Topic::<u64, u64>::json("in")).count();
+        if has_bad_step {
+            let rows = counts.regroup(|_, _| -> (u64, u64) { panic!("a bad release") });
+            rows.aggregate(count());
+        }
+        app.run_to_end_on(&scene.client)
+    };
+    counting(false).await.unwrap();
+    counting(true).await.unwrap_err();
+    run(address, &["app", "savepoint", "sums", &file]);
+    let refusal = scene.refusal(&["app", "restore", "sums", &file, "--tasks", "3"]);
+    assert!(refusal.contains("had yet to get old records"), "{refusal}");
+    run(address, &["app", "restore", "sums", &file]);
+}

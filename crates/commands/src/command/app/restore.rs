@@ -7,7 +7,7 @@ use clap::Args;
 use highwater_client::{
     Admin, Client, Error, Header, NewTopic, Offset, OffsetCommit, Producer, Record, TopicPartition,
 };
-use highwater_streams_plan::{PLAN_KEY, Plan, UNFINISHED, topics};
+use highwater_streams_plan::{PLAN_KEY, Plan, UNFINISHED, progress, topics};
 use serde_json::json;
 
 use super::rereading::{REREADINGS_KEY, Reread, Rereading};
@@ -54,6 +54,12 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         written.insert(record.topic);
     }
     check_names(&head, written, &options.app).map_err(|why| Failure::new(&what, why))?;
+    if options.tasks.is_some() && is_filling(&head) {
+        let why = "a new step had yet to get old records when the savepoint was made";
+        return Err(Failure::new(&what, why).remedy(
+            "restore it without --tasks, let the app read them, and make a new savepoint",
+        ));
+    }
     let rescaling = options.tasks.map(|tasks| Rescaling::new(&mut head, tasks));
     let mut rescaling = rescaling.transpose().map_err(|why| {
         Failure::new(&what, why).remedy("start the rebuilt app once, and make a new savepoint")
@@ -89,6 +95,14 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         || format!("restored app {}\n", head.app),
         || json!({ "app": head.app, "stages": head.plan.stages }),
     )
+}
+
+/// Only a task's offsets say that it has yet to fill a step, and other tasks would not have them.
+fn is_filling(head: &Head) -> bool {
+    let last = head.plan.fills.last().map_or(0, |fill| fill.epoch);
+    let offsets = head.offsets.iter().filter(|it| it.former_input.is_none());
+    let mut epochs = offsets.filter_map(|it| progress::filled_epoch(&it.metadata));
+    epochs.any(|epoch| epoch < last)
 }
 
 /// The command overrides owners, so a file must not lead it to topics of others.
