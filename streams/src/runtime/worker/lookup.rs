@@ -80,7 +80,7 @@ pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Hand
     let state_end = match session.plan().state_topic(task.stage) {
         Some(topic) => {
             let is_upgraded = session.deployment.stored.stages[task.stage].format > 1;
-            if is_upgraded && committed.is_empty() {
+            if is_upgraded {
                 wait_for_predecessor(&session, partition).await?;
             }
             admin.high_watermark(&topic, partition).await?.0
@@ -96,7 +96,7 @@ pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Hand
 
 /// Waits until no copy of another program has yet to give up a task of this number.
 ///
-/// The group hands over partitions, and not state logs. Where an upgrade gives a stage new inputs,
+/// The group hands over partitions, and not state logs. Where an upgrade changes a stage's inputs,
 /// those are free at once, while the task's previous owner may still commit to its state log.
 async fn wait_for_predecessor(session: &Session, partition: u32) -> Result<()> {
     let instance = &session.instance;

@@ -10,7 +10,7 @@ use highwater_streams::aggregate::count;
 use highwater_streams::{App, Stream, Table, Topic, Tumbling, Within, at};
 use serde::{Deserialize, Serialize};
 
-use super::{Cluster, app, until};
+use super::{Cluster, app, runs, until};
 use crate::fixture::minutes;
 
 const KEYS: u64 = 10;
@@ -168,6 +168,39 @@ async fn a_task_with_a_new_input_waits_for_the_last_commit_of_its_predecessor() 
     cluster.run(new).await;
     let counts = cluster.table("a").await;
     assert_eq!(Vec::from_iter(counts.values()), ["2"; 10]);
+}
+
+/// The new program's input has offsets, because an earlier one has read it.
+#[tokio::test]
+async fn a_task_that_returns_to_an_input_waits_for_the_last_commit_of_its_predecessor() {
+    let cluster = Cluster::new(1).await;
+    cluster.create("other", 1).await;
+    send(&cluster, 0..1).await;
+    let first = || {
+        let app = app();
+        total(&clicks(&app), "a");
+        app
+    };
+    cluster.run(first()).await;
+    let (release, held) = mpsc::channel::<()>();
+    let (second, held) = (app(), Mutex::new(held));
+    let (enter, mut entered) = tokio::sync::mpsc::unbounded_channel();
+    let slow = others(&second).map(move |click| {
+        enter.send(()).unwrap();
+        held.lock().unwrap().recv().unwrap_err();
+        click
+    });
+    total(&slow, "a");
+    let second = cluster.start(second).await;
+    entered.recv().await.unwrap();
+    let mut copy = cluster.start(first()).await;
+    until(&mut copy, |it| !it.tasks.is_empty()).await;
+    let opens = until(&mut copy, runs(1));
+    let has_opened = tokio::time::timeout(Duration::from_secs(1), opens).await;
+    drop(release);
+    assert!(has_opened.is_err(), "{:#?}", copy.status());
+    until(&mut copy, runs(1)).await;
+    second.stop().await.unwrap();
 }
 
 macro_rules! upgrades {
