@@ -43,7 +43,7 @@ export const basic = (user, password = PASSWORD) =>
 const taken = new Set();
 
 /** One below the ports that the system hands out, so that no connection takes it meanwhile. */
-async function freePort() {
+export async function freePort() {
   for (;;) {
     const port = 10_000 + Math.floor(Math.random() * 10_000);
     const server = createServer().listen(port, "127.0.0.1");

@@ -283,6 +283,7 @@ impl Connection {
             client_id,
             Some(deadline),
         )
+        .with_password_of(session)
         .with_method(header.api.name());
         let caller =
             throttle::with_patience(caller, header, self.operations.config.requests.timeout());

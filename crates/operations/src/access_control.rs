@@ -23,7 +23,7 @@ use highwater_proto::{ApiError, BrokerId, Reason};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::confirmation::{await_newest, has_shown_password};
+use crate::confirmation::{await_newest, stored_password};
 
 /// The longest wait before a failed confirmation of the rules is tried again.
 const RETRY_CONFIRMATION: Duration = Duration::from_millis(500);
@@ -142,7 +142,7 @@ impl AccessControl {
         validate_only: bool,
     ) -> Result<Outcome, ApiError> {
         // A refusal needs no controller.
-        let needed = self.needed(caller.login(), &change);
+        let needed = self.needed(caller, &change);
         if let Some(lacking) = needed.filter(|it| !caller.can(*it, Resource::Cluster)) {
             caller.may(lacking, Resource::Cluster)?;
         }
@@ -170,7 +170,7 @@ impl AccessControl {
     ) -> Result<Outcome, ApiError> {
         // The caller is judged after the wait. Asking for a right that it has then changes nothing,
         // and so cannot undo a revocation that is under way.
-        if let Some(permission) = self.needed(caller.login(), &change) {
+        if let Some(permission) = self.needed(caller, &change) {
             caller.may(permission, Resource::Cluster)?;
         }
         let login = caller.login();
@@ -317,10 +317,10 @@ impl AccessControl {
     }
 
     /// The permission on the cluster that a change takes.
-    fn needed(&self, login: &Login, change: &Change) -> Option<Permission> {
+    fn needed(&self, caller: &Caller, change: &Change) -> Option<Permission> {
         match change {
             Change::User(name, UserAction::SetPassword { .. })
-                if self.knows_password(login, name) =>
+                if self.knows_password(caller, name) =>
             {
                 None
             }
@@ -329,16 +329,16 @@ impl AccessControl {
         }
     }
 
-    /// Whether a login has surely shown the current password of this user. A token, a certificate
+    /// Whether a caller has surely shown the current password of this user. A token, a certificate
     /// or a password that is being rotated out must not be traded for one that lasts.
-    fn knows_password(&self, login: &Login, name: &str) -> bool {
-        let now_ms = self.clock.now_ms();
+    fn knows_password(&self, caller: &Caller, name: &str) -> bool {
+        let (policy, now_ms) = (self.authorizer.policy(), self.clock.now_ms());
         let is_rotating = |one: &Verifier| one.valid_until_ms.is_some_and(|end| now_ms < end);
         let is_settled =
             |user: &Arc<User>| !user.is_blocked && !user.verifiers.iter().any(is_rotating);
-        name == login.principal.name()
-            && has_shown_password(login)
-            && self.authorizer.policy().user(name).is_some_and(is_settled)
+        name == caller.login().principal.name()
+            && stored_password(caller, &policy).is_some_and(|one| one.valid_until_ms.is_none())
+            && policy.user(name).is_some_and(is_settled)
     }
 
     /// Plans a change. A refused or empty change must not raise the feature level.

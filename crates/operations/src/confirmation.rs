@@ -61,8 +61,8 @@ pub(crate) async fn confirm_with_newest_image<T>(
 /// Waits until this broker has the cluster's newest policy, and returns that.
 ///
 /// # Errors
-/// `SESSION_EXPIRED` if that ends a `known` password of a caller who has logged in with one, and
-/// those of the controller.
+/// `SESSION_EXPIRED` if that lacks the caller's password, or ends a `known` one of a caller who has
+/// logged in with one; and those of the controller.
 pub(crate) async fn await_newest(
     controller: &ControllerClient,
     caller: &Caller,
@@ -73,13 +73,23 @@ pub(crate) async fn await_newest(
         controller.newest_image(caller.deadline()).await?,
     );
     let name = login.principal.name();
-    match has_shown_password(login) && loses_password(known, newest.policy(), name) {
+    // A request may have waited since its login was checked, so `known` can lack the password too.
+    let is_gone = caller.password().is_some() && stored_password(caller, newest.policy()).is_none();
+    match is_gone || (has_shown_password(login) && loses_password(known, newest.policy(), name)) {
         true => Err(session_expired()),
         false => Ok(Arc::clone(newest.policy())),
     }
 }
 
-pub(crate) fn has_shown_password(login: &Login) -> bool {
+/// What `policy` stores of the password that the caller has shown.
+pub(crate) fn stored_password<'a>(caller: &Caller, policy: &'a Policy) -> Option<&'a Verifier> {
+    let shown = caller.password()?;
+    let user = policy.user(caller.login().principal.name())?;
+    let mut stored = user.verifiers.iter();
+    stored.find(|one| one.stored_key == shown.stored_key)
+}
+
+fn has_shown_password(login: &Login) -> bool {
     matches!(login.method, Method::Scram | Method::Plain)
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use highwater_access::{Login, Scope};
+use highwater_access::{Login, Scope, Verifier};
 use highwater_proto::ApiError;
 use highwater_storage::mutex::lock;
 use tokio::time::Instant;
@@ -10,12 +10,14 @@ use tokio::time::Instant;
 use super::{Authorizer, Permission, Resource};
 use crate::audit::{Change, Event};
 use crate::clients::{Client, Readable};
+use crate::login::Session;
 
 /// The identity behind a call. Only a listener's gate creates one, once per call.
 #[derive(Clone, Debug)]
 pub struct Caller {
     authorizer: Arc<Authorizer>,
     login: Arc<Login>,
+    password: Option<Arc<Verifier>>,
     listener: Arc<str>,
     deadline: Option<Instant>,
     client: Option<Arc<Client>>,
@@ -35,6 +37,7 @@ impl Caller {
         Self {
             authorizer,
             login,
+            password: None,
             listener,
             deadline,
             client: None,
@@ -53,6 +56,13 @@ impl Caller {
     /// The same caller on a connection that is listed.
     pub(crate) fn with_client(self, client: Option<Arc<Client>>) -> Self {
         Self { client, ..self }
+    }
+
+    /// The same caller with the password of its session, if that has one.
+    #[must_use]
+    pub fn with_password_of(self, session: Option<&Session>) -> Self {
+        let password = session.and_then(|session| session.verifier.clone());
+        Self { password, ..self }
     }
 
     /// The same caller in a call of this gRPC method or Kafka API, which audit lines name.
@@ -74,6 +84,11 @@ impl Caller {
     /// The caller's authenticated identity.
     pub fn login(&self) -> &Login {
         &self.login
+    }
+
+    /// The verifier that its password fitted at this broker. A relayed caller has none.
+    pub fn password(&self) -> Option<&Verifier> {
+        self.password.as_deref()
     }
 
     /// The authorizer for its requests.

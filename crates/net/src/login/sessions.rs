@@ -50,7 +50,8 @@ impl Identity {
 #[derive(Debug)]
 pub struct Session {
     pub login: Arc<Login>,
-    verifier: Option<Verifier>,
+    /// The one that its password fitted.
+    pub(crate) verifier: Option<Arc<Verifier>>,
     /// Where the credential was shown.
     listener: Arc<str>,
     /// Present if the credential needs it.
@@ -74,7 +75,7 @@ impl Session {
                 method,
                 is_admin: method == Method::Local,
             }),
-            verifier: identity.verifier,
+            verifier: identity.verifier.map(Arc::new),
             listener: Arc::clone(&origin.listener),
             certificate: (origin.certificate.clone()).filter(|_| identity.needs_certificate),
             expiry_ms: AtomicI64::new(identity.expiry_ms),

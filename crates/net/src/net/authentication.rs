@@ -80,6 +80,7 @@ where
                 }
             };
             request.extensions_mut().insert(Verdict(Ok(login)));
+            request.extensions_mut().insert(Arc::clone(&session));
             let may_change_own_user = request.uri().path() == ALTER_USER;
             // Both directions end: a client that reads no answers could otherwise keep writing.
             let answer = gate.oneshot(request.map(|body| SessionBody::wrap(body, &session, Err)));

@@ -199,6 +199,7 @@ impl Rules {
         };
         let charges = MessageCharges::default();
         let (mut parts, body) = request.into_parts();
+        let session = parts.extensions.remove::<Arc<login::Session>>();
         let agent = parts
             .headers
             .get(highwater_proto::CLIENT_ID_HEADER)
@@ -213,6 +214,7 @@ impl Rules {
             agent.and_then(|agent| agent.to_str().ok()),
             deadline.map(|deadline| Instant::now() + deadline),
         )
+        .with_password_of(session.as_deref())
         .with_method(name);
         let delay = pacing::delay(&caller, parts.uri.path());
         if let Some(origin) = parts
