@@ -146,6 +146,28 @@ test("JSON is produced through a schema, and searched and followed decoded", asy
   tail.close();
 });
 
+test("a filter passes over no record while the registry does not answer", async (t) => {
+  const own = await Cluster.start();
+  t.after(() => own.stop());
+  await own.create("orders", 1, { replicas: 1 });
+  const [{ leader: at }] = (await own.api("GET /topics/orders")).partitions;
+  const others = [1, 2, 3].filter((it) => it !== at);
+  const signal = (name) => others.map((it) => own.brokers.get(it).process.kill(name));
+  const { id } = await ask("POST /subjects/n/versions", { schema: '"int"' }, others[0], own);
+  const seven = { base64: Buffer.from([0, 0, 0, 0, id, 14]).toString("base64") };
+  const body = [{ value: seven }, { value: "plain 7" }];
+  await own.api("POST /topics/orders/records", { body, at });
+  signal("SIGSTOP");
+  const query = "from=start&decode&contains=7";
+  const tail = await own.tail(`/topics/orders/tail?${query}`, { at });
+  const page = await own.api(`GET /topics/orders/records?${query}`, { at });
+  signal("SIGCONT");
+  assert.deepEqual([page.records, page.unavailable], [[], [0]]);
+  const { event, data } = await tail.next();
+  assert.ok(event === "failure" ? data.retriable : data.value === "7", JSON.stringify(data));
+  tail.close();
+});
+
 test("an import keeps ids, reports clashes before it writes, follows, and can be undone by an export", async (t) => {
   const other = await Cluster.start({ count: 1 });
   t.after(() => other.stop());

@@ -14,10 +14,15 @@ use crate::error::Error;
 const PATIENCE: Duration = Duration::from_millis(1500);
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Decodes what it can: records are worth showing also while the registry does not answer.
+/// The filters that look at keys and values.
+const FILTERS: [&str; 3] = ["key", "contains", "field"];
+
+/// Decodes what it can: records are worth showing also while the registry does not answer. With a
+/// filter it waits for the registry, because an undecoded record would be passed over.
 #[derive(Default)]
 pub(super) struct Decoder {
     decoding: Option<Decoding>,
+    is_filtered: bool,
     failure: RefCell<Option<(Instant, String)>>,
 }
 
@@ -26,11 +31,22 @@ impl Decoder {
         let decoding = || Decoding::new(call.user.client.schemas().decoder());
         Ok(Self {
             decoding: call.parameters.flag("decode")?.then(decoding),
+            is_filtered: FILTERS.iter().any(|name| call.parameters.has(name)),
             failure: RefCell::default(),
         })
     }
 
-    pub(super) async fn apply(&self, record: &mut ConsumedRecord) -> Decoded {
+    pub(super) async fn apply(
+        &self,
+        record: &mut ConsumedRecord,
+    ) -> Result<Decoded, highwater_client::Error> {
+        match &self.decoding {
+            Some(decoding) if self.is_filtered => decoding.apply(record).await,
+            _ => Ok(self.attempt(record).await),
+        }
+    }
+
+    async fn attempt(&self, record: &mut ConsumedRecord) -> Decoded {
         let pauses = (self.failure.borrow().as_ref()).is_some_and(|(at, _)| at.elapsed() < PAUSE);
         let Some(decoding) = self.decoding.as_ref().filter(|_| !pauses) else {
             return Decoded::default();

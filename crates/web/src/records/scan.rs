@@ -314,7 +314,7 @@ impl Run<'_> {
             if open_in_others >= MAX_OPEN_BYTES {
                 return Ok(());
             }
-            let decoded = self.decoder.apply(&mut record).await;
+            let decoded = self.decoder.apply(&mut record).await?;
             let of_others = self.kept_bytes.get() - window.kept_bytes;
             if of_others >= MAX_KEPT_BYTES {
                 return Ok(());

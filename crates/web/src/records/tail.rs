@@ -10,6 +10,7 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use highwater_client::{ConsumedRecord, Reason};
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_commands::positions;
+use highwater_formats::schemas::Decoded;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_local;
@@ -158,7 +159,11 @@ impl Tail {
                 false => timeout_at(idle_at, consumer.recv()).await.ok(),
             };
             match received {
-                Some(Ok(record)) => self.add(record).await,
+                Some(Ok(mut record)) if self.feed.settle() => {
+                    let decoded = self.decoder.apply(&mut record).await?;
+                    self.add(&record, decoded);
+                }
+                Some(Ok(_)) => {}
                 Some(Err(error)) => self.go_on_after(error).await?,
                 None if has_events => break,
                 None if self.feed.has_paid() => self.feed.close(0),
@@ -172,18 +177,14 @@ impl Tail {
     }
 
     /// Leaves the cursor before a record for which there is no memory.
-    async fn add(&mut self, mut record: ConsumedRecord) {
-        if !self.feed.settle() {
-            return;
-        }
-        let decoded = self.decoder.apply(&mut record).await;
+    fn add(&mut self, record: &ConsumedRecord, decoded: Decoded) {
         let (partition, next) = (record.partition, record.offset + 1);
-        if !self.filter.passes(&record) {
+        if !self.filter.passes(record) {
             self.cursor.offsets.insert(partition, next);
             return;
         }
         let mut line = Vec::new();
-        super::write(&record, decoded, &mut line);
+        super::write(record, decoded, &mut line);
         let (bytes, share) = (line.len(), Rc::clone(&self.feed.share));
         if bytes > share.memory.most_bytes() {
             return self.skip(partition, next, Reason::MessageTooLarge);
