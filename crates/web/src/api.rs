@@ -121,7 +121,7 @@ impl Api {
             let memory = &share.memory;
             let body = body::read(self, memory, body, registry::MAX_BODY_BYTES, &mut paid).await?;
             let acting = async {
-                if !request.is_query() {
+                if request.is_administration(&body) {
                     visitor.confirm(&self.sources).await?;
                 }
                 let user = self.clients.of(&visitor.client).await?;

@@ -1,6 +1,6 @@
 //! The path and the query of a request to the registry.
 
-use highwater_commands::schema_json::in_default_context;
+use highwater_commands::schema_json::{SchemaBody, in_default_context};
 use http::Method;
 use http::request::Parts;
 use serde_json::Value;
@@ -30,6 +30,17 @@ impl Request {
         match (self.method(), &self.segments()[..]) {
             ("POST", ["subjects", _] | ["compatibility", ..]) => true,
             (method, _) => method == "GET",
+        }
+    }
+
+    /// Whether the cluster's newest policy decides on it. Serializers register their schemas
+    /// whenever they start, so that needs no controller unless it names an id.
+    pub(crate) fn is_administration(&self, body: &[u8]) -> bool {
+        match (self.method(), &self.segments()[..]) {
+            ("POST", ["subjects", _, "versions"]) => {
+                serde_json::from_slice::<SchemaBody>(body).is_ok_and(|it| it.id().is_some())
+            }
+            _ => !self.is_query(),
         }
     }
 
@@ -72,5 +83,26 @@ impl Request {
     /// The same as an array.
     pub(super) fn page<T: Into<Value>>(&self, items: Vec<T>) -> Value {
         Value::from_iter(self.window(items, usize::MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_schema_is_administration_only_with_an_id() {
+        let versions = "/subjects/a/versions";
+        for (method, path, body, expected) in [
+            ("POST", versions, r#"{"schema":"{}"}"#, false),
+            ("POST", versions, r#"{"schema":"{}","id":-1}"#, false),
+            ("POST", versions, r#"{"schema":"{}","id":7}"#, true),
+            ("GET", versions, "", false),
+            ("DELETE", "/subjects/a", "", true),
+        ] {
+            let sent = http::Request::builder().method(method).uri(path);
+            let request = Request::of(&sent.body(()).unwrap().into_parts().0).unwrap();
+            assert_eq!(request.is_administration(body.as_bytes()), expected);
+        }
     }
 }
