@@ -182,8 +182,7 @@ impl Api {
             parameters.add_segment(name, segment)?;
         }
         let acting = async {
-            // Records are taken without the controller, as over the other protocols.
-            if !route.is_query() && !has_records {
+            if route.is_administration() {
                 visitor.confirm(&self.sources).await?;
             }
             let call = Call {

@@ -164,6 +164,13 @@ impl Route {
         self.parts().0 == "GET"
     }
 
+    /// Whether the cluster's newest policy decides on it. Records, commits and transactions go on
+    /// without the controller, as over the other protocols.
+    pub(crate) fn is_administration(&self) -> bool {
+        let last = self.parts().1.rsplit('/').next();
+        !self.is_query() && !matches!(last, Some("records" | "seek" | "abort"))
+    }
+
     fn is_at(&self, path: &str) -> bool {
         let (own, given) = (self.parts().1.split('/'), path.split('/'));
         let fits = |(own, given): (&str, &str)| match placeholder(own) {

@@ -36,7 +36,8 @@ impl Visitor {
     pub(crate) async fn confirm(&self, sources: &Sources) -> Result<(), Error> {
         let is_by_password =
             |it: &&Arc<Session>| matches!(it.login.method, Method::Plain | Method::Scram);
-        let Some(session) = self.session.as_ref().filter(is_by_password) else {
+        let session = self.session.as_ref().filter(is_by_password);
+        let Some(session) = session.filter(|_| sources.authorizer.is_enforcing()) else {
             return Ok(());
         };
         let refused = |error| Error::from(error).without_effect();
