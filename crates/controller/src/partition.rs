@@ -122,6 +122,17 @@ impl Partition {
         new.filter(|new| brokers.contains(&new.broker))
     }
 
+    /// Whether a reassignment that is not cancelled cannot end without these brokers: it adds a
+    /// replica on one, or it would leave no majority elsewhere although the partition has one.
+    pub fn move_depends_on(&self, brokers: &BTreeSet<BrokerId>) -> bool {
+        let loses_majority = |replicas: &[ReplicaAssignment]| {
+            let there = replicas.iter().filter(|at| brokers.contains(&at.broker));
+            there.count() * 2 >= replicas.len()
+        };
+        self.leads_to(brokers).next().is_some()
+            || loses_majority(self.coming()) && !loses_majority(&self.replicas)
+    }
+
     /// Whether a reassignment that is not cancelled leads to a replica whose data directory is
     /// lost: such a one never ends.
     pub fn leads_to_lost(&self) -> bool {

@@ -31,10 +31,10 @@ pub struct Balancer {
 }
 
 impl Balancer {
-    /// Whether a move leads to a dead broker. It would never end, so `ContinueMoves` must undo it.
+    /// Whether a move needs a dead broker. It would never end, so `ContinueMoves` must undo it.
     pub fn must_undo(image: &ClusterImage, absence: &Absence) -> bool {
         let mut moving = image.reassigned();
-        moving.any(|(.., partition)| partition.leads_to(&absence.dead).next().is_some())
+        moving.any(|(.., partition)| partition.move_depends_on(&absence.dead))
     }
 
     /// Whether it is time for a plan. Call it about once a second. It visits only the moves.

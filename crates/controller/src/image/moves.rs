@@ -25,7 +25,10 @@ impl ClusterImage {
     /// [`MOVES_UNDER_WAY`](crate::MOVES_UNDER_WAY): the others may wait for ever.
     pub fn moves_in_progress(&self, down: &BTreeSet<BrokerId>) -> usize {
         let goes_on = |(.., partition): &(_, _, &Partition)| {
+            // The voters may be the target already, also if the move is cancelled.
+            let mut moving = partition.reassignment.iter();
             partition.keeps_majority(&partition.replicas, down)
+                && moving.all(|moving| partition.keeps_majority(&moving.target, down))
                 && partition.leads_to(down).next().is_none()
         };
         self.reassigned().filter(goes_on).count()
@@ -72,7 +75,7 @@ impl ClusterImage {
     pub fn wants_moves(&self) -> bool {
         let draining = self.draining();
         let is_astray = |(topic, _, partition): (&Arc<Topic>, _, &Partition)| {
-            partition.leads_to(&draining).next().is_some() || is_to_begin_anew(topic, partition)
+            partition.move_depends_on(&draining) || is_to_begin_anew(topic, partition)
         };
         self.tally.awaiting_rebuild > 0
             || draining.iter().any(|id| self.tally.of(*id).at_rest > 0)

@@ -178,17 +178,13 @@ impl ControllerMachine {
 
     pub(super) fn continue_moves(&self, absence: &Absence, disks: &Disks) -> Decision<Response> {
         let (view, avoid) = (self.view(), &absence.down);
-        let draining = view.draining();
+        let gone = &(&view.draining() & avoid) | &absence.dead;
         let room = MOVES_UNDER_WAY.saturating_sub(view.moves_in_progress(avoid));
         let mut ids = NewIds::of(view);
         let mut events = Vec::new();
         let mut planned = Vec::new();
         for (topic, index, partition) in view.reassigned() {
-            let is_hopeless = |new: &ReplicaAssignment| avoid.contains(&new.broker);
-            if partition.leads_to(&draining).any(is_hopeless)
-                || partition.leads_to(&absence.dead).next().is_some()
-                || is_to_begin_anew(topic, partition)
-            {
+            if partition.move_depends_on(&gone) || is_to_begin_anew(topic, partition) {
                 let (event, undone) = cancellation(topic, index, partition);
                 events.push(event);
                 planned.push(undone);

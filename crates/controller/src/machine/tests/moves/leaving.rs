@@ -262,6 +262,33 @@ fn moves_that_wait_for_a_broker_hold_up_no_replacement() {
 }
 
 #[test]
+fn lowering_the_number_of_replicas_is_undone_if_it_needs_a_broker_that_is_gone() {
+    for is_dead in [true, false] {
+        let mut controller = with_racks("abcd", &[&[1, 2, 3][..]; MANY as usize]);
+        controller.done(factor("a", 2));
+        let id = controller.target(0)[1].broker.0;
+        let keeps = |it: &u32| controller.target(*it).iter().any(|at| at.broker.0 == id);
+        let (stuck, down) = ((0..MANY).filter(keeps).count(), absent(&[id], &[]));
+        let going_on = controller.image().moves_in_progress(&down.down);
+        assert_eq!(going_on, MANY as usize - stuck);
+        assert_eq!(controller.go_on(&down, &[]), []);
+
+        let absence = if is_dead { absent(&[], &[id]) } else { down };
+        if is_dead {
+            assert!(Balancer::must_undo(controller.image(), &absence));
+        } else {
+            controller.done(decommission(id));
+            assert!(controller.image().wants_moves());
+        }
+        assert_eq!(controller.go_on(&absence, &[]).len(), stuck);
+        controller.undo();
+        let moves = controller.go_on(&absence, &[]);
+        let plan = controller.image().plan_balance(&absence, &Disks::default());
+        assert_eq!(taken_by(&moves, 4) + plan.moves.len(), 1);
+    }
+}
+
+#[test]
 fn rebuilds_that_wait_for_their_broker_are_limited() {
     let mut controller = with_racks("abc", &[&[1, 2, 3][..]; MANY as usize]);
     controller.wipe(3);
