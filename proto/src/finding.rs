@@ -70,6 +70,7 @@ finding_reasons! {
     UnknownReplica "UNKNOWN_REPLICA"
     RackExposed "RACK_EXPOSED"
     SeedsGone "SEEDS_GONE"
+    CrashLoop "CRASH_LOOP"
 }
 
 impl FindingReason {

@@ -27,12 +27,13 @@ use crate::machine::MOVES_UNDER_WAY;
 /// Counts are nearly even if a plan changes none by more than one in so many.
 const TOLERANCE: usize = 20;
 
-/// The brokers that do not answer.
+/// The brokers that do not answer, or not for long.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Absence {
-    /// All of them.
+    /// Those that are down now.
     pub down: BTreeSet<BrokerId>,
-    /// Those that are not expected back, so that their replicas are to be replaced.
+    /// Those whose replicas are to be replaced, and that get none. One in a crash loop is among
+    /// them also while it is up.
     pub dead: BTreeSet<BrokerId>,
 }
 
@@ -109,7 +110,7 @@ impl ClusterImage {
         let active = self.brokers().filter(|it| it.state == BrokerState::Active);
         let active = BTreeSet::from_iter(active.map(|broker| broker.id));
         let mut planner = Planner {
-            brokers: &active - &absence.down,
+            brokers: &active - &(&absence.down | &absence.dead),
             racks: self.racks(),
             usage: Usage::within(disks.limits.clone()),
         };

@@ -51,9 +51,16 @@ impl Membership {
         image: &ClusterImage,
         status: &ReplicaStatus,
         wanted_voters: usize,
+        dead: &BTreeSet<BrokerId>,
         now: Duration,
     ) -> Option<Step> {
         self.quiet.observe(&status.followers, now);
+        // A broker in a crash loop catches up too often to be quiet.
+        let mut lost = self.quiet.lost(now);
+        let of_dead = image
+            .controller_replicas()
+            .filter(|at| dead.contains(&at.broker));
+        lost.extend(of_dead.map(|at| at.id));
         let brokers = image.controller_replicas().map(|at| (at.id, at.broker));
         let view = ControllerView {
             members: &status.members,
@@ -61,7 +68,7 @@ impl Membership {
             commit: status.commit,
             registered: &Vec::from_iter(image.controller_replicas().map(|at| at.id)),
             leaving: &image.drained().map(|at| at.controller_replica).collect(),
-            lost: &self.quiet.lost(now),
+            lost: &lost,
             me: status.replica,
             wanted_voters,
             spread: &Spread {
@@ -88,7 +95,7 @@ struct ControllerView<'a> {
     registered: &'a [ReplicaId],
     /// The registered replicas that must leave.
     leaving: &'a BTreeSet<ReplicaId>,
-    /// Voters that have been silent for a long time.
+    /// Members that have been silent for a long time, or whose brokers count as dead.
     lost: &'a BTreeSet<ReplicaId>,
     /// The local replica, which is the leader.
     me: ReplicaId,
@@ -163,6 +170,7 @@ impl ControllerView<'_> {
                 && follower.matched.0.saturating_add(CLOSE_ENTRIES) >= self.commit.0
                 && self.members.learners.contains(&follower.replica)
                 && !self.leaves(&follower.replica)
+                && !self.lost.contains(&follower.replica)
         };
         let fit = self.followers.iter().filter(is_fit);
         fit.map(|follower| follower.replica).collect()

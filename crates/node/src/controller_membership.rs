@@ -54,8 +54,8 @@ impl ControllerMembership {
             return;
         };
         self.cluster.set_voters(status.members.voters.clone());
-        let image = self.cluster.image();
-        let step = membership.next(&image, &status, self.wanted_voters, began.elapsed());
+        let (image, dead) = (self.cluster.image(), self.controller.absence().dead);
+        let step = membership.next(&image, &status, self.wanted_voters, &dead, began.elapsed());
         match step {
             Some(Step::Change(changes)) => self.change(status.term, changes).await,
             Some(Step::RemoveBroker(broker)) => {

@@ -26,7 +26,7 @@ use uuid::Uuid;
 
 use super::limits::within;
 use super::metadata::{BrokerMetadata, ClusterMetadata, with_sources};
-use super::{disk_stalled, partition_findings};
+use super::{crash_loop, disk_stalled, partition_findings};
 
 /// Leader changes within this time of the last look are sent together: after a start or a failure
 /// thousands of partitions hold elections at once, and each answer lists all of them.
@@ -131,6 +131,9 @@ impl Cluster {
         let redundancy = self.partitions.redundancy();
         findings.extend(partition_findings(&self.partitions, &redundancy));
         findings.extend(self.seeds_gone());
+        if self.partitions.controller() == Some(self.partitions.me()) {
+            findings.extend(crash_loop(&self.controller.absence()));
+        }
         if let Err(error) = caller.authorizer().check_rule_age() {
             findings.push(finding(
                 HealthState::Critical,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use highwater_cluster::{Partitions, RackExposure, Redundancy, UnderReplicated};
+use highwater_controller::Absence;
 use highwater_net::health::{HealthFinding, HealthState, finding};
 use highwater_partition::NoRoom;
 use highwater_proto::FindingReason;
@@ -35,6 +36,17 @@ pub(crate) fn disk_stalled(sync_age: Option<Duration>, limit: Duration) -> Optio
         FindingReason::DiskStalled,
         message,
     ))
+}
+
+/// The finding that brokers count as dead although they are up.
+pub(crate) fn crash_loop(absence: &Absence) -> Option<HealthFinding> {
+    let looping = absence.dead.difference(&absence.down);
+    let brokers = Vec::from_iter(looping.map(ToString::to_string)).join(", ");
+    let message = format!(
+        "broker {brokers} keeps ending within a minute of each start, so it counts as dead and \
+         its replicas are built on others. Its log says why it ends"
+    );
+    (!brokers.is_empty()).then(|| finding(HealthState::Warning, FindingReason::CrashLoop, message))
 }
 
 /// The finding that groups have no coordinator, if it applies.

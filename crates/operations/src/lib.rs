@@ -48,8 +48,8 @@ pub use admission::{Admission, AdmittedBatch, BatchRules};
 pub use batch_intake::CheckedBatch;
 pub use cluster::{Cluster, ClusterDescription, MetadataWatch};
 pub use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
-pub(crate) use findings::disk_stalled;
 pub use findings::partition_findings;
+pub(crate) use findings::{crash_loop, disk_stalled};
 pub use groups::{
     Asker, FetchedOffsets, Groups, Heartbeat, OFFSETS_TOPIC, OffsetChange, OffsetToCommit,
     Stability, Stage, TaskReport, client_host, is_about_regex,

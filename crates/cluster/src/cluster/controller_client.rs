@@ -15,13 +15,15 @@ mod search;
 mod traces;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use highwater_config::LiveConfig;
 use highwater_consensus::machine::Role;
 use highwater_consensus::{self as raft, Shards};
-use highwater_controller::{CONTROLLER_GROUP, ClusterImage, ClusterView, Command, Response};
+use highwater_controller::{
+    Absence, CONTROLLER_GROUP, ClusterImage, ClusterView, Command, Response,
+};
 use highwater_machines::{self as replica, GroupMachine, Hosted};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, BrokerId, Reason, never_left};
@@ -55,6 +57,8 @@ pub struct ControllerClient {
     hosted: Arc<Hosted>,
     survey: DiskSurvey,
     last_survey: Arc<LastSurvey>,
+    /// The brokers that counted as dead at the last look.
+    dead: Arc<Mutex<BTreeSet<BrokerId>>>,
     config: LiveConfig,
     timeout: Duration,
 }
@@ -91,6 +95,7 @@ impl ControllerClient {
             hosted: Arc::clone(&survey.hosted),
             survey,
             last_survey: Arc::default(),
+            dead: Arc::default(),
             timeout: config.get().requests.timeout(),
             config,
         }
@@ -193,7 +198,7 @@ impl ControllerClient {
             }
             command => {
                 let disks = self.disks_for(&command).await;
-                let command = avoiding(self.with_defaults(command), &self.brokers_down());
+                let command = avoiding(self.with_defaults(command), &self.absence());
                 disks.into_iter().fold(command, Command::within)
             }
         };
@@ -307,14 +312,15 @@ impl ControllerClient {
 }
 
 /// Adds to the command the brokers that should get no new replicas.
-fn avoiding(mut command: Command, down: &BTreeSet<BrokerId>) -> Command {
+fn avoiding(mut command: Command, absence: &Absence) -> Command {
+    let absent = &(&absence.down | &absence.dead);
     match &mut command {
-        Command::CreateTopic(create) => create.avoid.clone_from(down),
-        Command::AddPartitions(add) => add.avoid.clone_from(down),
-        Command::CreateCoordinators { avoid, .. } => avoid.clone_from(down),
-        Command::SetReplicationFactor(set) => set.avoid.clone_from(down),
-        Command::Decommission(decommission) => decommission.avoid.clone_from(down),
-        Command::AllowReplacement { avoid, .. } => avoid.clone_from(down),
+        Command::CreateTopic(create) => create.avoid.clone_from(absent),
+        Command::AddPartitions(add) => add.avoid.clone_from(absent),
+        Command::CreateCoordinators { avoid, .. } => avoid.clone_from(absent),
+        Command::SetReplicationFactor(set) => set.avoid.clone_from(absent),
+        Command::Decommission(decommission) => decommission.avoid.clone_from(absent),
+        Command::AllowReplacement { avoid, .. } => avoid.clone_from(&absence.down),
         _ => {}
     }
     command
@@ -432,6 +438,34 @@ mod tests {
         let status = client.barrier(request).await.unwrap_err();
         assert!(never_left(&status), "{status:?}");
         assert!(!never_left(&Status::unavailable("a proxy said so")));
+    }
+
+    #[test]
+    fn a_dead_broker_that_is_up_is_avoided_and_keeps_its_id() {
+        let absence = Absence {
+            down: [BrokerId(2)].into(),
+            dead: [BrokerId(3)].into(),
+        };
+        let lowering = Command::SetReplicationFactor(highwater_controller::SetReplicationFactor {
+            topic: "a".to_owned(),
+            topic_id: None,
+            replication_factor: 1,
+            avoid: BTreeSet::new(),
+            validate_only: false,
+        });
+        let Command::SetReplicationFactor(set) = avoiding(lowering, &absence) else {
+            unreachable!()
+        };
+        assert_eq!(set.avoid, [2, 3].map(BrokerId).into());
+        let replacing = Command::AllowReplacement {
+            broker: BrokerId(3),
+            avoid: BTreeSet::new(),
+            validate_only: false,
+        };
+        let Command::AllowReplacement { avoid, .. } = avoiding(replacing, &absence) else {
+            unreachable!()
+        };
+        assert_eq!(avoid, absence.down);
     }
 
     #[test]

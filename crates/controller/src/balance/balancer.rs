@@ -45,7 +45,8 @@ impl Balancer {
         calm: Duration,
         now: Duration,
     ) -> bool {
-        let ready = image.brokers().filter(|it| !absence.down.contains(&it.id));
+        let absent = &absence.down | &absence.dead;
+        let ready = image.brokers().filter(|it| !absent.contains(&it.id));
         let ready = Vec::from_iter(ready.map(|broker| (broker.id, broker.start.run_id)));
         let under_way = image.reassigned().len();
         if ready != self.ready

@@ -198,7 +198,8 @@ impl ControllerMachine {
                 planned.push(due.planned);
             }
         }
-        self.grow_own_topics(avoid, &mut ids, &mut events, &mut planned);
+        let absent = avoid | &absence.dead;
+        self.grow_own_topics(&absent, &mut ids, &mut events, &mut planned);
         self.begin(&events, planned, false)
     }
 

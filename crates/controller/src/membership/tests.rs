@@ -123,6 +123,27 @@ fn five_voters_are_made_where_they_are_wanted() {
 }
 
 #[test]
+fn a_lost_member_that_has_just_caught_up_gives_its_vote_and_gets_none() {
+    let group = members(&[1, 2, 3], &[4, 5]);
+    let changes = decide(&ControllerView {
+        members: &group,
+        followers: &followers(&group, &[], &[]),
+        commit: COMMIT,
+        registered: &ids(&[1, 2, 3, 4, 5]),
+        leaving: &BTreeSet::new(),
+        me: ReplicaId(1),
+        lost: &ids(&[2, 4]).into_iter().collect(),
+        wanted_voters: 3,
+        spread: &Spread::default(),
+    });
+    let swap = [
+        MemberChange::AddVoter(ReplicaId(5)),
+        MemberChange::AddLearner(ReplicaId(2)),
+    ];
+    assert_eq!(changes, Some(swap.into()));
+}
+
+#[test]
 fn a_lost_voter_changes_places_with_a_learner_that_is_there() {
     let four = members(&[1, 2, 3], &[4]);
     let all = &[1, 2, 3, 4];

@@ -207,7 +207,7 @@ impl World {
         });
         let (now, absence) = (since(leading.began, now), self.absence(id));
         let membership = &mut leading.membership;
-        match membership.next(image, &status, 3, now * MEMBERSHIP_PACE) {
+        match membership.next(image, &status, 3, &absence.dead, now * MEMBERSHIP_PACE) {
             Some(Step::Change(changes)) => self.change_members(id, CONTROLLER_GROUP, term, changes),
             Some(Step::RemoveBroker(broker)) => self.execute(id, Command::RemoveBroker { broker }),
             None => {}

@@ -6,6 +6,7 @@ use std::time::Duration;
 use highwater_config::Balancing;
 use highwater_controller::{AWAY_AFTER, Absence};
 use highwater_proto::BrokerId;
+use highwater_storage::mutex::lock;
 
 use super::ControllerClient;
 
@@ -18,16 +19,24 @@ impl ControllerClient {
         }
     }
 
-    /// The brokers that are down, and those of them that are to be replaced.
+    /// The brokers that are down, and those that are to be replaced. One in a crash loop comes to
+    /// count as dead only while it is down, since its present run may last. It then stays dead
+    /// until a run has lasted.
     pub fn absence(&self) -> Absence {
         let (down, image) = (self.brokers_down(), self.cluster.image());
         let patience = Duration::from_millis(self.config().cluster.replace_dead_after_ms);
         let replaces = self.is_balancing() && !patience.is_zero();
         let is_dead = |id: &BrokerId| {
-            let useless_for = self.peers.outage(*id).max(self.peers.crash_loop(*id));
+            let mut useless_for = self.peers.crash_loop(*id);
+            if down.contains(id) {
+                useless_for = useless_for.max(self.peers.outage(*id));
+            }
             replaces && useless_for >= patience && !image.is_in_maintenance(*id)
         };
-        let dead = down.iter().copied().filter(is_dead).collect();
+        let mut remembered = lock(&self.dead);
+        remembered.extend(&down);
+        remembered.retain(is_dead);
+        let dead = remembered.clone();
         Absence { down, dead }
     }
 

@@ -297,6 +297,20 @@ fn rebuilds_that_wait_for_their_broker_are_limited() {
 }
 
 #[test]
+fn a_dead_broker_that_is_up_between_two_crashes_gives_replicas_and_takes_none() {
+    let mut controller = with_racks("abcde", &[&[1, 2, 3], &[1, 2, 4], &[1, 2, 4]]);
+    let looping = |id| Absence {
+        down: BTreeSet::new(),
+        dead: [BrokerId(id)].into(),
+    };
+    let plan = (controller.image()).plan_balance(&looping(3), &Disks::default());
+    assert_eq!((plan.cause, plan.moves.len()), (Some(Cause::DeadBroker), 1));
+    controller.done(decommission(1));
+    let moves = controller.go_on(&looping(5), &[]);
+    assert_eq!((moves.len(), taken_by(&moves, 5)), (3, 0));
+}
+
+#[test]
 fn a_damaged_replica_is_replaced_if_its_broker_dies_during_the_rebuild() {
     let (mut controller, absence) = (with_racks("abcd", &[&[1, 2, 3]]), absent(&[], &[3]));
     controller.done(replacement(controller.partition(0).replicas[2].id));
