@@ -28,6 +28,7 @@ pub(crate) struct Pool {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reserve {
     Keep,
+    KeepLast,
     Use,
 }
 
@@ -58,7 +59,8 @@ impl Pool {
     }
 
     /// A file of `len` bytes at `path`, recycled or new. A recycled file keeps its old contents.
-    /// The reserve is used only if a new file cannot be created.
+    /// The reserve is used only if a new file cannot be created. Its last file stays: a checkpoint
+    /// needs some of that space, and without one no space is ever freed.
     ///
     /// # Errors
     /// As [`Fs::create`].
@@ -67,7 +69,7 @@ impl Pool {
             return self.reuse(spare, path, len);
         }
         match self.fs.create(path, len) {
-            Err(error) if error.is_no_space() => match self.pop(len, Reserve::Use) {
+            Err(error) if error.is_no_space() => match self.pop(len, Reserve::KeepLast) {
                 Some(reserved) => self.reuse(reserved, path, len),
                 None => Err(error),
             },
@@ -137,10 +139,7 @@ impl Pool {
     fn remove_largest(&self, reserve: Reserve) -> fs::Result<bool> {
         let largest = {
             let state = self.state();
-            let is_there = |(len, files): &(&u64, &Vec<PathBuf>)| match reserve {
-                Reserve::Keep => state.spare_files(**len, files) > 0,
-                Reserve::Use => !files.is_empty(),
-            };
+            let is_there = |(len, files): &(&u64, &Vec<_>)| state.may_take(**len, files, reserve);
             let mut largest_first = state.files.iter().rev();
             largest_first.find(is_there).map(|(len, _)| *len)
         };
@@ -152,9 +151,7 @@ impl Pool {
 
     fn pop(&self, len: u64, reserve: Reserve) -> Option<PathBuf> {
         let mut state = self.state();
-        let is_kept =
-            |files: &Vec<PathBuf>| reserve == Reserve::Keep && state.spare_files(len, files) == 0;
-        if state.files.get(&len).is_none_or(is_kept) {
+        if !state.may_take(len, state.files.get(&len)?, reserve) {
             return None;
         }
         let popped = state.files.get_mut(&len)?.pop()?;
@@ -186,6 +183,15 @@ impl Pool {
 }
 
 impl State {
+    /// Whether one of the files of `len` bytes may leave the pool.
+    fn may_take(&self, len: u64, files: &[PathBuf], reserve: Reserve) -> bool {
+        match reserve {
+            Reserve::Keep => self.spare_files(len, files) > 0,
+            Reserve::KeepLast => files.len() > 1,
+            Reserve::Use => !files.is_empty(),
+        }
+    }
+
     /// How many of the files of `len` bytes are not reserved.
     fn spare_files(&self, len: u64, files: &[PathBuf]) -> u64 {
         let (reserved_len, reserved_count) = self.reserved;
@@ -245,9 +251,8 @@ mod tests {
         assert_eq!(waiting(), 2);
         fs.set_capacity_bytes(0);
         pool.take(Path::new("c"), 4096).unwrap();
-        pool.take(Path::new("d"), 4096).unwrap();
-        assert_eq!(waiting(), 0);
-        assert!(pool.take(Path::new("e"), 4096).err().unwrap().is_no_space());
+        assert!(pool.take(Path::new("d"), 4096).err().unwrap().is_no_space());
+        assert_eq!(waiting(), 1, "the last is for a checkpoint");
     }
 
     #[test]

@@ -128,14 +128,25 @@ impl Supply {
         }
     }
 
-    /// On a full disk a small file will do.
+    /// On a full disk a smaller file will do. It takes half of the last file of the reserve, and
+    /// leaves the rest to a checkpoint.
     fn create_at_least(&self, number: u64, least_bytes: u64) -> fs::Result<JournalFile> {
-        match self.create(number, self.file_bytes.max(least_bytes)) {
-            Err(error) if error.is_no_space() => {
-                let small = (self.file_bytes / SMALL_FILE_PART).next_multiple_of(BLOCK_BYTES);
-                self.create(number, small.max(least_bytes))
+        let create = |part: u64| {
+            let bytes = (self.file_bytes / part).next_multiple_of(BLOCK_BYTES);
+            self.create(number, bytes.max(least_bytes))
+        };
+        let has_no_space =
+            |created: &fs::Result<JournalFile>| created.as_ref().is_err_and(fs::Error::is_no_space);
+        let mut created = create(1);
+        while has_no_space(&created) {
+            created = create(2);
+            if !has_no_space(&created) || least_bytes > self.file_bytes || !self.pool.shrink()? {
+                break;
             }
-            created => created,
+        }
+        match has_no_space(&created) {
+            true => create(SMALL_FILE_PART),
+            false => created,
         }
     }
 

@@ -441,6 +441,22 @@ fn start_on_a_disk_without_a_free_byte_takes_what_it_needs_from_the_reserve() {
 }
 
 #[test]
+fn last_file_of_the_reserve_is_enough_for_a_start_and_its_checkpoint() {
+    let fs = SimFs::new(1);
+    let opened = open(&fs);
+    let mut log = create(&opened.store, 7);
+    append_synced(&opened.store, &mut log, &[batch(1, 1, 1000)]);
+    drop((opened, log));
+    let files = fs.files();
+    for path in files.keys().filter(|path| path.starts_with("pool")).skip(1) {
+        crate::fs::Fs::remove_file(&fs, std::path::Path::new(path)).unwrap();
+    }
+    fs.set_capacity_bytes(used_bytes(&fs));
+    let opened = open(&crash(&fs, CrashMode::Process));
+    assert_eq!(entries(&opened.logs[0].log), [(1, 1, 0)]);
+}
+
+#[test]
 fn shortages_are_told_apart() {
     let error = |errno| crate::fs::Error::new(FsOperation::Create, "f", errno);
     let of = |errno: rustix::io::Errno| Error::from(error(errno));
