@@ -20,9 +20,7 @@ impl Checkpoint {
     pub(super) fn clean_up(&self, number: u64, older: Start) -> Result<()> {
         let directory = &self.directory;
         let fs = &*directory.fs;
-        for old in FILES.list(fs)?.into_iter().filter(|old| old + 1 < number) {
-            fs.remove_file(&FILES.path(old))?;
-        }
+        remove_checkpoints_before(fs, number)?;
         directory.journal.release_below(older.file)?;
         // A trimmed segment that still waits may be in the directory of a deleted log.
         if self.retire_segments(number)? {
@@ -92,6 +90,21 @@ impl Checkpoint {
         })?;
         Ok(())
     }
+}
+
+/// Removes the checkpoints that are older than the one before `number`.
+///
+/// After a power loss, a file system without a journal may show a directory under the name of a
+/// removed file. That is no checkpoint, and must not keep the journal and old segments for ever.
+fn remove_checkpoints_before(fs: &dyn fs::Fs, number: u64) -> fs::Result<()> {
+    let entries = fs.list(Path::new(DIRECTORY))?;
+    for old in FILES.list(fs)?.into_iter().filter(|old| old + 1 < number) {
+        let path = FILES.path(old);
+        if !(entries.iter()).any(|entry| entry.is_dir && path.ends_with(&entry.name)) {
+            fs.remove_file(&path)?;
+        }
+    }
+    Ok(())
 }
 
 /// Removes the snapshots and bases for which `is_named` is false.

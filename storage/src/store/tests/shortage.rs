@@ -293,6 +293,23 @@ fn log_that_needs_a_file_on_a_full_disk_leaves_the_journal_its_reserve() {
 }
 
 #[test]
+fn directory_with_the_name_of_an_old_checkpoint_does_not_keep_files() {
+    let fs = SimFs::new(1);
+    let opened = open(&fs);
+    let mut log = create(&opened.store, 7);
+    for index in 1..10 {
+        if index == 4 {
+            let first = crate::checkpoint::FILES.path(1);
+            crate::fs::Fs::create_dir_all(&fs, &first).unwrap();
+        }
+        append_synced(&opened.store, &mut log, &[batch(index, 1, 1000)]);
+        checkpoint(&opened.store, &mut [&mut log], index);
+    }
+    assert_eq!(files_in(&fs, "checkpoint"), 2);
+    assert!(files_in(&fs, "journal") <= 3);
+}
+
+#[test]
 fn pools_give_the_disk_back_what_it_lacks() {
     let (fs, opened, mut one, mut two) = with_floor(1 << 30);
     let store = &opened.store;
