@@ -51,6 +51,9 @@ impl Watermarks {
 }
 
 /// Checks that a request which names `asking` is from a broker of the same cluster.
+///
+/// A refusal reaches the client on whose behalf the broker asks, and may pass: after a start, the
+/// image names no cluster until the controller's log is applied, or the one before a recovery.
 pub(super) fn check_sender(
     cluster: &ClusterView,
     origin: Option<&ConnectionInfo>,
@@ -59,8 +62,9 @@ pub(super) fn check_sender(
     let image = cluster.image();
     let own = image.cluster_id();
     if own.is_none_or(|own| *cluster_id != own.as_bytes()[..]) {
-        let message = "this broker and the caller belong to different clusters";
-        return Err(ApiError::new(Reason::ClusterAuthorizationFailed, message));
+        let message = "a broker is still starting, or belongs to another cluster than the one that \
+                       asked it: try again";
+        return Err(ApiError::new(Reason::BrokerNotAvailable, message));
     }
     check_member(origin, asking, &image)
 }
@@ -197,4 +201,15 @@ pub async fn high_watermark(partition: &HostedPartition, expected: Offset) -> Op
     confirming.await.ok()?;
     let leads = partition.shared.role().is_serving();
     leads.then(|| partition.shared.high_watermark())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_that_has_no_metadata_yet_refuses_others_only_for_now() {
+        let refusal = check_sender(&ClusterView::default(), None, (&[7; 16], 2)).unwrap_err();
+        assert!(refusal.is_retriable(), "{refusal}");
+    }
 }
