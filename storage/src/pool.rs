@@ -15,6 +15,8 @@ use crate::mutex::lock;
 use crate::sync::{Mutex, MutexGuard};
 
 const DIRECTORY: &str = "pool";
+/// The pieces into which a file of the reserve is broken.
+const PIECES: u64 = 16;
 
 /// The files that wait for their next use, by size.
 #[derive(Debug)]
@@ -39,6 +41,8 @@ struct State {
     next_name: u64,
     /// Size and number of the files reserved for when the disk is full.
     reserved: (u64, usize),
+    /// What is left of a reserved file that was broken up.
+    pieces: Vec<PathBuf>,
 }
 
 impl Pool {
@@ -84,8 +88,7 @@ impl Pool {
             if state.bytes + len > self.limit_bytes {
                 None
             } else {
-                state.next_name += 1;
-                Some(Path::new(DIRECTORY).join(format!("{:012}", state.next_name)))
+                Some(state.next_path())
             }
         };
         let Some(kept) = kept else {
@@ -108,20 +111,39 @@ impl Pool {
             state.files.get(&len).map_or(0, Vec::len) as u64
         };
         for _ in there..count {
-            let path = {
-                let mut state = self.state();
-                state.next_name += 1;
-                Path::new(DIRECTORY).join(format!("{:012}", state.next_name))
-            };
+            let path = self.state().next_path();
             self.fs.create(&path, len)?;
             self.keep(path, len);
         }
+        while self.remove_piece()? {}
         Ok(())
     }
 
-    /// Removes the largest file, the reserve included, to free its space; false when there is none.
+    /// Frees some space, at last that of the reserve; false when there is none.
+    ///
+    /// The reserve goes in pieces, because whatever has filled the disk takes all that is left
+    /// over, and freeing space takes several small files in a row.
     pub(crate) fn shrink(&self) -> fs::Result<bool> {
-        self.remove_largest(Reserve::Use)
+        if self.give_back()? || self.remove_piece()? {
+            return Ok(true);
+        }
+        if !self.remove_largest(Reserve::Use)? {
+            return Ok(false);
+        }
+        let piece_bytes = self.state().reserved.0 / PIECES;
+        for _ in 1..PIECES {
+            let path = self.state().next_path();
+            if self.fs.create(&path, piece_bytes).is_err() {
+                break;
+            }
+            self.state().pieces.push(path);
+        }
+        Ok(true)
+    }
+
+    fn remove_piece(&self) -> fs::Result<bool> {
+        let piece = self.state().pieces.pop();
+        piece.map_or(Ok(false), |path| self.fs.remove_file(&path).map(|()| true))
     }
 
     /// Gives the space of the largest file back to the disk; false when only the reserve is left.
@@ -183,6 +205,11 @@ impl Pool {
 }
 
 impl State {
+    fn next_path(&mut self) -> PathBuf {
+        self.next_name += 1;
+        Path::new(DIRECTORY).join(format!("{:012}", self.next_name))
+    }
+
     /// Whether one of the files of `len` bytes may leave the pool.
     fn may_take(&self, len: u64, files: &[PathBuf], reserve: Reserve) -> bool {
         match reserve {

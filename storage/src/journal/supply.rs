@@ -18,6 +18,8 @@ use crate::sync::Mutex;
 
 /// The fraction of a journal file that suffices if there is no space for a whole one.
 const SMALL_FILE_PART: u64 = 16;
+/// In a smaller one, the two headers would take much of the space.
+const LEAST_SMALL_FILE_BYTES: u64 = 8 * BLOCK_BYTES;
 
 /// The files of a journal.
 pub(super) struct Supply {
@@ -128,25 +130,21 @@ impl Supply {
         }
     }
 
-    /// On a full disk a smaller file will do. It takes half of the last file of the reserve, and
-    /// leaves the rest to a checkpoint.
+    /// On a full disk a small file will do. It shares the last of the reserve with checkpoints.
     fn create_at_least(&self, number: u64, least_bytes: u64) -> fs::Result<JournalFile> {
-        let create = |part: u64| {
-            let bytes = (self.file_bytes / part).next_multiple_of(BLOCK_BYTES);
-            self.create(number, bytes.max(least_bytes))
-        };
-        let has_no_space =
-            |created: &fs::Result<JournalFile>| created.as_ref().is_err_and(fs::Error::is_no_space);
-        let mut created = create(1);
-        while has_no_space(&created) {
-            created = create(2);
-            if !has_no_space(&created) || least_bytes > self.file_bytes || !self.pool.shrink()? {
-                break;
+        match self.create(number, self.file_bytes.max(least_bytes)) {
+            Err(error) if error.is_no_space() => {
+                let small = (self.file_bytes / SMALL_FILE_PART).next_multiple_of(BLOCK_BYTES);
+                let small = small.max(LEAST_SMALL_FILE_BYTES.min(self.file_bytes));
+                let fits = least_bytes <= self.file_bytes;
+                loop {
+                    match self.create(number, small.max(least_bytes)) {
+                        Err(error) if error.is_no_space() && fits && self.pool.shrink()? => {}
+                        created => return created,
+                    }
+                }
             }
-        }
-        match has_no_space(&created) {
-            true => create(SMALL_FILE_PART),
-            false => created,
+            created => created,
         }
     }
 

@@ -278,7 +278,14 @@ fn log_that_needs_a_file_on_a_full_disk_leaves_the_journal_its_reserve() {
     append_synced(store, &mut log, &many);
     log.roll();
     fs.set_capacity_bytes(used_bytes(&fs));
-    let reserved = files_in(&fs, "pool");
+    let whole_files = || {
+        let pooled = fs
+            .files()
+            .into_iter()
+            .filter(|(path, _)| path.starts_with("pool"));
+        pooled.filter(|(_, bytes)| bytes.len() == 64 << 10).count()
+    };
+    let reserved = whole_files();
     // What a trim writes.
     let event = NewFrame {
         kind: FrameKind::Events,
@@ -286,7 +293,7 @@ fn log_that_needs_a_file_on_a_full_disk_leaves_the_journal_its_reserve() {
         ..no_op(17, 1)
     };
     append(store, &mut log, &[event]);
-    assert_eq!(files_in(&fs, "pool"), reserved - 1);
+    assert_eq!(whole_files(), reserved - 1);
     for _ in 0..2 {
         checkpoint(store, &mut [&mut log], 1);
     }
@@ -454,6 +461,28 @@ fn start_on_a_disk_without_a_free_byte_takes_what_it_needs_from_the_reserve() {
             assert_eq!(entries(&opened.logs[0].log), [(1, 1, 0)]);
             assert_eq!(opened.store.begin_start().unwrap().number, start);
         }
+    }
+}
+
+#[test]
+fn checkpoints_go_on_beside_a_program_that_takes_every_free_byte() {
+    let fs = SimFs::new(1);
+    let config = Config {
+        journal_file_bytes: 1 << 20,
+        reserve_bytes: 2 << 20,
+        ..config()
+    };
+    let mut random = crate::SplitMix64::new(1);
+    let random = Box::new(move || random.next_u64());
+    let store = Store::open(Arc::new(fs.clone()), random, config)
+        .unwrap()
+        .store;
+    let mut log = create(&store, 7);
+    append_synced(&store, &mut log, &[batch(1, 1, 1000)]);
+    for term in 2..10 {
+        fs.set_capacity_bytes(used_bytes(&fs));
+        vote(&store, &mut log, term, 7, 1);
+        checkpoint(&store, &mut [&mut log], 1);
     }
 }
 
