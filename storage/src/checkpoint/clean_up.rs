@@ -4,6 +4,7 @@
 //! yields to it, and goes on afterwards.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use super::{Checkpoint, DIRECTORY, FILES, base};
@@ -17,19 +18,19 @@ const LEAST_REMOVALS: usize = 32;
 
 impl Checkpoint {
     /// Cleans up after checkpoint `number`. The journal of the one before begins at `older`.
-    pub(super) fn clean_up(&self, number: u64, older: Start) -> Result<()> {
+    ///
+    /// What cannot be removed is logged and left, so that one stray entry does not fill the disk.
+    pub(super) fn clean_up(&self, number: u64, older: Start) {
         let directory = &self.directory;
-        let fs = &*directory.fs;
-        remove_checkpoints_before(fs, number)?;
-        directory.journal.release_below(older.file)?;
+        or_warn(remove_checkpoints_before(&*directory.fs, number));
+        or_warn(directory.journal.release_below(older.file));
         // A trimmed segment that still waits may be in the directory of a deleted log.
-        if self.retire_segments(number)? {
-            self.remove_deleted(number)?;
+        if self.retire_segments(number) {
+            self.remove_deleted(number);
         }
-        directory.files.collect()?;
-        self.remove_unnamed_files()?;
+        or_warn(directory.files.collect());
+        or_warn(self.remove_unnamed_files());
         directory.restore_reserve();
-        Ok(())
     }
 
     fn is_next_due(&self) -> bool {
@@ -39,21 +40,21 @@ impl Checkpoint {
 
     /// Keeps pace with the writers: it retires more than they can fill between two checkpoints.
     /// False if some still wait.
-    fn retire_segments(&self, number: u64) -> Result<bool> {
+    fn retire_segments(&self, number: u64) -> bool {
         let directory = &self.directory;
         let is_gone = |(since, _): &mut (u64, _)| *since < number;
         let mut gone: Vec<_> = (directory.registry().retired.extract_if(.., is_gone)).collect();
         let mut owed_bytes = directory.config.checkpoint_interval_bytes.saturating_mul(4);
         while let Some((_, sealed)) = gone.pop_if(|_| owed_bytes > 0 || !self.is_next_due()) {
             owed_bytes = owed_bytes.saturating_sub(sealed.segment.spec().file_bytes);
-            directory.files.retire(sealed.segment)?;
+            or_warn(directory.files.retire(sealed.segment));
         }
         let is_done = gone.is_empty();
         directory.registry().retired.append(&mut gone);
-        Ok(is_done)
+        is_done
     }
 
-    fn remove_deleted(&self, number: u64) -> Result<()> {
+    fn remove_deleted(&self, number: u64) {
         let directory = &self.directory;
         let is_gone = |log: &mut Deleted| log.gone_since.is_some_and(|since| since < number);
         let mut gone: Vec<_> = (directory.registry().deleted.extract_if(.., is_gone)).collect();
@@ -61,19 +62,22 @@ impl Checkpoint {
         let mut goes_on = || removals.next().is_some() || !self.is_next_due();
         while let Some(mut log) = gone.pop_if(|_| goes_on()) {
             if let Some(sealed) = log.segments.pop() {
-                directory.files.retire(sealed.segment)?;
+                or_warn(directory.files.retire(sealed.segment));
                 gone.push(log);
                 continue;
             }
             if let Some(next_file) = &log.next_file {
                 next_file.give_up(&*directory.fs);
             }
-            remove_log_directory(&*directory.fs, Path::new(&log.directory))?;
-            // Only now may another log take its place.
-            directory.registry().directories.remove(&log.directory);
+            if or_warn(remove_log_directory(
+                &*directory.fs,
+                Path::new(&log.directory),
+            )) {
+                // Only now may another log take its place.
+                directory.registry().directories.remove(&log.directory);
+            }
         }
         directory.registry().deleted.append(&mut gone);
-        Ok(())
     }
 
     /// Removes the snapshots and bases that neither this checkpoint nor the one before names.
@@ -92,17 +96,18 @@ impl Checkpoint {
     }
 }
 
+/// Logs a removal that failed. True if it succeeded.
+fn or_warn<T>(removed: std::result::Result<T, impl Display>) -> bool {
+    if let Err(error) = &removed {
+        tracing::warn!(%error, "a file that is not needed any more could not be removed");
+    }
+    removed.is_ok()
+}
+
 /// Removes the checkpoints that are older than the one before `number`.
-///
-/// After a power loss, a file system without a journal may show a directory under the name of a
-/// removed file. That is no checkpoint, and must not keep the journal and old segments for ever.
 fn remove_checkpoints_before(fs: &dyn fs::Fs, number: u64) -> fs::Result<()> {
-    let entries = fs.list(Path::new(DIRECTORY))?;
     for old in FILES.list(fs)?.into_iter().filter(|old| old + 1 < number) {
-        let path = FILES.path(old);
-        if !(entries.iter()).any(|entry| entry.is_dir && path.ends_with(&entry.name)) {
-            fs.remove_file(&path)?;
-        }
+        or_warn(fs.remove_file(&FILES.path(old)));
     }
     Ok(())
 }
@@ -113,7 +118,7 @@ fn remove_unnamed(fs: &dyn fs::Fs, is_named: impl Fn(&PathBuf) -> bool) -> fs::R
         let path = Path::new(DIRECTORY).join(&entry.name);
         let is_part = entry.name.ends_with(".snapshot") || entry.name.ends_with(base::EXTENSION);
         if is_part && !is_named(&path) {
-            fs.remove_file(&path)?;
+            or_warn(fs.remove_file(&path));
         }
     }
     Ok(())

@@ -212,10 +212,7 @@ impl Checkpoint {
         }
         let kept = self.progress.advance(number, journal, covered_bytes);
         has_room();
-        if let Err(error) = self.clean_up(number, kept) {
-            // The next start removes the leftover files.
-            tracing::warn!(%error, "files that are not needed any more could not be removed");
-        }
+        self.clean_up(number, kept);
         Ok(())
     }
 
