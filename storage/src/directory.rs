@@ -111,7 +111,7 @@ impl Directory {
                 format_version: format.version(),
                 ..*identity
             };
-            self.with_reserve(|| raised.write(&*self.fs))?;
+            self.pool.with_reserve(|| raised.write(&*self.fs))?;
             *identity = raised;
         }
         Ok(())
@@ -120,8 +120,10 @@ impl Directory {
     /// Records that every frame is durable in its segment, so that a start needs neither the page
     /// cache nor the journal's references.
     pub(crate) fn set_clean(&self) -> fs::Result<()> {
-        self.with_reserve(|| self.run_mark.set_clean(&*self.fs))?;
-        self.with_reserve(|| lock(&self.identity).set_has_references(&*self.fs, false))
+        self.pool
+            .with_reserve(|| self.run_mark.set_clean(&*self.fs))?;
+        self.pool
+            .with_reserve(|| lock(&self.identity).set_has_references(&*self.fs, false))
     }
 
     pub(crate) fn random(&self) -> u64 {
@@ -217,12 +219,11 @@ impl Directory {
         spec: SegmentSpec,
         is_least: bool,
     ) -> Result<ActiveSegment> {
-        loop {
-            match self.create_file(log, directory, spec) {
-                Err(error) if error.is_no_space() && is_least && self.pool.shrink()? => {}
-                created => return Ok(created?),
-            }
+        let create = || self.create_file(log, directory, spec);
+        if is_least {
+            return Ok(self.pool.with_reserve(create)?);
         }
+        Ok(create()?)
     }
 
     /// If file handles run out, closes the files that need no sync and retries.
@@ -310,19 +311,6 @@ impl Directory {
     /// [`Error::Io`] or a retriable one: nothing may be cached.
     pub(crate) fn note_cached_write(&self) -> Result<()> {
         Ok(self.run_mark.set_running(&*self.fs)?)
-    }
-
-    /// Runs a write of a small file that may use the space set aside.
-    ///
-    /// # Errors
-    /// The write's error; out of space only once the reserve is used up.
-    pub(crate) fn with_reserve<T>(&self, write: impl Fn() -> fs::Result<T>) -> fs::Result<T> {
-        loop {
-            match write() {
-                Err(error) if error.is_no_space() && self.pool.shrink()? => {}
-                written => return written,
-            }
-        }
     }
 
     /// Records that the next checkpoints may be able to delete log data.

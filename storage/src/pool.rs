@@ -119,11 +119,24 @@ impl Pool {
         Ok(())
     }
 
+    /// Runs a write of a small file that may use the space set aside.
+    ///
+    /// # Errors
+    /// The write's error; out of space only once the reserve is used up.
+    pub(crate) fn with_reserve<T>(&self, write: impl Fn() -> fs::Result<T>) -> fs::Result<T> {
+        loop {
+            match write() {
+                Err(error) if error.is_no_space() && self.shrink()? => {}
+                written => return written,
+            }
+        }
+    }
+
     /// Frees some space, at last that of the reserve; false when there is none.
     ///
     /// The reserve goes in pieces, because whatever has filled the disk takes all that is left
     /// over, and freeing space takes several small files in a row.
-    pub(crate) fn shrink(&self) -> fs::Result<bool> {
+    fn shrink(&self) -> fs::Result<bool> {
         if self.give_back()? || self.remove_piece()? {
             return Ok(true);
         }

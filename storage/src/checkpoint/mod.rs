@@ -348,7 +348,7 @@ impl Begun {
 /// Writes a new file, using reserved space if needed. After a transient error the file is ignored
 /// and written again later; any other error poisons the directory.
 fn write_with_reserve<T>(directory: &Directory, write: impl Fn() -> fs::Result<T>) -> Result<T> {
-    directory.with_reserve(write).map_err(|error| {
+    directory.pool.with_reserve(write).map_err(|error| {
         if error.is_no_space() {
             let reason = error.to_string();
             return Error::NoSpace { reason };

@@ -136,13 +136,11 @@ impl Supply {
             Err(error) if error.is_no_space() => {
                 let small = (self.file_bytes / SMALL_FILE_PART).next_multiple_of(BLOCK_BYTES);
                 let small = small.max(LEAST_SMALL_FILE_BYTES.min(self.file_bytes));
-                let fits = least_bytes <= self.file_bytes;
-                loop {
-                    match self.create(number, small.max(least_bytes)) {
-                        Err(error) if error.is_no_space() && fits && self.pool.shrink()? => {}
-                        created => return created,
-                    }
+                let create = || self.create(number, small.max(least_bytes));
+                if least_bytes > self.file_bytes {
+                    return create();
                 }
+                self.pool.with_reserve(create)
             }
             created => created,
         }

@@ -109,7 +109,7 @@ impl Recovered {
         if lost_something {
             // Mark orphans first: the new checkpoint is intact, so the next start sees no loss.
             let named = orphans::Named::new(&self.logs, &directory.registry(), deleted);
-            directory.with_reserve(|| orphans::mark(&*directory.fs, &named))?;
+            (directory.pool).with_reserve(|| orphans::mark(&*directory.fs, &named))?;
         }
         self.progress.begin()?;
         let first = Checkpoint::begin(Arc::clone(directory), Arc::clone(&self.progress))?;

@@ -37,7 +37,7 @@ impl Store {
             ..*identity
         };
         if adopted != *identity {
-            (self.directory).with_reserve(|| adopted.write(&*self.directory.fs))?;
+            (self.directory.pool).with_reserve(|| adopted.write(&*self.directory.fs))?;
             *identity = adopted;
         }
         Ok(adopted)
@@ -87,7 +87,7 @@ impl Store {
     /// When it cannot be written.
     pub fn note_starts(&self, starts: Starts) -> Result<()> {
         let directory = &self.directory;
-        Ok(directory.with_reserve(|| starts.write(&*directory.fs))?)
+        Ok((directory.pool).with_reserve(|| starts.write(&*directory.fs))?)
     }
 
     /// The last recorded wall-clock time in milliseconds since the Unix epoch, if known. Blocks.
