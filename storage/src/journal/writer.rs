@@ -60,19 +60,24 @@ pub(crate) struct Journal {
     poison: Arc<Poison>,
 }
 
-/// What waits for the next group.
 #[derive(Debug, Default)]
 struct Gathering {
+    next: Gathered,
+    /// The last ticket given.
+    ticket: Ticket,
+    spare: Vec<Buffer>,
+}
+
+/// What waits for the next group.
+#[derive(Debug, Default)]
+struct Gathered {
     turns: Vec<Buffer>,
     /// What must be synced before those are written.
     segments: Vec<Arc<Frontier>>,
-    /// The last ticket given.
-    ticket: Ticket,
     /// Whether somebody waits for what is here.
     needs_sync: bool,
     /// Whether one of the turns [is patient](Turn::mark_patient).
     is_patient: bool,
-    spare: Vec<Buffer>,
 }
 
 /// What only the thread that writes a group may touch.
@@ -155,19 +160,19 @@ impl Journal {
         let mut gathering = lock(&self.gathering);
         if self.poison.reason().is_some() {
             // Nothing will ever be written again, so nothing may pile up; the ticket is never done.
-            gathering.turns.clear();
-            gathering.segments.clear();
+            gathering.next.turns.clear();
+            gathering.next.segments.clear();
         }
         if parts.records.is_empty() {
             gathering.keep(parts.records);
             return gathering.ticket;
         }
-        gathering.turns.push(parts.records);
-        gathering.segments.extend(parts.segments);
-        gathering.is_patient |= parts.is_patient;
+        gathering.next.turns.push(parts.records);
+        gathering.next.segments.extend(parts.segments);
+        gathering.next.is_patient |= parts.is_patient;
         if parts.needs_sync {
             gathering.ticket.0 += 1;
-            gathering.needs_sync = true;
+            gathering.next.needs_sync = true;
         }
         gathering.ticket
     }
@@ -180,7 +185,7 @@ impl Journal {
     pub(crate) fn sync(&self) -> Result<Ticket> {
         let mut writer = lock(&self.writer);
         self.poison.check(Scope::Directory)?;
-        if lock(&self.gathering).turns.is_empty() {
+        if lock(&self.gathering).next.turns.is_empty() {
             return Ok(self.synced());
         }
         self.write_gathered(&mut writer)
@@ -194,7 +199,8 @@ impl Journal {
     pub(crate) fn heartbeat(&self) -> Result<()> {
         let mut writer = lock(&self.writer);
         self.poison.check(Scope::Directory)?;
-        if self.unannounced.load(Ordering::Acquire) || !lock(&self.gathering).turns.is_empty() {
+        if self.unannounced.load(Ordering::Acquire) || !lock(&self.gathering).next.turns.is_empty()
+        {
             self.write_gathered(&mut writer)?;
         }
         Ok(())
@@ -202,7 +208,7 @@ impl Journal {
 
     /// Whether [`Journal::heartbeat`] would write something.
     pub(crate) fn needs_heartbeat(&self) -> bool {
-        self.unannounced.load(Ordering::Acquire) || !lock(&self.gathering).turns.is_empty()
+        self.unannounced.load(Ordering::Acquire) || !lock(&self.gathering).next.turns.is_empty()
     }
 
     /// The last ticket given.
@@ -217,7 +223,7 @@ impl Journal {
 
     /// Whether somebody waits for what has gathered.
     pub(crate) fn has_unsynced(&self) -> bool {
-        lock(&self.gathering).needs_sync
+        lock(&self.gathering).next.needs_sync
     }
 
     /// Bytes journaled, referred to or cached since the directory was opened.
@@ -279,19 +285,16 @@ impl Journal {
     }
 
     fn write_gathered(&self, writer: &mut Writer) -> Result<Ticket> {
-        let (mut turns, segments, ticket, needs_sync, is_patient) = {
+        let (mut gathered, ticket) = {
             let mut gathering = lock(&self.gathering);
-            let turns = std::mem::take(&mut gathering.turns);
-            let needs_sync = std::mem::take(&mut gathering.needs_sync);
-            let segments = std::mem::take(&mut gathering.segments);
-            let is_patient = std::mem::take(&mut gathering.is_patient);
-            (turns, segments, gathering.ticket, needs_sync, is_patient)
+            (std::mem::take(&mut gathering.next), gathering.ticket)
         };
-        let written = sync_or_poison(&*self.fs, &segments).and_then(|()| {
-            let spared = self.references.replace_frames(&*self.fs, &mut turns);
+        let turns = &mut gathered.turns;
+        let written = sync_or_poison(&*self.fs, &gathered.segments).and_then(|()| {
+            let spared = self.references.replace_frames(&*self.fs, turns);
             self.referenced_bytes.fetch_add(spared, Ordering::Relaxed);
             self.written_bytes.fetch_add(spared, Ordering::Relaxed);
-            let written = writer.write_group(&turns, is_patient);
+            let written = writer.write_group(turns, gathered.is_patient);
             written.map_err(|error| self.refuse_or_poison(error))
         });
         match written {
@@ -308,12 +311,12 @@ impl Journal {
                     self.half_full_file.store(open.number, Ordering::Relaxed);
                 }
                 let mut gathering = lock(&self.gathering);
-                turns.into_iter().for_each(|buffer| gathering.keep(buffer));
+                turns.drain(..).for_each(|buffer| gathering.keep(buffer));
                 Ok(ticket)
             }
             Err(error) => {
                 if error.is_retriable() {
-                    lock(&self.gathering).put_back(turns, segments, needs_sync);
+                    lock(&self.gathering).put_back(gathered);
                 }
                 Err(error)
             }
@@ -357,11 +360,11 @@ impl Gathering {
     }
 
     /// A heartbeat that fails for lack of space adds no waiters.
-    fn put_back(&mut self, mut turns: Vec<Buffer>, segments: Vec<Arc<Frontier>>, needs_sync: bool) {
-        self.segments.extend(segments);
-        turns.append(&mut self.turns);
-        self.turns = turns;
-        self.needs_sync |= needs_sync;
+    fn put_back(&mut self, mut failed: Gathered) {
+        self.next.segments.extend(failed.segments);
+        failed.turns.append(&mut self.next.turns);
+        self.next.turns = failed.turns;
+        self.next.needs_sync |= failed.needs_sync;
     }
 }
 
