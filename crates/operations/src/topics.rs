@@ -3,28 +3,26 @@
 
 mod configs;
 mod describe;
+mod trim;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub use configs::{ConfigEdit, ConfigEdits};
 pub use describe::{LocalReplica, PartitionDescription, ReplicaStanding, TopicDescription};
 use futures::future::join_all;
-use highwater_cluster::api_error;
 use highwater_cluster::{ControllerClient, Partitions, unexpected};
 use highwater_config::Config;
 use highwater_controller::{
     self as controller, AddPartitions, AlterTopic, ClusterImage, Command, CreateTopic, DeleteTopic,
     Feature,
 };
-use highwater_machines::{HostedPartition, unknown_topic, unknown_topic_id};
+use highwater_machines::{unknown_topic, unknown_topic_id};
 use highwater_net::access::{Caller, Permission, QuotaKind, Resource};
-use highwater_net::audit::{Change, Event, audited};
+use highwater_net::audit::{Event, audited};
 use highwater_net::health::Health;
-use highwater_partition::{self as partition, TrimTo};
-use highwater_proto::{ApiError, BrokerId, Reason, TopicId};
-use highwater_storage::Offset;
+use highwater_proto::{ApiError, BrokerId, TopicId};
 use highwater_topic::config_keys::{self, Overrides};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -33,11 +31,7 @@ use uuid::Uuid;
 
 use super::confirmation::{confirm, confirm_by};
 use super::limits::within;
-use super::named::{self, Named};
 use super::ownership::Ownership;
-
-/// Memory of a trim command, for the mailbox.
-const TRIM_BYTES: usize = 64;
 
 /// Makes, changes, describes and deletes topics.
 #[derive(Clone)]
@@ -282,101 +276,12 @@ impl Topics {
         Ok(())
     }
 
-    /// Removes the records of partitions before an offset; `None`: all that are committed. Returns
-    /// the new log start offsets, in order.
-    ///
-    /// # Errors
-    /// For the request as a whole: `LIMIT_EXCEEDED`, a partition that it names twice, and no
-    /// controller to confirm the rules.
-    pub async fn trim(
-        &self,
-        caller: &Caller,
-        items: &[(Named<'_>, Option<Offset>)],
-        ownership: Ownership,
-    ) -> Result<Vec<Result<Offset, ApiError>>, ApiError> {
-        let most = self.config.admin.max_items;
-        within(items.len(), "partitions", "admin.max_items", most)?;
-        let find = |(named, _): &(Named<'_>, _)| {
-            named::partition(&self.partitions, caller, Permission::Delete, named.clone()?)
-        };
-        let find_all = || Ok(Vec::from_iter(items.iter().map(find)));
-        let partitions = confirm_by(&self.controller, caller, find_all).await?;
-        let mut seen = HashSet::new();
-        let mut found = Vec::with_capacity(items.len());
-        for (partition, (_, before)) in partitions.into_iter().zip(items) {
-            if let Ok(partition) = &partition
-                && !seen.insert(partition.group)
-            {
-                let (index, topic) = (partition.index, &partition.topic.name);
-                let message =
-                    format!("partition {index} of topic {topic} appears twice in the request");
-                return Err(ApiError::new(Reason::InvalidRequest, message));
-            }
-            found.push((partition, *before));
-        }
-        let mut outcomes = Vec::with_capacity(found.len());
-        for (partition, before) in found {
-            outcomes.push(match partition {
-                Ok(partition) => self.trim_one(caller, &partition, before, ownership).await,
-                Err(error) => Err(error),
-            });
-        }
-        Ok(outcomes)
-    }
-
     /// The number of a topic's partitions; 0 if it does not exist.
     pub fn partition_count(&self, name: &str) -> u64 {
         let image = self.partitions.cluster.image();
         image
             .topic_named(name)
             .map_or(0, |topic| topic.partitions.len() as u64)
-    }
-
-    async fn trim_one(
-        &self,
-        caller: &Caller,
-        partition: &HostedPartition,
-        before: Option<Offset>,
-        ownership: Ownership,
-    ) -> Result<Offset, ApiError> {
-        self.check_owner(&partition.topic.name, ownership)?;
-        let to = before.map_or(TrimTo::HighWatermark, TrimTo::Offset);
-        let by = Instant::now() + self.config.requests.timeout();
-        let old_start = partition.shared.log_start();
-        let trimming = partition.execute(partition::Command::Trim { to }, TRIM_BYTES, by);
-        let audit = self.audit_trim(caller, partition, before);
-        let outcome = trimming.await.map_err(api_error::of_replica);
-        match &outcome {
-            Ok(partition::Response::Trimmed { log_start }) if *log_start <= old_start => {
-                audit.cancel();
-            }
-            _ => audit.end(outcome.as_ref().err()),
-        }
-        match outcome {
-            Ok(partition::Response::Trimmed { log_start }) => Ok(log_start),
-            Ok(_) => Err(unexpected()),
-            Err(error) => Err(self.partitions.with_leader_of(partition, error)),
-        }
-    }
-
-    /// Apps trim their own topics all the time, so those get one line for many.
-    fn audit_trim(
-        &self,
-        caller: &Caller,
-        partition: &HostedPartition,
-        before: Option<Offset>,
-    ) -> Change {
-        let (name, image) = (&partition.topic.name, self.partitions.cluster.image());
-        let topic = image.topic(partition.topic.id);
-        if topic.is_some_and(|topic| topic.config.owner.is_some()) {
-            return caller
-                .change("records_deleted", |event| event.with("topic", name))
-                .routine();
-        }
-        caller.change("records_deleted", |event| {
-            let event = event.with("topic", name).with("partition", partition.index);
-            event.with_some("before", before.map(|offset| offset.0))
-        })
     }
 
     /// Has the controller carry out `command(validate_only)`. A change that needs a higher feature
