@@ -58,8 +58,8 @@ fn flip_in_leader(stage: &mut Stage, broker: u32, place: Place) -> Result<String
         FileKind::Segment(place),
     )?;
     // The last one is written to; what is behind a checkpoint in it comes from the journal again.
-    let sealed = segments.len().saturating_sub(1).max(1);
-    let segment = segments.get(stage.random.random_range(0..sealed));
+    // Older ones are mostly trimmed, and only wait for a checkpoint to go.
+    let segment = segments.get(segments.len().saturating_sub(2));
     let segment = segment.context("the partition has no files")?;
     let topic = stage.load.era.topic();
     let position = flip_bit(segment, stage.random.random_range(0.0..1.0))?;
