@@ -115,8 +115,7 @@ impl Input {
             end = committed.offset;
             counts &= planned.fills.contains_key(&epoch);
             if planned.fills.contains_key(&epoch) && committed.epoch < epoch {
-                progress = Progress::start(committed.fill.0.min(end), epoch);
-                progress.known.watermark = committed.fill.1;
+                progress = committed.in_fill(epoch);
             }
         }
         let needs = planned.needs;

@@ -1,20 +1,8 @@
-//! What is committed for an input partition: its offset, and the rest as the offset's metadata.
-//!
-//! ```text
-//! w1 <the task's watermark> <the partition's watermark> <whether the partition is live>
-//! ```
-//!
-//! Any of these words may follow. A reader skips those that it does not know.
-//!
-//! ```text
-//! d<ms>                  the delay of a live partition
-//! loading                old events are being written to it
-//! h<ms>                  the clock when the last such event was
-//! e<epoch>               the last upgrade whose new steps it has filled
-//! f<offset>,<watermark>  how far it has filled those of the next
-//! ```
+//! What is committed for an input partition: its offset, and the rest as the offset's [`Metadata`].
 
 use std::time::Duration;
+
+use highwater_streams_plan::progress::{FillPlace, Metadata};
 
 use crate::Time;
 use crate::time::{Known, Pace};
@@ -25,8 +13,9 @@ pub(crate) struct Progress {
     pub(super) task_watermark: Time,
     pub(crate) known: Known,
     pub(crate) epoch: u64,
-    /// The offset and the partition's watermark in the records that are read once more.
-    pub(super) fill: (u64, Time),
+    pub(super) fill: Option<FillPlace>,
+    /// Records below this offset are gone. It is not committed.
+    pub(super) earliest: u64,
 }
 
 impl Progress {
@@ -37,68 +26,71 @@ impl Progress {
             task_watermark: Time::MIN,
             known: Known::NOTHING,
             epoch,
-            fill: Self::NOT_FILLING,
+            fill: None,
+            earliest: 0,
         }
     }
-
-    pub(super) const NOT_FILLING: (u64, Time) = (0, Time::MIN);
 
     /// `None` for an offset that a tool has set without such metadata.
     pub(crate) fn parse(offset: u64, metadata: &str) -> Option<Self> {
-        let time = |text: &str| text.parse().ok().map(Time::from_millis);
-        let mut words = metadata.strip_prefix("w1 ")?.split(' ');
-        let mut progress = Self {
-            task_watermark: time(words.next()?)?,
-            ..Self::start(offset, 0)
+        let stored = Metadata::parse(metadata)?;
+        let pace = match stored.delay_ms.map(Duration::from_millis) {
+            Some(delay) => Pace::Live { delay },
+            None if stored.is_loading => Pace::Loading,
+            None if stored.watermark_ms > i64::MIN => Pace::Old,
+            None => Pace::Unknown,
         };
-        progress.known.watermark = time(words.next()?)?;
-        let live = |ms| Pace::Live {
-            delay: Duration::from_millis(ms),
-        };
-        if words.next()?.parse().ok()? {
-            progress.known.pace = live(0);
-        } else if progress.known.watermark > Time::MIN {
-            progress.known.pace = Pace::Old;
-        }
-        for word in words {
-            match word.split_at_checked(1)? {
-                ("d", ms) => progress.known.pace = live(ms.parse().ok()?),
-                ("h", ms) => progress.known.loaded_at = time(ms)?,
-                ("e", epoch) => progress.epoch = epoch.parse().ok()?,
-                ("f", place) => {
-                    let (offset, watermark) = place.split_once(',')?;
-                    progress.fill = (offset.parse().ok()?, time(watermark)?);
-                }
-                _ if word == "loading" => progress.known.pace = Pace::Loading,
-                _ => {}
-            }
-        }
-        Some(progress)
+        Some(Self {
+            task_watermark: Time::from_millis(stored.task_watermark_ms),
+            known: Known {
+                watermark: Time::from_millis(stored.watermark_ms),
+                pace,
+                loaded_at: Time::from_millis(stored.loaded_at_ms),
+            },
+            fill: stored.fill,
+            ..Self::start(offset, stored.epoch)
+        })
     }
 
-    /// Records below `offset` are gone, so a fill begins there at the earliest.
-    pub(crate) fn fill_from(mut self, offset: u64) -> Self {
-        self.fill.0 = self.fill.0.max(offset);
-        self
+    /// Records below `earliest` are gone, so no fill begins there.
+    pub(crate) fn fill_from(self, earliest: u64) -> Self {
+        Self { earliest, ..self }
+    }
+
+    /// Where the partition is read once more for the new steps of an upgrade.
+    pub(super) fn in_fill(&self, epoch: u64) -> Self {
+        let place = self.fill.filter(|place| place.epoch == epoch);
+        let offset = place.map_or(0, |place| place.offset).max(self.earliest);
+        let mut progress = Self::start(offset.min(self.offset), epoch);
+        progress.known.watermark = place.map_or(Time::MIN, |it| Time::from_millis(it.watermark_ms));
+        progress
+    }
+
+    /// The same, with a note that the partition is read once more up to `reached`.
+    pub(super) fn with_fill(self, epoch: u64, reached: Self) -> Self {
+        let fill = Some(FillPlace {
+            epoch,
+            offset: reached.offset,
+            watermark_ms: reached.known.watermark.as_millis(),
+        });
+        Self { fill, ..self }
     }
 
     pub(crate) fn metadata(&self) -> String {
-        let (task, own) = (
-            self.task_watermark.as_millis(),
-            self.known.watermark.as_millis(),
-        );
-        let pace = match self.known.pace {
-            Pace::Live { delay } => format!("true d{}", delay.as_millis()),
-            Pace::Loading => "false loading".to_owned(),
-            Pace::Unknown | Pace::Old => "false".to_owned(),
+        let delay_ms = match self.known.pace {
+            Pace::Live { delay } => Some(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX)),
+            _ => None,
         };
-        let mut words = vec![format!("w1 {task} {own} {pace}")];
-        let loaded_at = Some(self.known.loaded_at).filter(|at| *at > Time::MIN);
-        words.extend(loaded_at.map(|at| format!("h{}", at.as_millis())));
-        words.extend((self.epoch > 0).then(|| format!("e{}", self.epoch)));
-        let (offset, watermark) = self.fill;
-        words.extend((offset > 0).then(|| format!("f{offset},{}", watermark.as_millis())));
-        words.join(" ")
+        let stored = Metadata {
+            task_watermark_ms: self.task_watermark.as_millis(),
+            watermark_ms: self.known.watermark.as_millis(),
+            delay_ms,
+            is_loading: self.known.pace == Pace::Loading,
+            loaded_at_ms: self.known.loaded_at.as_millis(),
+            epoch: self.epoch,
+            fill: self.fill,
+        };
+        stored.to_string()
     }
 }
 
@@ -112,7 +104,7 @@ mod tests {
         for metadata in [
             "w1 -5 9 false",
             "w1 -5 9 true d15000",
-            "w1 -5 9 false loading h20 e3 f4,-8",
+            "w1 -5 9 false loading h20 e3 f4,-8,5",
         ] {
             assert_eq!(again(metadata).as_deref(), Some(metadata));
         }
@@ -125,10 +117,14 @@ mod tests {
         use highwater_streams_plan::progress::after_seek;
 
         let expected = Progress {
-            fill: (4, Time::from_millis(-8)),
+            fill: Some(FillPlace {
+                epoch: 5,
+                offset: 4,
+                watermark_ms: -8,
+            }),
             ..Progress::start(7, 3)
         };
-        let metadata = after_seek("w1 -5 9 false loading h20 e3 f4,-8");
+        let metadata = after_seek("w1 -5 9 false loading h20 e3 f4,-8,5");
         assert_eq!(Progress::parse(7, &metadata), Some(expected));
         assert_eq!(after_seek("set by hand"), "");
     }

@@ -114,13 +114,10 @@ impl Task {
             },
             Some(epoch) if is_filled => Progress {
                 epoch: own.epoch.max(epoch),
-                fill: Progress::NOT_FILLING,
+                fill: None,
                 ..input.opened_at
             },
-            Some(_) => Progress {
-                fill: (own.offset, own.known.watermark),
-                ..input.opened_at
-            },
+            Some(epoch) => input.opened_at.with_fill(epoch, own),
         }
     }
 

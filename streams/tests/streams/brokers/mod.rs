@@ -6,6 +6,7 @@ mod compaction;
 mod copies;
 mod disk;
 mod failures;
+mod fills;
 mod inputs;
 mod kills;
 mod network;

@@ -1,0 +1,59 @@
+//! New steps that need what an app has read already.
+
+use highwater_client::{Offset, OffsetCommit, TopicPartition};
+use highwater_streams::{App, Topic, at};
+use highwater_streams_plan::progress::{FillPlace, Metadata};
+
+use super::{Cluster, app};
+use crate::fixture::text;
+
+/// Looks up the events of `in` in `rows`, once for each name.
+fn lookups(names: &[&str]) -> App {
+    let app = app();
+    let (events, rows) = (app.stream(&text("in")), app.table(&text("rows")));
+    rows.to(&Topic::text("copy"));
+    for name in names {
+        let found = events.with_table(&rows, |_, row| row.cloned());
+        found.named(name).to(&Topic::text(name));
+    }
+    app
+}
+
+async fn cluster_with_rows(partitions: u32, keys: &[&str]) -> Cluster {
+    let cluster = Cluster::new(partitions).await;
+    cluster.create("rows", partitions).await;
+    for key in keys {
+        cluster.send_to("rows", key, "row", at("09:00")).await;
+    }
+    cluster
+}
+
+#[tokio::test]
+async fn a_fill_does_not_begin_where_an_abandoned_one_has_stopped() {
+    let cluster = cluster_with_rows(1, &["a", "b"]).await;
+    cluster.run(lookups(&[])).await;
+    cluster.run(lookups(&["first"])).await;
+    let admin = cluster.client.admin().override_owner();
+    let commits = admin.commits("app").await.unwrap().offsets;
+    let (_, done) = commits.iter().find(|(of, _)| of.is("rows", 0)).unwrap();
+    let halfway = Metadata {
+        fill: Some(FillPlace {
+            epoch: Metadata::parse(&done.metadata).unwrap().epoch,
+            offset: 1,
+            watermark_ms: i64::MIN,
+        }),
+        ..Metadata::NOTHING
+    };
+    let commit = OffsetCommit {
+        partition: TopicPartition {
+            topic: "rows".into(),
+            partition: 0,
+        },
+        offset: Offset(2),
+        metadata: halfway.to_string(),
+    };
+    admin.set_group_commits("app", &[commit]).await.unwrap();
+    cluster.send(&["a", "b"]).await;
+    cluster.run(lookups(&["second"])).await;
+    assert_eq!(cluster.shown("second").await, "a=row b=row");
+}
