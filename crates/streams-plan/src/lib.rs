@@ -141,6 +141,10 @@ pub struct Plan {
     /// The upgrades that have added steps which need old records, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fills: Vec<Fill>,
+    /// The inputs that only earlier programs have read, without moved topics. The group still has
+    /// their offsets.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_inputs: Vec<Input>,
 }
 
 /// An upgrade after which tasks read old records once more, for the new steps alone.
@@ -161,6 +165,12 @@ impl Plan {
             .iter()
             .flat_map(|stage| &stage.inputs)
             .find(|input| input.topic == topic)
+    }
+
+    /// The input with this topic, also if only an earlier program has read it.
+    pub fn input_ever(&self, topic: &str) -> Option<&Input> {
+        let former = || self.former_inputs.iter().find(|input| input.topic == topic);
+        self.input(topic).or_else(former)
     }
 
     /// Whether a record of this input replaces the earlier ones of its key: the input is a table,

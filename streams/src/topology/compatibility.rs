@@ -44,6 +44,7 @@ impl Plan {
             state: old.state.clone(),
             everywhere: self.everywhere.clone(),
             fills: self.fills.clone(),
+            former_inputs: self.former_inputs(old),
         };
         new.state
             .values_mut()
@@ -74,6 +75,14 @@ impl Plan {
             new.stages.push(self.describe(index, old, is_changed));
         }
         Ok(new)
+    }
+
+    fn former_inputs(&self, old: &stored::Plan) -> Vec<stored::Input> {
+        let last = old.stages.iter().flat_map(|stage| &stage.inputs);
+        let all = old.former_inputs.iter().chain(last);
+        all.filter(|input| input.moved_format.is_none() && self.reading(&input.topic).is_none())
+            .cloned()
+            .collect()
     }
 
     fn describe(&self, index: usize, old: &stored::Plan, has_new_state: bool) -> stored::Stage {

@@ -63,7 +63,9 @@ pub(super) fn wanting(nodes: &mut [Node], old: &stored::Plan) -> BTreeSet<String
         };
         steps.extend(is_wanting.then(|| node.name.clone()));
         let own = match node.reading() {
-            Some(reading) => old.input(&reading.topic.name).is_some(),
+            Some(reading) => old.input_ever(&reading.topic.name).is_some(),
+            // Its state may stem from other inputs than those that it has now.
+            None if node.is_keyed && !is_new(node) => true,
             None if is_new(node) && node.rows == Rows::Aggregates && !is_wanting => false,
             None => inputs.any(|has| has),
         };

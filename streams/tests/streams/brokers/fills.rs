@@ -1,6 +1,7 @@
 //! New steps that need what an app has read already.
 
 use highwater_client::{Offset, OffsetCommit, TopicPartition};
+use highwater_streams::aggregate::count;
 use highwater_streams::{App, Topic, at};
 use highwater_streams_plan::progress::{FillPlace, Metadata};
 
@@ -56,4 +57,36 @@ async fn a_fill_does_not_begin_where_an_abandoned_one_has_stopped() {
     cluster.send(&["a", "b"]).await;
     cluster.run(lookups(&["second"])).await;
     assert_eq!(cluster.shown("second").await, "a=row b=row");
+}
+
+#[tokio::test]
+async fn a_new_lookup_gets_the_rows_of_a_table_that_only_an_earlier_program_has_read() {
+    let (cluster, without) = (cluster_with_rows(1, &["a"]).await, app());
+    cluster.run(lookups(&["first"])).await;
+    without.stream(&text("in")).to(&Topic::text("out"));
+    cluster.run(without).await;
+    cluster.send(&["a"]).await;
+    cluster.run(lookups(&["second"])).await;
+    assert_eq!(cluster.shown("second").await, "a=row");
+}
+
+#[tokio::test]
+async fn an_aggregate_with_another_input_still_has_rows_for_a_new_step() {
+    let program = |input: &str, has_total: bool| {
+        let app = app();
+        let counts = app.stream(&text(input)).count();
+        if has_total {
+            let rows = counts.regroup(|_, _| ("rows".to_owned(), ()));
+            rows.aggregate(count()).to(&Topic::json("out"));
+        }
+        app
+    };
+    let cluster = cluster_with_rows(1, &["a"]).await;
+    cluster.run(program("rows", false)).await;
+    cluster.send(&["b"]).await;
+    let reason = "a new step needs old records of stage `count`";
+    cluster.assert_refused(program("in", true), reason).await;
+    cluster.run(program("in", false)).await;
+    cluster.run(program("in", true)).await;
+    assert_eq!(cluster.shown("out").await, "rows=2");
 }

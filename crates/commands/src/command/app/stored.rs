@@ -91,7 +91,7 @@ impl StoredApp {
             .is_some_and(|plan| plan["version"] == UNFINISHED)
     }
 
-    /// The inputs that it reads as tables.
+    /// The inputs that it reads as tables, or has read so.
     pub(super) fn tables(&self, what: &str) -> Result<Vec<String>, Failure> {
         if !self.records.contains_key(PLAN_KEY) {
             let kept = self.records.get(TABLES_KEY);
@@ -99,11 +99,9 @@ impl StoredApp {
                 .and_then(|names| Vec::deserialize(names).ok())
                 .unwrap_or_default());
         }
-        let inputs = self
-            .plan(what)?
-            .stages
-            .into_iter()
-            .flat_map(|stage| stage.inputs);
+        let plan = self.plan(what)?;
+        let inputs = plan.stages.into_iter().flat_map(|stage| stage.inputs);
+        let inputs = inputs.chain(plan.former_inputs);
         Ok(inputs
             .filter(|input| input.is_table)
             .map(|input| input.topic)
