@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_streams_plan as stored;
 
 use super::needs::sources;
-use super::planner::Placed;
+use super::planner::{Given, Placed};
 use super::{Node, Rows};
 
 /// What a step does while its task fills new steps.
@@ -85,6 +85,35 @@ pub(super) fn added(placed: &[Placed], old: &stored::Plan) -> BTreeSet<String> {
     names.collect()
 }
 
+/// A new step that gets old records, and an older step with state that would take what it makes of
+/// them for new events. A step that takes a table only replaces its rows.
+pub(super) fn step_that_would_repeat<'a>(
+    placed: &'a [Placed],
+    Given { old, filled, .. }: Given<'_>,
+) -> Option<(&'a str, &'a str)> {
+    // For each node, a new step whose old records come out of it.
+    let mut origins: Vec<Option<&str>> = Vec::new();
+    for (index, Placed { node, .. }) in placed.iter().enumerate() {
+        let takes_table = |input: usize| {
+            node.is_keyed
+                && node.inputs[input]
+                    .mover
+                    .as_ref()
+                    .is_some_and(|it| it.is_table)
+        };
+        let inputs = sources(placed, index).into_iter();
+        let mut events = inputs.filter(|(input, _)| !takes_table(*input));
+        let origin = events.find_map(|(_, source)| origins[source]);
+        let is_old = node.is_keyed && old.state.contains_key(&node.name);
+        if let Some(origin) = origin.filter(|_| is_old && node.rows != Rows::Passes) {
+            return Some((origin, node.name.as_str()));
+        }
+        let is_origin = node.is_keyed && filled.contains(&node.name) && !is_lookup(node);
+        origins.push(origin.or(is_origin.then_some(&*node.name)));
+    }
+    None
+}
+
 /// The part of each node in a fill.
 pub(super) struct Route<'a> {
     placed: &'a [Placed],
@@ -108,8 +137,12 @@ impl<'a> Route<'a> {
             }
             let skipped = usize::from(is_lookup(node));
             let mut runs = false;
-            for (_, source) in sources(placed, index).into_iter().skip(skipped) {
-                match route.lead_through(source) {
+            for (input, source) in sources(placed, index).into_iter().skip(skipped) {
+                let keeps_rows = match node.rows {
+                    Rows::LooksUp | Rows::LooksUpVersions => input == 1,
+                    rows => rows == Rows::Derives,
+                };
+                match route.lead_through(source, keeps_rows) {
                     Ok(is_filled) => runs |= is_filled,
                     Err(reason) => route.blocked.push((node, reason)),
                 }
@@ -122,27 +155,30 @@ impl<'a> Route<'a> {
     }
 
     /// Lets old records come out of a node. Returns whether its stage has to fill for that.
-    fn lead_through(&mut self, index: usize) -> Result<bool, String> {
+    ///
+    /// An aggregate gives its rows from the start whenever its task opens, so only a step that
+    /// `keeps_rows` can take them.
+    fn lead_through(&mut self, index: usize, keeps_rows: bool) -> Result<bool, String> {
         let (node, added) = (&self.placed[index].node, &self.fill.added);
         if let Some(reading) = node.reading().filter(|it| it.moved_format.is_some()) {
             let topic = &*reading.topic.name;
             if !added.contains(topic) {
                 return Err(format!("its events have passed {topic}, which keeps none"));
             }
-            return self.lead_through(index - 1).map(|_| false);
+            return self.lead_through(index - 1, keeps_rows).map(|_| false);
         }
         let role = match node.rows {
             _ if !node.is_keyed => FillRole::Run,
             _ if self.fill.steps.contains(&node.name) => return Ok(false),
             Rows::Passes => FillRole::Run,
             _ if added.contains(&node.name) => return Ok(false),
-            Rows::Aggregates => FillRole::GiveRows,
+            Rows::Aggregates if keeps_rows => FillRole::GiveRows,
             _ => return Err(format!("step `{}` before it has seen them", node.name)),
         };
         let mut runs = role == FillRole::GiveRows || node.reading().is_some();
         if role == FillRole::Run {
             for (_, source) in sources(self.placed, index) {
-                runs |= self.lead_through(source)?;
+                runs |= self.lead_through(source, keeps_rows)?;
             }
         }
         if runs {

@@ -6,7 +6,7 @@ use highwater_streams::{App, Topic, at};
 use highwater_streams_plan::progress::{FillPlace, Metadata};
 
 use super::{Cluster, app};
-use crate::fixture::text;
+use crate::fixture::{minutes, text};
 
 /// Looks up the events of `in` in `rows`, once for each name.
 fn lookups(names: &[&str]) -> App {
@@ -89,4 +89,37 @@ async fn an_aggregate_with_another_input_still_has_rows_for_a_new_step() {
     cluster.run(program("in", false)).await;
     cluster.run(program("in", true)).await;
     assert_eq!(cluster.shown("out").await, "rows=2");
+}
+
+#[tokio::test]
+async fn old_records_reach_no_older_step_with_state() {
+    let (cluster, [old, careless, careful]) = (Cluster::new(1).await, [app(), app(), app()]);
+    cluster.send(&["a"]).await;
+    old.stream(&text("in")).count();
+    cluster.run(old).await;
+    let unique = |app: &App| {
+        app.stream(&text("in"))
+            .deduplicate(minutes(1))
+            .from_history()
+    };
+    unique(&careless).count();
+    let reason = "`deduplicate` would reach step `count` a second time";
+    cluster.assert_refused(careless, reason).await;
+    unique(&careful)
+        .count()
+        .named("anew")
+        .to(&Topic::json("out"));
+    cluster.run(careful).await;
+    assert_eq!(cluster.shown("out").await, "a=1");
+}
+
+#[tokio::test]
+async fn the_rows_of_an_aggregate_are_no_history_of_events() {
+    let (cluster, [old, new]) = (Cluster::new(1).await, [app(), app()]);
+    old.stream(&text("in")).count();
+    cluster.run(old).await;
+    let changes = new.stream(&text("in")).count().changes();
+    changes.count().named("added").from_history();
+    let reason = "step `added` cannot get old events, because step `count` before it";
+    cluster.assert_refused(new, reason).await;
 }
