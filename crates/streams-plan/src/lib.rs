@@ -173,6 +173,13 @@ impl Plan {
         self.input(topic).or_else(former)
     }
 
+    /// Whether the app has read a topic, which has `partitions` now, when it had another number.
+    /// Its older records are then not in the partitions of their keys.
+    pub fn has_grown(&self, topic: &str, partitions: u32) -> bool {
+        self.input_ever(topic)
+            .is_some_and(|input| input.has_grown || input.partitions != partitions)
+    }
+
     /// Whether a record of this input replaces the earlier ones of its key: the input is a table,
     /// or its stage makes one with `latest`.
     pub fn keeps_last_value(&self, topic: &str) -> bool {
@@ -289,6 +296,9 @@ pub struct Input {
     /// Whether it is read as a table.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_table: bool,
+    /// Whether it has gained partitions since the app first read it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_grown: bool,
 }
 
 /// What a step has stored.

@@ -91,6 +91,7 @@ impl Plan {
             topic: reading.topic.name.to_string(),
             partitions,
             moved_format: reading.moved_format,
+            has_grown: old.has_grown(&reading.topic.name, partitions),
             ..old.input(&reading.topic.name).cloned().unwrap_or_default()
         });
         let mut inputs: Vec<_> = inputs.collect();

@@ -147,7 +147,19 @@ impl Plan {
             steps: filled.clone(),
             added: fills::added(placed, old),
         };
-        for (node, reason) in Route::new(placed, &fill).blocked {
+        let route = Route::new(placed, &fill);
+        for source in route.roles.keys().map(|index| &placed[*index]) {
+            if let Some(Reading { topic, .. }) = source.node.reading()
+                && old.has_grown(&topic.name, source.partitions)
+            {
+                self.warnings.push(format!(
+                    "{} has grown, so a new step may get the older records of a key after the \
+                     newer ones. For a table, `versioned` lets the newest win",
+                    topic.name
+                ));
+            }
+        }
+        for (node, reason) in route.blocked {
             let name = &node.name;
             if node.wants_history {
                 return Err(Error::Invalid(format!(

@@ -6,6 +6,7 @@
 //!
 //! State stays in the stage and with the number of partitions that the stored plan has for it.
 //! Where an upgrade or a topic that has grown would change either, the input is moved instead.
+//! A topic that has grown is moved for all later steps too, since its old records stay in place.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,6 +77,8 @@ pub(super) fn place(nodes: &[Node], given: Given<'_>) -> Vec<Placed> {
             Some(reading) => given.existing[&*reading.topic.name],
             None => planner.connect(&mut node),
         };
+        let has_grown = |it: &Reading| given.old.has_grown(&it.topic.name, partitions);
+        node.scatters_keys |= node.reading().is_some_and(has_grown);
         indexes.push(planner.push(node, partitions));
         let readers = sharing::readers(nodes, index);
         behind_moves.extend(planner.keep_moves(&readers, indexes[index]));

@@ -1,6 +1,6 @@
 //! New steps that need what an app has read already.
 
-use highwater_client::{Offset, OffsetCommit, TopicPartition};
+use highwater_client::{Offset, OffsetCommit, Record, TopicPartition, partition_of_key};
 use highwater_streams::aggregate::count;
 use highwater_streams::{App, Topic, at};
 use highwater_streams_plan::progress::{FillPlace, Metadata};
@@ -122,4 +122,23 @@ async fn the_rows_of_an_aggregate_are_no_history_of_events() {
     changes.count().named("added").from_history();
     let reason = "step `added` cannot get old events, because step `count` before it";
     cluster.assert_refused(new, reason).await;
+}
+
+#[tokio::test]
+async fn a_new_lookup_finds_the_rows_that_were_written_before_its_table_grew() {
+    let keys = ["a", "b", "c", "d"];
+    let cluster = cluster_with_rows(1, &keys).await;
+    cluster.run(lookups(&[])).await;
+    for topic in ["in", "rows"] {
+        let admin = cluster.client.admin();
+        admin.add_partitions(topic, 4).await.unwrap();
+    }
+    cluster.run(lookups(&[])).await;
+    for key in keys {
+        let partition = partition_of_key(key.as_bytes(), 4);
+        let record = Record::to("in").partition(partition).key(key).value(key);
+        cluster.producer.send(record).await.unwrap().await.unwrap();
+    }
+    cluster.run(lookups(&["found"])).await;
+    assert_eq!(cluster.shown("found").await, "a=row b=row c=row d=row");
 }
