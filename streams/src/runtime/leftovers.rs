@@ -12,7 +12,7 @@ use super::{Delivery, Instance};
 use crate::error::{Error, Result};
 use crate::steps::moved;
 use crate::task::{Progress, read_records};
-use crate::topology::{FillRole, Plan};
+use crate::topology::{FillRole, Plan, PlannedStep, Rows};
 
 const SAMPLED_KEYS: usize = 1000;
 
@@ -111,8 +111,8 @@ async fn check_fill(instance: &Instance, plan: &Plan, existing: &Catalog) -> Res
     Ok(())
 }
 
-/// Whether a task of the stage has yet to give or take rows for a step of an earlier upgrade. Only
-/// its offsets say so, and those of a new moved topic would not.
+/// Whether a task of the stage has yet to give, pass or take rows for an earlier upgrade.
+/// Only its offsets say so, and those of a new moved topic would not.
 async fn is_filling(
     instance: &Instance,
     plan: &Plan,
@@ -128,9 +128,13 @@ async fn is_filling(
     let steps = Vec::from_iter(next.flat_map(|it| &it.steps).filter(|it| it.node.is_keyed));
     let mut open = old.fills.iter().filter(|fill| fill.epoch > done);
     Ok(open.any(|fill| {
-        steps.iter().any(|step| {
-            fill.steps.contains(&step.node.name)
+        let is_new =
+            |step: &PlannedStep| step.node.is_keyed && fill.steps.contains(&step.node.name);
+        let is_wanted = plan.stages.iter().flat_map(|it| &it.steps).any(is_new);
+        steps.iter().copied().any(|step| {
+            is_new(step)
                 || step.fills.get(&fill.epoch) == Some(&FillRole::GiveRows)
+                || (is_wanted && step.node.rows == Rows::Passes)
         })
     }))
 }

@@ -2,7 +2,7 @@
 
 use highwater_client::{Offset, OffsetCommit, Record, TopicPartition, partition_of_key};
 use highwater_streams::aggregate::count;
-use highwater_streams::{App, Topic, at};
+use highwater_streams::{App, OnUnreadable, Topic, at};
 use highwater_streams_plan::progress::{FillPlace, Metadata};
 
 use super::{Cluster, app};
@@ -141,4 +141,30 @@ async fn a_new_lookup_finds_the_rows_that_were_written_before_its_table_grew() {
     }
     cluster.run(lookups(&["found"])).await;
     assert_eq!(cluster.shown("found").await, "a=row b=row c=row d=row");
+}
+
+#[tokio::test]
+async fn an_input_that_grows_does_not_cut_off_the_rows_that_pass_an_older_step() {
+    let program = |works: Option<bool>| {
+        let app = app();
+        let last = app.stream(&text("in")).latest();
+        if let Some(works) = works {
+            let rows = last.regroup(move |_, _| {
+                assert!(works, "a bad release");
+                ("rows".to_owned(), ())
+            });
+            rows.aggregate(count()).to(&Topic::json("out"));
+        }
+        app.unreadable(OnUnreadable::Stop)
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a", "b"]).await;
+    cluster.run(program(None)).await;
+    cluster
+        .assert_refused(program(Some(false)), "a bad release")
+        .await;
+    let admin = cluster.client.admin();
+    admin.add_partitions("in", 2).await.unwrap();
+    let reason = "a new step still needs its old rows";
+    cluster.assert_refused(program(Some(true)), reason).await;
 }
