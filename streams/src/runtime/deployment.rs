@@ -271,15 +271,18 @@ async fn create_topics(
                 "it needs the topic {name}, which exists and is not its own. Rename the app"
             )));
         }
-        let found = topic.partitions.len();
-        if found != partitions as usize {
+        let is_log = |stage: &stored::Stage| stage.state_topic.as_ref() == Some(&name);
+        let mut found = size(&topic);
+        if stored.stages.iter().any(is_log) {
+            found = widen_log(admin, &topic, partitions).await?;
+        } else if found != partitions {
             return Err(Error::Incompatible(format!(
                 "{name} has {found} partitions, and the app needs {partitions}"
             )));
         }
         plan.limits
             .insert(name.as_str().into(), limits(&topic.configs));
-        created.insert(name, (topic.id, partitions));
+        created.insert(name, (topic.id, found));
     }
     for name in [topics::late(&plan.app), topics::dead(&plan.app)] {
         plan.limits
@@ -295,6 +298,30 @@ async fn create_topics(
         plan.limits.insert(pattern, assumed);
     }
     Ok(created)
+}
+
+/// Gives a state log a partition for each task, and returns how many it has. A step keeps its own
+/// number of partitions, so no key moves when its stage merges a wider topic, or no longer does.
+async fn widen_log(admin: &Admin, log: &TopicDescription, tasks: u32) -> Result<u32> {
+    if size(log) >= tasks {
+        return Ok(size(log));
+    }
+    let added = admin
+        .override_owner()
+        .add_partitions(&log.name, tasks)
+        .await;
+    match added {
+        Ok(()) => Ok(tasks),
+        // Another copy may have been faster.
+        Err(error) => match size(&describe(admin, &log.name).await?) {
+            found if found >= tasks => Ok(found),
+            _ => Err(error.into()),
+        },
+    }
+}
+
+fn size(topic: &TopicDescription) -> u32 {
+    u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX)
 }
 
 /// Allows for a broker whose clock is behind.

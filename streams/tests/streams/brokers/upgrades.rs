@@ -275,3 +275,25 @@ async fn events_are_not_moved_away_from_state_that_another_hash_has_placed() {
     let reason = "stage `count` has keys in other tasks than murmur2 gives";
     cluster.assert_refused(new, reason).await;
 }
+
+#[tokio::test]
+async fn a_topic_that_is_merged_beside_a_step_with_state_may_grow_and_go() {
+    let cluster = Cluster::new(1).await;
+    cluster.create("other", 1).await;
+    for (round, merges) in [true, true, false].into_iter().enumerate() {
+        let app = app();
+        let events = app.stream(&text("in"));
+        events.count().to(&Topic::json("out"));
+        if merges {
+            let both = events.merge(&app.stream(&text("other")));
+            both.to(&Topic::text("both"));
+        }
+        cluster.send(&["a"]).await;
+        cluster.run(app).await;
+        if round == 0 {
+            let admin = cluster.client.admin();
+            admin.add_partitions("other", 2).await.unwrap();
+        }
+    }
+    assert_eq!(cluster.shown("out").await, "a=3");
+}
