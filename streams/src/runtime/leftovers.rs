@@ -63,6 +63,13 @@ pub(super) async fn check(
             let is_dropped = input
                 .moved_format
                 .is_some_and(|format| !plan.can_read(topic, format));
+            if is_dropped && leads_to_kept(plan, old, topic) && has_reader(instance, topic).await? {
+                return Err(Error::Incompatible(format!(
+                    "a running copy moves events through {topic}, and this program no longer \
+                     reads it or expects another type. Pause the input, and stop all copies once \
+                     they show no lag"
+                )));
+            }
             if is_dropped
                 && existing.contains_key(topic)
                 && has_unread(instance, topic, input.partitions, moved::is_event).await?
@@ -77,6 +84,36 @@ pub(super) async fn check(
         }
     }
     Ok(())
+}
+
+/// Whether the events of a moved topic go on to a step with state or an output that `plan` has too.
+fn leads_to_kept(plan: &Plan, old: &stored::Plan, topic: &str) -> bool {
+    let nodes = || {
+        plan.stages
+            .iter()
+            .flat_map(|it| &it.steps)
+            .map(|it| &it.node)
+    };
+    let has_step = |name: &String| nodes().any(|node| node.is_keyed && node.name == *name);
+    let needs = |output: &String| match old.input(output).and_then(|it| it.moved_format) {
+        Some(_) => leads_to_kept(plan, old, output),
+        None => nodes()
+            .filter_map(|node| node.target.as_ref())
+            .any(|it| *it.name == **output),
+    };
+    old.stages.iter().any(|stage| {
+        stage.inputs.iter().any(|input| input.topic == topic)
+            && (stage.steps.iter().any(has_step) || stage.outputs.iter().any(needs))
+    })
+}
+
+/// Whether a member of the group subscribes to a moved topic. It writes that topic too, until it
+/// learns of a new plan.
+async fn has_reader(instance: &Instance, topic: &str) -> Result<bool> {
+    match instance.client.admin().group(&instance.settings.name).await {
+        Err(error) if error.reason() == Reason::GroupIdNotFound => Ok(false),
+        group => Ok(group?.members.iter().any(|it| it.topics.contains(topic))),
+    }
 }
 
 /// A task knows from the metadata of its offsets that it has yet to fill a new step. One without

@@ -297,3 +297,16 @@ async fn a_topic_that_is_merged_beside_a_step_with_state_may_grow_and_go() {
     }
     assert_eq!(cluster.shown("out").await, "a=3");
 }
+
+#[tokio::test]
+async fn a_moved_topic_before_a_step_that_stays_is_not_dropped_while_a_copy_uses_it() {
+    let (cluster, old) = (Cluster::new(1).await, app());
+    let unique = words(&old).deduplicate(minutes(1));
+    unique.count().to(&Topic::json("out"));
+    let mut old = cluster.start(old).await;
+    until(&mut old, runs(2)).await;
+    let reason = "a running copy moves events through app-deduplicate-moved";
+    cluster.assert_refused(word_count(app()), reason).await;
+    old.stop().await.unwrap();
+    cluster.run(word_count(app())).await;
+}
