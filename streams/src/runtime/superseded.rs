@@ -1,4 +1,4 @@
-//! Keeps a copy of an earlier program from reading events that a later program's step would miss.
+//! Keeps a copy of an earlier program from running tasks whose state it would leave wrong.
 //!
 //! The group gives the tasks of the later program to such a copy while none of its own is a member.
 
@@ -16,8 +16,8 @@ use crate::error::{Error, Result};
 /// How often a copy that waits for a later program reads the stored plan again.
 pub(super) const PLAN_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Starts the tasks that have arrived, except those of stages that a later program with a further
-/// step has changed. Returns whether any waits.
+/// Starts the tasks that have arrived, except those of stages that a later program with other
+/// state or moved topics has changed. Returns whether any waits.
 pub(super) async fn start_tasks(
     session: &Session,
     assignment: &mut Assignment<'_>,
@@ -32,13 +32,13 @@ pub(super) async fn start_tasks(
         let stage = &own.stages[task.stage];
         let is_same = |it: &Stage| it.name == stage.name && it.format == stage.format;
         let is_changed = !stored.stages.iter().any(is_same);
-        let Some(step) = lacking_step(own, &stored).filter(|_| is_changed) else {
+        let Some(difference) = difference(own, &stored).filter(|_| is_changed) else {
             assignment.start(task).await;
             continue;
         };
         let note = format!(
             "this copy does not begin the task, because {}",
-            reason(step)
+            reason(&difference)
         );
         let subject = format!("{}/{}", stage.name, task.partition);
         instance.warn("superseded", format_args!("{subject}: {note}"));
@@ -68,10 +68,10 @@ pub(super) async fn wait_to_plan(instance: &Instance, own: &Plan) -> Result<()> 
             }
             stored => stored?,
         };
-        let note = lacking_step(own, &stored).map(|step| {
+        let note = lacking_step(own, &stored).map(|difference| {
             format!(
                 "topics have changed, and this copy stays out of the group, because {}",
-                reason(step)
+                reason(&difference)
             )
         });
         instance.board().absence.clone_from(&note);
@@ -83,17 +83,33 @@ pub(super) async fn wait_to_plan(instance: &Instance, own: &Plan) -> Result<()> 
     }
 }
 
-/// A step with state that the stored plan uses, and `own` does not.
-fn lacking_step<'a>(own: &Plan, stored: &'a Plan) -> Option<&'a str> {
-    let is_lacking = |step: &String| own.state.get(step).is_none_or(|state| !state.is_used);
-    let mut used = stored.state.iter().filter(|(_, state)| state.is_used);
-    let lacking = used.find(|(step, _)| is_lacking(step));
-    lacking.map(|(step, _)| step.as_str())
+/// How the stored plan differs from `own` in what it keeps between steps and starts.
+fn difference(own: &Plan, stored: &Plan) -> Option<String> {
+    let mut used = own.state.iter().filter(|(_, state)| state.is_used);
+    let state = used.find_map(|(step, own)| match stored.state.get(step)? {
+        state if !state.is_used => Some(format!("lacks the step `{step}`")),
+        state if state.formats != own.formats => Some(format!("has another type in `{step}`")),
+        _ => None,
+    });
+    let mut inputs = stored.stages.iter().flat_map(|stage| &stage.inputs);
+    let moved = inputs.find(|input| {
+        own.input(&input.topic).and_then(|own| own.moved_format) != input.moved_format
+    });
+    let moved = moved.map(|input| format!("moves other events through {}", input.topic));
+    lacking_step(own, stored).or(state).or(moved)
 }
 
-fn reason(step: &str) -> String {
+/// Says so if the stored plan uses a step with state, and `own` does not.
+fn lacking_step(own: &Plan, stored: &Plan) -> Option<String> {
+    let is_lacking = |step: &String| own.state.get(step).is_none_or(|state| !state.is_used);
+    let mut used = stored.state.iter().filter(|(_, state)| state.is_used);
+    let (step, _) = used.find(|(step, _)| is_lacking(step))?;
+    Some(format!("has the step `{step}`, which would miss events"))
+}
+
+fn reason(difference: &str) -> String {
     format!(
-        "the program that started last has the step `{step}`, which would miss events. Start a \
-         copy of that program, or restart this one to go back"
+        "the program that started last {difference}. Start a copy of that program, or restart \
+         this one to go back"
     )
 }

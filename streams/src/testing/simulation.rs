@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_that_comes_back_is_warned_of_once() {
+    fn a_step_that_goes_or_comes_back_is_warned_of_once() {
         let mut stored = Default::default();
         let warnings = [true, false, true, true].map(|counts| {
             let app = App::new("app");
@@ -348,10 +348,10 @@ mod tests {
             let plan = super::Plan::new("app", &driver.graph, &topics, &stored, driver.tolerance);
             let mut plan = plan.unwrap();
             stored = plan.succeed(&stored).unwrap();
-            let is_back = |warning: &&String| warning.starts_with("step `count` is back");
-            plan.warnings.iter().filter(is_back).count()
+            ["lacks the step `count`", "step `count` is back"]
+                .map(|words| plan.warnings.iter().filter(|it| it.contains(words)).count())
         });
-        assert_eq!(warnings, [0, 0, 1, 0]);
+        assert_eq!(warnings, [[0, 0], [1, 0], [0, 1], [0, 0]]);
     }
 
     #[test]

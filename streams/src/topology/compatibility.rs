@@ -65,6 +65,16 @@ impl Plan {
                 new.state.insert(step.node.name.clone(), state);
             }
         }
+        for (name, before) in &old.state {
+            if before.is_used && !new.state[name].is_used {
+                with_new_state.extend(self.stages.iter().position(|it| it.name == before.stage));
+                self.warnings.push(format!(
+                    "this program lacks the step `{name}`, which misses all events from now on. If \
+                     this is an earlier program that has started by mistake, stop it and restart \
+                     the other copies"
+                ));
+            }
+        }
         for (index, stage) in self.stages.iter().enumerate() {
             // A new step may need marks that the old program does not send to its moved topic.
             let moved = stage.outputs().filter(|output| self.is_moved(output));

@@ -310,3 +310,23 @@ async fn a_moved_topic_before_a_step_that_stays_is_not_dropped_while_a_copy_uses
     old.stop().await.unwrap();
     cluster.run(word_count(app())).await;
 }
+
+#[tokio::test]
+async fn a_copy_does_not_take_back_a_stage_whose_state_a_later_program_keeps_otherwise() {
+    let moved = app();
+    let events = moved.stream(&text("in")).key_by(String::clone);
+    events.count().to(&Topic::json("out"));
+    for (old, new, note) in [
+        (counts(true), counts(false), "lacks the step `added`"),
+        (counts(false), moved, "through app-count-moved"),
+    ] {
+        let cluster = Cluster::new(1).await;
+        let mut old = cluster.start(old).await;
+        until(&mut old, runs(1)).await;
+        let mut copy = cluster.start(new).await;
+        until(&mut copy, has_stage("count")).await;
+        until(&mut old, |status| status.tasks.is_empty()).await;
+        copy.stop().await.unwrap();
+        until(&mut old, notes(note)).await;
+    }
+}
