@@ -83,6 +83,10 @@ struct Buffer<K, V> {
     /// The times and sequence numbers of each key's events, ascending.
     by_key: HashMap<K, VecDeque<(Time, u64)>>,
     timers: Timers<K>,
+    /// No key has more events.
+    fullest: usize,
+    /// The events that have expired since `fullest` was exact.
+    expired: usize,
 }
 
 impl<K: Key, V: Value + Stored> Buffer<K, V> {
@@ -92,6 +96,8 @@ impl<K: Key, V: Value + Stored> Buffer<K, V> {
             events: Cache::paired(setup, number),
             by_key: HashMap::default(),
             timers: Timers::new(),
+            fullest: 0,
+            expired: 0,
         };
         buffer
             .events
@@ -108,7 +114,13 @@ impl<K: Key, V: Value + Stored> Buffer<K, V> {
         for events in buffer.by_key.values_mut() {
             events.make_contiguous().sort_unstable();
         }
+        buffer.measure();
         Ok(buffer)
+    }
+
+    fn measure(&mut self) {
+        self.fullest = self.by_key.values().map(VecDeque::len).max().unwrap_or(0);
+        self.expired = 0;
     }
 
     /// Keeps an event, and reports it with each partner in `other`.
@@ -146,6 +158,7 @@ impl<K: Key, V: Value + Stored> Buffer<K, V> {
             own.partition_point(|(time, _)| *time <= event.time),
             (event.time, id.0),
         );
+        self.fullest = self.fullest.max(own.len());
         self.events
             .replace(store, &id, Some(((event.time, has_partner), event.value)))
             .map(drop)
@@ -177,10 +190,15 @@ impl<K: Key, V: Value + Stored> Buffer<K, V> {
                     self.by_key.remove(&key);
                 }
             }
+            self.expired += 1;
             let id = (sequence, key);
             if let Some(((time, false), value)) = self.events.replace(pass.store, &id, None)? {
                 alone(Event::computed(id.1, value, time + self.reach));
             }
+        }
+        // So seldom that it costs one look at a key for each event.
+        if self.expired > self.by_key.capacity() {
+            self.measure();
         }
         Ok(())
     }
@@ -227,5 +245,9 @@ impl<K: Key, L: Value + Stored, R: Value + Stored> Step for StreamJoin<K, L, R> 
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         vec![&mut self.left.events, &mut self.right.events]
+    }
+
+    fn fan_out(&self) -> usize {
+        self.left.fullest.max(self.right.fullest)
     }
 }

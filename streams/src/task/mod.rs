@@ -46,6 +46,10 @@ use crate::topology::{Plan, Stage, Work};
 /// The size that a batch may have when it is decompressed.
 pub(crate) const MAX_BATCH_BYTES: usize = 256 << 20;
 pub(crate) const CHUNK_RECORDS: usize = 1024;
+/// A chunk is cut so that a step makes about this many events of it at most, but not below
+/// [`MIN_CUT_RECORDS`].
+const CHUNK_RESULTS: usize = 64 * CHUNK_RECORDS;
+const MIN_CUT_RECORDS: usize = 16;
 /// Limits the output of a pass when many windows close together.
 const TIMERS_PER_RECORD: usize = 4;
 
@@ -240,7 +244,9 @@ impl Task {
             if self.jobs != Jobs::Enough {
                 let (host, source) = (Arc::clone(&self.host), self.inputs[0].step);
                 let entered = host.enter(self.id, source);
-                consumed = self.gather(most, now)?;
+                let fan_outs = self.steps.iter().map(|open| open.step.fan_out());
+                let room = CHUNK_RESULTS / fan_outs.fold(1, usize::max);
+                consumed = self.gather(most.min(room.max(MIN_CUT_RECORDS)), now)?;
                 self.effects.counts.ran(source, consumed, entered.elapsed());
             }
             self.has_ended = self.inputs.iter().all(Input::has_ended);

@@ -28,6 +28,11 @@ pub(crate) trait Step: Send + 'static {
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         Vec::new()
     }
+
+    /// The most results that it may make of one event, by what it has stored.
+    fn fan_out(&self) -> usize {
+        1
+    }
 }
 
 /// What a step is opened with.

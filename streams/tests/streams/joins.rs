@@ -1,6 +1,8 @@
 //! Joins of a stream with a stream or a table.
 
-use highwater_streams::{Late, LateReason, TestDriver, Within, at};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use highwater_streams::{App, Late, LateReason, TestDriver, Within, at};
 
 use crate::fixture::{Fixture, clock, minutes, text};
 
@@ -143,4 +145,31 @@ fn every_task_sees_a_table_that_is_everywhere() {
         test.send_to("in", key, "fr", "10:00");
     }
     assert_eq!(test.take(), ["fr France"; 4]);
+}
+
+#[test]
+fn a_busy_key_shrinks_the_chunks_of_a_join() {
+    static HELD: AtomicUsize = AtomicUsize::new(0);
+    static MOST: AtomicUsize = AtomicUsize::new(0);
+    let (app, left, right) = (App::new("app"), text("left"), text("right"));
+    let pairs = app
+        .stream(&left)
+        .join(&app.stream(&right), Within::around(minutes(1)));
+    pairs
+        .inner(|_, _| HELD.fetch_add(1, Relaxed) + 1)
+        .inspect(|_, held, _| {
+            MOST.fetch_max(*held, Relaxed);
+            HELD.fetch_sub(1, Relaxed);
+        });
+    let test = app.test();
+    for (topic, events) in [(&left, 1024), (&right, 100)] {
+        test.commit();
+        for _ in 0..events {
+            test.input(topic).send("k".into(), "v".into(), at("10:00"));
+        }
+    }
+    // The right events come again, all at once.
+    test.crash();
+    test.commit();
+    assert_eq!(MOST.load(Relaxed), 64 * 1024);
 }
