@@ -280,6 +280,31 @@ mod tests {
     }
 
     #[test]
+    fn a_required_field_is_noticed_beside_one_that_rejects_an_empty_text() {
+        #[derive(Serialize, Deserialize)]
+        #[serde(try_from = "String")]
+        struct Number(String);
+        impl TryFrom<String> for Number {
+            type Error = std::num::ParseIntError;
+            fn try_from(text: String) -> Result<Self, Self::Error> {
+                text.parse::<u8>().map(|_| Self(text))
+            }
+        }
+        #[derive(Serialize, Deserialize)]
+        struct Old {
+            number: Number,
+        }
+        #[derive(Serialize, Deserialize)]
+        struct New<T> {
+            number: Number,
+            owner: T,
+        }
+        let old = Format::<Old>::new(&[]).id;
+        assert!(Format::<New<Option<u8>>>::new(&[]).reads(old));
+        assert!(!Format::<New<u8>>::new(&[]).reads(old));
+    }
+
+    #[test]
     fn a_new_required_field_is_another_type() {
         #[derive(Debug, Serialize, Deserialize)]
         struct Strict {

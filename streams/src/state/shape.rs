@@ -17,6 +17,17 @@ const MAX_ENUM_DEPTH: u32 = 16;
 /// Types with more fields are not searched, and do not use postcard.
 const MAX_FIELDS: u32 = 256;
 
+/// A struct misses a field only after it has read the others, so the search for optional fields
+/// tries texts that timestamps, dates, numbers and URLs accept.
+const TEXTS: [&str; 6] = [
+    "",
+    "2000-01-01T00:00:00Z",
+    "2000-01-01T00:00:00",
+    "2000-01-01",
+    "0",
+    "a://a",
+];
+
 /// The shape of `T`, and whether postcard reads back all samples of it.
 pub(super) fn trace<T: Stored>() -> (String, bool) {
     let (mut tracer, mut fits_postcard) = (Tracer::default(), true);
@@ -44,9 +55,15 @@ pub(super) fn optional_fields<T: Stored>() -> Vec<Field> {
     tracer.sample::<T>(|_, _| {});
     tracer.seen.retain(|field| {
         let (missing, mut is_optional) = (Error::missing_field(field.1), true);
-        Tracer::without(&[*field]).sample::<T>(|_, sample| {
-            is_optional &= sample.err().is_none_or(|error| error != missing);
-        });
+        for text in TEXTS {
+            let mut without = Tracer {
+                text,
+                ..Tracer::without(&[*field])
+            };
+            without.sample::<T>(|_, sample| {
+                is_optional &= sample.err().is_none_or(|error| error != missing);
+            });
+        }
         is_optional
     });
     tracer.seen
@@ -83,6 +100,8 @@ fn round_trips<T: Stored>(sample: &T) -> bool {
 #[derive(Default)]
 struct Tracer {
     shape: String,
+    /// The sample of a string. It is empty wherever the shape is used.
+    text: &'static str,
     /// How many more levels of options and collections get an element.
     filled: u32,
     /// The number of struct fields visited, and which of them to leave out, counted from 1.
@@ -173,8 +192,6 @@ impl<'de> Deserializer<'de> for &mut Tracer {
         deserialize_f32 "f32" visit_f32(0.0);
         deserialize_f64 "f64" visit_f64(0.0);
         deserialize_char "char" visit_char('a');
-        deserialize_str "str" visit_str("");
-        deserialize_string "str" visit_str("");
         deserialize_bytes "bytes" visit_bytes(&[0; 16]);
         deserialize_byte_buf "bytes" visit_bytes(&[0; 16]);
         deserialize_unit "unit" visit_unit();
@@ -185,6 +202,15 @@ impl<'de> Deserializer<'de> for &mut Tracer {
 
     fn is_human_readable(&self) -> bool {
         false
+    }
+
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.shape.push_str("str;");
+        visitor.visit_str(self.text)
+    }
+
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_str(visitor)
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
