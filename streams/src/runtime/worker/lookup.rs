@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -40,7 +41,12 @@ pub(super) struct Handover {
     pub(super) input_ends: Vec<u64>,
 }
 
-pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Handover> {
+/// `waits` is set while a copy of another program keeps the task from beginning.
+pub(super) async fn handover(
+    session: Arc<Session>,
+    task: TaskId,
+    waits: Arc<AtomicBool>,
+) -> Result<Handover> {
     let (admin, partition) = (session.instance.client.admin(), task.partition);
     let inputs = Vec::from_iter(
         session
@@ -81,7 +87,7 @@ pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Hand
         Some(topic) => {
             let is_upgraded = session.deployment.stored.stages[task.stage].format > 1;
             if is_upgraded {
-                wait_for_predecessor(&session, partition).await?;
+                wait_for_predecessor(&session, partition, &waits).await?;
             }
             admin.high_watermark(&topic, partition).await?.0
         }
@@ -98,7 +104,7 @@ pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Hand
 ///
 /// The group hands over partitions, and not state logs. Where an upgrade changes a stage's inputs,
 /// those are free at once, while the task's previous owner may still commit to its state log.
-async fn wait_for_predecessor(session: &Session, partition: u32) -> Result<()> {
+async fn wait_for_predecessor(session: &Session, partition: u32, waits: &AtomicBool) -> Result<()> {
     let instance = &session.instance;
     let stages = session.deployment.stored.stages.iter();
     let own = BTreeSet::from_iter(stages.flat_map(|it| &it.inputs).map(|it| &it.topic));
@@ -110,8 +116,10 @@ async fn wait_for_predecessor(session: &Session, partition: u32) -> Result<()> {
     };
     let (admin, app) = (instance.client.admin(), &instance.settings.name);
     while admin.group(app).await?.members.iter().any(is_predecessor) {
+        waits.store(true, Ordering::Relaxed);
         tokio::time::sleep(PREDECESSOR_INTERVAL).await;
     }
+    waits.store(false, Ordering::Relaxed);
     Ok(())
 }
 

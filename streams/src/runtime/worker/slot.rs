@@ -1,6 +1,7 @@
 //! The life of a task on its worker: standby, locating, restoring, running.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use highwater_client::{Assignment, BatchConsumer, BatchEvent, StartOffset};
@@ -33,8 +34,11 @@ const LINGER: Duration = Duration::from_secs(30);
 /// The state log is read in every phase but the last, and the inputs only in the last.
 enum Phase {
     Standby,
-    Locating(Lookup<Handover>),
-    Restoring { end: u64 },
+    /// With whether it waits for a copy of another program.
+    Locating(Lookup<Handover>, Arc<AtomicBool>),
+    Restoring {
+        end: u64,
+    },
     Running(Box<Task>),
 }
 
@@ -116,14 +120,13 @@ impl Slot {
     }
 
     pub(super) fn is_starting(&self) -> bool {
-        matches!(self.phase, Phase::Locating(_) | Phase::Restoring { .. })
+        matches!(self.phase, Phase::Locating(..) | Phase::Restoring { .. })
     }
 
     pub(super) fn start(&mut self) {
-        self.phase = Phase::Locating(Lookup::spawn(lookup::handover(
-            Arc::clone(&self.session),
-            self.id,
-        )));
+        let waits = Arc::new(AtomicBool::new(false));
+        let handover = lookup::handover(Arc::clone(&self.session), self.id, Arc::clone(&waits));
+        self.phase = Phase::Locating(Lookup::spawn(handover), waits);
     }
 
     /// Drops the task, and follows its state log.
@@ -261,7 +264,7 @@ impl Slot {
 
     /// Moves on to the next phase where it can.
     pub(super) async fn tick(&mut self, consumer: &mut BatchConsumer, now: Now) -> Result<()> {
-        if let Phase::Locating(lookup) = &mut self.phase
+        if let Phase::Locating(lookup, _) = &mut self.phase
             && let Some(handover) = lookup.answer()
         {
             let Handover {
@@ -398,6 +401,9 @@ impl Slot {
                 .first()
                 .map(|end| end.saturating_sub(self.store.offset));
             status.restore_records_left = behind.or(Some(0));
+        }
+        if matches!(&self.phase, Phase::Locating(_, waits) if waits.load(Ordering::Relaxed)) {
+            notes.push("it waits for the last commit of a copy of another program".to_owned());
         }
         let mut board = self.session.instance.board();
         board.behind.extend(

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use highwater_client::Record;
 use highwater_streams::aggregate::count;
-use highwater_streams::{App, Stream, Table, Topic, Tumbling, Within, at};
+use highwater_streams::{App, Status, Stream, Table, Topic, Tumbling, Within, at};
 use serde::{Deserialize, Serialize};
 
 use super::{Cluster, app, runs, until};
@@ -134,6 +134,11 @@ async fn upgrade(old: Program, new: Program, expected: &[(&str, u64)]) {
     }
 }
 
+fn waits_for_predecessor(status: &Status) -> bool {
+    let mut notes = status.notes.iter();
+    notes.any(|note| note.contains("waits for the last commit"))
+}
+
 /// The new program's task has another input, which the group gives it at once.
 #[tokio::test]
 async fn a_task_with_a_new_input_waits_for_the_last_commit_of_its_predecessor() {
@@ -153,13 +158,8 @@ async fn a_task_with_a_new_input_waits_for_the_last_commit_of_its_predecessor() 
     let old = cluster.start(old).await;
     entered.recv().await.unwrap();
     let mut copy = cluster.start(new).await;
-    until(&mut copy, |it| !it.tasks.is_empty()).await;
-    let opens = until(&mut copy, |it| {
-        it.tasks.iter().any(|it| it.restore_records_left.is_none())
-    });
-    let has_opened = tokio::time::timeout(Duration::from_secs(2), opens).await;
+    until(&mut copy, waits_for_predecessor).await;
     drop(release);
-    assert!(has_opened.is_err(), "{:#?}", copy.status());
     old.stop().await.unwrap();
     copy.stop().await.unwrap();
     send(&cluster, 1..2).await;
@@ -194,11 +194,8 @@ async fn a_task_that_returns_to_an_input_waits_for_the_last_commit_of_its_predec
     let second = cluster.start(second).await;
     entered.recv().await.unwrap();
     let mut copy = cluster.start(first()).await;
-    until(&mut copy, |it| !it.tasks.is_empty()).await;
-    let opens = until(&mut copy, runs(1));
-    let has_opened = tokio::time::timeout(Duration::from_secs(1), opens).await;
+    until(&mut copy, waits_for_predecessor).await;
     drop(release);
-    assert!(has_opened.is_err(), "{:#?}", copy.status());
     until(&mut copy, runs(1)).await;
     second.stop().await.unwrap();
 }
