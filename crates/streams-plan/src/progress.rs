@@ -39,8 +39,9 @@ pub struct Metadata {
 /// How far a task has read a partition once more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FillPlace {
-    /// That of the [`Fill`](crate::Fill). The place says nothing about any other.
-    pub epoch: u64,
+    /// That of the [`Fill`](crate::Fill). The place says nothing about any other. Without one, it
+    /// is in whichever fill comes next.
+    pub epoch: Option<u64>,
     /// The offset of the next record.
     pub offset: u64,
     /// The partition's watermark there.
@@ -78,7 +79,7 @@ impl Metadata {
                     all.fill = Some(FillPlace {
                         offset: parts.next()?.parse().ok()?,
                         watermark_ms: parts.next()?.parse().ok()?,
-                        epoch: parts.next()?.parse().ok()?,
+                        epoch: parts.next().map(str::parse).transpose().ok()?,
                     });
                 }
                 _ => all.is_loading |= word == "loading",
@@ -102,10 +103,13 @@ impl fmt::Display for Metadata {
         if self.epoch > 0 {
             write!(f, " e{}", self.epoch)?;
         }
-        match self.fill {
-            Some(at) => write!(f, " f{},{},{}", at.offset, at.watermark_ms, at.epoch),
-            None => Ok(()),
+        if let Some(place) = self.fill {
+            write!(f, " f{},{}", place.offset, place.watermark_ms)?;
+            if let Some(epoch) = place.epoch {
+                write!(f, ",{epoch}")?;
+            }
         }
+        Ok(())
     }
 }
 

@@ -59,7 +59,7 @@ impl Progress {
 
     /// Where the partition is read once more for the new steps of an upgrade.
     pub(super) fn in_fill(&self, epoch: u64) -> Self {
-        let place = self.fill.filter(|place| place.epoch == epoch);
+        let place = (self.fill).filter(|place| place.epoch.is_none_or(|own| own == epoch));
         let offset = place.map_or(0, |place| place.offset).max(self.earliest);
         let mut progress = Self::start(offset.min(self.offset), epoch);
         progress.known.watermark = place.map_or(Time::MIN, |it| Time::from_millis(it.watermark_ms));
@@ -69,7 +69,7 @@ impl Progress {
     /// The same, with a note that the partition is read once more up to `reached`.
     pub(super) fn with_fill(self, epoch: u64, reached: Self) -> Self {
         let fill = Some(FillPlace {
-            epoch,
+            epoch: Some(epoch),
             offset: reached.offset,
             watermark_ms: reached.known.watermark.as_millis(),
         });
@@ -104,6 +104,7 @@ mod tests {
         for metadata in [
             "w1 -5 9 false",
             "w1 -5 9 true d15000",
+            "w1 -5 9 false loading h20 e3 f4,-8",
             "w1 -5 9 false loading h20 e3 f4,-8,5",
         ] {
             assert_eq!(again(metadata).as_deref(), Some(metadata));
@@ -118,7 +119,7 @@ mod tests {
 
         let expected = Progress {
             fill: Some(FillPlace {
-                epoch: 5,
+                epoch: Some(5),
                 offset: 4,
                 watermark_ms: -8,
             }),

@@ -39,7 +39,7 @@ async fn a_fill_does_not_begin_where_an_abandoned_one_has_stopped() {
     let (_, done) = commits.iter().find(|(of, _)| of.is("rows", 0)).unwrap();
     let halfway = Metadata {
         fill: Some(FillPlace {
-            epoch: Metadata::parse(&done.metadata).unwrap().epoch,
+            epoch: Some(Metadata::parse(&done.metadata).unwrap().epoch),
             offset: 1,
             watermark_ms: i64::MIN,
         }),
