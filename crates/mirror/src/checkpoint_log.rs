@@ -12,7 +12,7 @@ use std::time::SystemTime;
 use highwater_proto::batch::{BatchBuilder, Compression, NewRecord};
 
 use crate::checkpoint::Checkpoint;
-use crate::likeness::{Likeness, Side, compare};
+use crate::likeness::{COMPARED, Likeness, Side, compare};
 use crate::offset_map::Anchor;
 use crate::repack::find_record;
 use crate::{Cluster, Error, Partition, Result, Topic};
@@ -136,6 +136,34 @@ impl CheckpointLog<'_> {
             Some(found) => compare(source, (self.cluster, target), &found, end).await,
             None => Ok(Likeness::Unknown),
         }
+    }
+
+    /// Whether the `target` has lost copies that the final checkpoint `last` counts. Its own
+    /// records then begin earlier than that says.
+    pub(crate) async fn has_lost_copies(
+        &self,
+        last: &Checkpoint,
+        target: &Partition,
+    ) -> Result<bool> {
+        let (end, bounds) = (last.map.first().target, self.cluster.bounds(target).await?);
+        if bounds.end < end {
+            return Ok(true);
+        }
+        let Some(open) = self.describing(last, end).await? else {
+            return Ok(false);
+        };
+        let start = open.map.first().target.max(bounds.start);
+        let mut offset = start.max(end.saturating_sub(COMPARED));
+        while offset < end.min(bounds.stable_end)
+            && let Some(batch) = self.cluster.header_from(target, offset).await?
+            && batch.base_offset.0 < end
+        {
+            if !open.has_written(&batch) {
+                return Ok(true);
+            }
+            offset = batch.next_offset().0;
+        }
+        Ok(false)
     }
 
     /// Whether anything was appended at `offset`.

@@ -14,6 +14,7 @@ use crate::likeness::Likeness;
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::retry::Retry;
 use crate::topic::{checkpoint_topic, copied_topics};
+use crate::way_back::lost_copies;
 use crate::{Bounds, Cluster, Error, Event, Options, Partition, Result, Topic};
 
 /// How long batches that were on their way may take to arrive.
@@ -241,6 +242,15 @@ impl<'a> Finish<'a> {
 
     async fn measure(&self, copied: &Copied<'_>, index: u32, at: Anchor) -> Result<Ending> {
         let target = &copied.target.partition(index);
+        let (cluster, partition) = (self.target, &copied.checkpoints.partition(index));
+        let log = CheckpointLog { cluster, partition };
+        let closing = log.last().await?.0;
+        if let Some(closing) = &closing
+            && log.has_lost_copies(closing, target).await?
+        {
+            let holder = format!("the copy is ended, but {target} in the target");
+            return Err(lost_copies(&holder, at.target));
+        }
         let before = at.target.checked_sub(1);
         let last = match before {
             Some(offset) if offset >= self.target.bounds(target).await?.start => {
@@ -252,11 +262,9 @@ impl<'a> Finish<'a> {
         let mut missing = None;
         if let Some((source, topic)) = self.original(copied).await? {
             let original = &topic.partition(index);
-            let (cluster, partition) = (self.target, &copied.checkpoints.partition(index));
-            let log = CheckpointLog { cluster, partition };
-            if let (Some(last), _) = log.last().await?
+            if let Some(closing) = &closing
                 && let Likeness::Differs(offset) =
-                    log.compare(&last, (source, original), target).await?
+                    log.compare(closing, (source, original), target).await?
             {
                 return Err(Error::permanent(format!(
                     "the copy is ended, but what is missing cannot be counted: offset {offset} in \

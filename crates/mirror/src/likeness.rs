@@ -15,7 +15,7 @@ use crate::topic::is_compacted;
 use crate::{Cluster, ErrorKind, Partition, Result};
 
 /// How many of the last copies are compared. One alone may have been sent again.
-const COMPARED: u64 = 16;
+pub(crate) const COMPARED: u64 = 16;
 const FETCH_BYTES: u32 = 64 << 10;
 
 /// A partition with its cluster.

@@ -95,6 +95,20 @@ impl Origin {
         self.last.map.first().target
     }
 
+    /// Checks that no own record of the `source` lies before [`start`](Self::start).
+    pub(crate) async fn check_start(
+        &self,
+        context: &Context<'_>,
+        source: &Partition,
+    ) -> Result<()> {
+        let (cluster, partition) = (context.source, &self.checkpoints);
+        let log = CheckpointLog { cluster, partition };
+        match self.last.is_final && log.has_lost_copies(&self.last, source).await? {
+            true => Err(lost_copies("the source", self.start())),
+            false => Ok(()),
+        }
+    }
+
     /// Whether a batch of the source is a copy. One that crossed with the first records of the
     /// source's own producers lies among them.
     pub(crate) fn has_copied(&self, batch: &[u8]) -> bool {
@@ -199,6 +213,16 @@ pub(crate) fn unless_refused<T: Default>(result: Result<T>) -> Result<T> {
 pub(crate) fn finished() -> Error {
     Error::new(ErrorKind::Finished, "its copy was finished").remedy(
         "if nothing else has written to the target, add --resume; otherwise copy the other way",
+    )
+}
+
+/// The error for a `holder` of a finished copy that has lost copies before the offset `end`.
+pub(crate) fn lost_copies(holder: &str, end: u64) -> Error {
+    let problem = format!(
+        "{holder} has lost copies before offset {end}, so it is unknown where its own records begin"
+    );
+    Error::permanent(problem).remedy(
+        "there is no way back for this topic: copy all of it under another name, with --prefix",
     )
 }
 

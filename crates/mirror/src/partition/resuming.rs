@@ -29,6 +29,9 @@ impl PartitionCopy<'_> {
         let origins = self.origins.as_ref().filter(|_| self.has_target);
         let origin = Origin::find(&self.context, origins, [&self.source, &self.target], last);
         let origin = origin.await?;
+        if let Some(origin) = &origin {
+            origin.check_start(&self.context, &self.source).await?;
+        }
         if let Some(opening) = self.opening(last, origin.as_ref(), target, at).await? {
             if !self.context.options.dry_run {
                 self.log().append(&opening).await?;

@@ -394,3 +394,25 @@ async fn a_standby_follows_a_first_cluster_that_was_rebuilt_from_it() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_standby_that_has_lost_copies_passes_over_none_of_its_own_records() {
+    for is_finished_first in [false, true] {
+        let Pair { source, target } = Pair::copied().await;
+        if is_finished_first {
+            finish(None, &target).await;
+        }
+        target.log(TOPIC).batches.retain(|last, _| *last < 12);
+        target.log(TOPIC).end = 12;
+        for own in [&[][..], &[50, 51, 52, 53, 54]] {
+            produce(&target, own);
+            let options = quick();
+            let finishing = Finish::new(None, &target, &options, &drop);
+            let error = finishing.topic(TOPIC).await.unwrap_err();
+            assert!(error.message.contains("has lost copies"), "{error}");
+            let said = copy(&target, &source, quick()).await;
+            assert!(said.contains("the source has lost copies"), "{said}");
+            assert_eq!(source.log(TOPIC).values(), OFFSETS);
+        }
+    }
+}
