@@ -57,6 +57,8 @@ struct Position {
     verified_at: Instant,
     /// The leader epoch of the last batch that was fetched since.
     source_epoch: Option<i32>,
+    /// When an idle copy last found that the target reaches `next.target`.
+    reached_at: Instant,
     /// The first run decides this for all later ones.
     keeps_offsets: bool,
     /// Set on the way back.
@@ -227,6 +229,21 @@ impl<'a> PartitionCopy<'a> {
         Ok(bounds)
     }
 
+    /// Checks that the target still has the copies before `offset`. If it has lost some, the next
+    /// attempt finds out where it ends.
+    async fn check_target_reaches(&self, offset: u64) -> Result<()> {
+        let target = self.context.target;
+        // One request tells of a target that ends right there.
+        if !target.has(&self.target, offset).await?
+            || target.bounds(&self.target).await?.end >= offset
+        {
+            return Ok(());
+        }
+        let problem = format!("{} has lost copies in the target", self.target);
+        self.context.note(problem.clone());
+        Err(Error::transient(problem))
+    }
+
     /// Copies what one fetch returns.
     async fn copy_next(&self, mut position: Position) -> Result<Position> {
         let (asked_at, next) = (Instant::now(), position.next);
@@ -254,6 +271,9 @@ impl<'a> PartitionCopy<'a> {
             repacked.map_err(|error| Error::permanent(error.to_string()))??;
         if !batches.is_empty() {
             self.check_unchanged(&position).await?;
+        } else if position.reached_at.elapsed() >= self.context.options.interval {
+            self.check_target_reaches(next.target).await?;
+            position.reached_at = Instant::now();
         }
         for batch in batches {
             self.append(&mut position, &batch).await?;

@@ -66,6 +66,7 @@ impl PartitionCopy<'_> {
             is_contested: checkpoint.is_some(),
             verified_at: asked_at,
             source_epoch: None,
+            reached_at: asked_at,
             keeps_offsets,
             checkpoint: checkpoint.map(Rc::new),
             next_checkpoint_offset,

@@ -278,3 +278,18 @@ async fn a_transaction_in_a_compacted_target_is_noticed_opposite_a_marker_too() 
     let said = pair.run().await;
     assert!(said.contains("another producer"), "{said}");
 }
+
+#[tokio::test]
+async fn a_follower_copies_again_what_the_target_loses_while_the_source_is_idle() {
+    let pair = Pair::default();
+    produce(&pair.source, &[0, 1, 2, 3]);
+    let errors = follow(&pair, Duration::from_millis(1), 4, || {
+        let mut restored = pair.target.log(TOPIC);
+        restored.batches.retain(|last, _| *last < 2);
+        restored.end = 2;
+        restored.producers.clear();
+    })
+    .await;
+    assert_eq!(errors, "");
+    assert_eq!(pair.target.log(TOPIC).values(), [0, 1, 2, 3]);
+}
