@@ -35,6 +35,8 @@ pub(crate) struct PartitionCopy<'a> {
     max_message_bytes: Cell<usize>,
     /// The last position that the target confirmed.
     position: RefCell<Option<Position>>,
+    /// Whether the records have contradicted the checkpoints, so that the position means nothing.
+    has_diverged: Cell<bool>,
     /// On the way back: where the copies of the source's own records begin, once it was looked up.
     turn: Cell<Option<Found>>,
     /// The source's last stable offset, as last seen.
@@ -94,6 +96,7 @@ impl<'a> PartitionCopy<'a> {
             has_checkpoints: index < route.checkpoints.partitions,
             max_message_bytes: route.max_message_bytes.into(),
             position: RefCell::default(),
+            has_diverged: Cell::default(),
             turn: Cell::default(),
             source_end: Cell::default(),
             copied_records: Cell::default(),
@@ -101,15 +104,21 @@ impl<'a> PartitionCopy<'a> {
         }
     }
 
-    /// Source offsets that remain. `None` until the position is known.
+    /// The position, from when it was found until the two sides diverge.
+    fn known_position(&self) -> Option<Position> {
+        let position = self.position.borrow().clone();
+        position.filter(|_| !self.has_diverged.get())
+    }
+
+    /// Source offsets that remain. `None` unless the position is known.
     pub(crate) fn lag(&self) -> Option<u64> {
-        let next = self.position.borrow().as_ref()?.next;
+        let next = self.known_position()?.next;
         Some(self.source_end.get().saturating_sub(next.source))
     }
 
-    /// Where a consumer at the offset `source` continues. `None` until the position is known.
+    /// Where a consumer at the offset `source` continues. `None` unless the position is known.
     pub(crate) async fn translate(&self, source: u64) -> Result<Option<Translation>> {
-        let Some(position) = self.position.borrow().clone() else {
+        let Some(position) = self.known_position() else {
             return Ok(None);
         };
         let next = position.next;
@@ -436,7 +445,9 @@ impl<'a> PartitionCopy<'a> {
         }
     }
 
+    /// Gives up the position, and returns the error that ends this copy.
     fn conflict(&self, problem: &str) -> Error {
+        self.has_diverged.set(true);
         conflict(&self.target.topic, problem)
     }
 }

@@ -293,3 +293,17 @@ async fn a_follower_copies_again_what_the_target_loses_while_the_source_is_idle(
     assert_eq!(errors, "");
     assert_eq!(pair.target.log(TOPIC).values(), [0, 1, 2, 3]);
 }
+
+#[tokio::test]
+async fn commits_in_a_source_that_has_reused_offsets_are_not_copied() {
+    let pair = Pair::new();
+    let errors = follow(&pair, Duration::from_secs(60), usize::MAX, || {
+        pair.source.log(TOPIC).epoch = 1;
+        pair.source.log(TOPIC).end = 29;
+        produce(&pair.source, &[40, 41, 42]);
+        commit(&pair.source, "new", 32);
+    })
+    .await;
+    assert!(errors.contains("differs from its copy"), "{errors}");
+    assert!(!pair.target.groups.borrow().contains_key("new"));
+}
