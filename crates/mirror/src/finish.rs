@@ -13,7 +13,7 @@ use crate::checkpoint_log::CheckpointLog;
 use crate::likeness::Likeness;
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::retry::Retry;
-use crate::topic::{checkpoint_topic, copied_topics};
+use crate::topic::{OF_ANOTHER_TOPIC, checkpoint_topic, conflict, copied_topics};
 use crate::way_back::lost_copies;
 use crate::{Bounds, Cluster, Error, Event, Options, Partition, Result, Topic};
 
@@ -88,7 +88,7 @@ impl<'a> Finish<'a> {
     /// Finishes the copy of the source's topic `name`. Repeating it changes nothing.
     ///
     /// # Errors
-    /// The target has no such copy, or a cluster fails.
+    /// The target has no copy of that topic or has lost a part of it, or a cluster fails.
     pub async fn topic(&self, name: &str) -> Result<Vec<Ending>> {
         let copied = &self.retry.run(async || self.find(name).await).await?;
         let partitions = 0..copied.target.partitions.min(copied.checkpoints.partitions);
@@ -109,14 +109,15 @@ impl<'a> Finish<'a> {
         Ok(endings)
     }
 
-    /// The source and its topic, if it was given and still has the one that was copied.
+    /// The source and its topic, if it was given. Fails if that is not the one that was copied.
     async fn original(&self, copied: &Copied<'_>) -> Result<Option<(&dyn Cluster, Topic)>> {
         let Some(source) = self.source else {
             return Ok(None);
         };
         let topic = source.topic(copied.name).await?;
         let topic = topic.filter(|topic| topic.id == copied.source_topic);
-        Ok(topic.map(|topic| (source, topic)))
+        let other = || conflict(&copied.target.name, OF_ANOTHER_TOPIC);
+        Ok(Some((source, topic.ok_or_else(other)?)))
     }
 
     /// The source's partitions from `first` on that have records. The copy never saw them.

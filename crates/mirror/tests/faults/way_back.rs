@@ -416,3 +416,12 @@ async fn a_standby_that_has_lost_copies_passes_over_none_of_its_own_records() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_finished_copy_does_not_pass_for_that_of_another_topic() {
+    let (pair, other) = (failed_over().await, Pair::new().source);
+    let (options, source) = (quick(), &other as &dyn Cluster);
+    let counting = Finish::new(Some(source), &pair.target, &options, &drop);
+    let error = counting.topic(TOPIC).await.unwrap_err();
+    assert!(error.message.contains("a copy of another topic"), "{error}");
+}
