@@ -31,6 +31,20 @@ pub struct Access {
     pub left_out: Vec<String>,
 }
 
+impl Access {
+    /// Adds the rules, limits and users of `other`.
+    fn include(&mut self, other: &Self) {
+        let other = other.clone();
+        let rules = self.rules.get_or_insert_default();
+        rules.extend(other.rules.into_iter().flatten());
+        let users = self.users.get_or_insert_default();
+        users.extend(other.users.into_iter().flatten());
+        for (entity, limits) in other.quotas {
+            self.quotas.entry(entity).or_default().extend(limits);
+        }
+    }
+}
+
 /// The copy of one cluster's [`Access`]. It keeps no state in the target, where whoever could write
 /// it could have rules removed.
 pub struct AccessCopy<'a> {
@@ -40,7 +54,7 @@ pub struct AccessCopy<'a> {
     prunes: bool,
     report: &'a dyn Fn(Event),
     retry: Retry<'a>,
-    /// The source as it was copied last. What has gone from it since is removed from the target.
+    /// All that the target may have from the source. What has gone from there is removed.
     copied: RefCell<Access>,
     /// The lasting remarks and failures of the round before and of this one. Each is told once.
     said: RefCell<[BTreeSet<String>; 2]>,
@@ -132,6 +146,8 @@ impl<'a> AccessCopy<'a> {
         let left_out = source.left_out.iter();
         let left_out = left_out.map(|what| format!("not copied: {what}"));
         left_out.chain(remarks).for_each(|it| self.remark(it));
+        // The steps before one that fails stay taken.
+        self.copied.borrow_mut().include(&source);
         for step in steps {
             // A later step may allow what this one was to deny.
             let outcome = self.take(&step).await.map_err(|error| match error.kind {

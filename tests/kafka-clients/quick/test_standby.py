@@ -174,3 +174,20 @@ def test_access_that_a_finished_topic_holds_back_is_reported(tmp_path: Path) -> 
         assert (refused.returncode, "that of others goes on" in refused.stderr) == (1, True)
         for _ in range(2):
             west.cli("import --from profile:east late --access --finish")
+
+
+def test_a_revocation_is_copied_although_a_quota_is_refused(tmp_path: Path) -> None:
+    with Site(tmp_path, "west").running() as west, Highwater(tmp_path) as source:
+        source.cli("topic create orders")
+        source.cli("grant eve read topic orders")
+        source.cli("quota set eve --produce 1MiB/s")
+        west.cli("user create mover", *west.password("mover"))
+        west.cli("grant mover all topic *")
+        west.cli("grant mover alter,describe-configs cluster")
+        copy = f"import --from kafka://{source.bootstrap} orders --follow --access -i 100ms"
+        login = ("--user", "mover", "--password-file", west.password("mover")[1])
+        with Process(tmp_path / "import.log", *west.command(copy), *login) as follower:
+            follower.wait_for_output("quota of")
+            assert len(west.json("rules eve")) == 1
+            source.cli("revoke eve read topic orders")
+            wait_for("the revocation", lambda: west.json("rules eve") == [])

@@ -18,7 +18,7 @@ const RULES_AT_ONCE: usize = 1_000;
 pub(super) struct Sides<'a> {
     pub(super) source: &'a Access,
     pub(super) target: &'a Access,
-    /// The source as it was copied last.
+    /// All that the target may have from the source.
     pub(super) copied: &'a Access,
     pub(super) prunes: bool,
     /// The user who copies. It keeps its password, standing and rules in the target.
