@@ -217,6 +217,20 @@ fn a_finish_counts_a_partition_that_the_copy_never_saw() {
 }
 
 #[test]
+fn a_finish_with_a_mistyped_topic_ends_nothing() {
+    let (source, target) = (DevBroker::ephemeral(), DevBroker::ephemeral());
+    run(&source, "topic create orders");
+    documents(import(&source, &target, "orders"));
+    for finish in [
+        import(&source, &target, "orders paymnets --finish"),
+        command(&target, "import orders paymnets --finish"),
+    ] {
+        assert_fails(finish, 1, "nothing was changed");
+        documents(import(&source, &target, "orders"));
+    }
+}
+
+#[test]
 fn a_standby_writes_its_lag_to_a_file() {
     let (source, target) = (DevBroker::ephemeral(), DevBroker::ephemeral());
     run(&source, "topic create orders");

@@ -296,7 +296,8 @@ impl CopyOptions {
         Ok(true)
     }
 
-    /// The selected topics among `names`. Reports the others, and `why` they are not there.
+    /// The selected topics among `names`. Reports the others, and `why` they are not there. A
+    /// finish and its reversal take all of the named topics or none.
     fn select_topics(
         &self,
         names: &[String],
@@ -306,12 +307,18 @@ impl CopyOptions {
         let mut known: Vec<_> = names.iter().map(String::as_str).collect();
         known.retain(|name| !(self.regex && is_internal_topic(name)));
         let selection = self.selection();
-        for name in selection.unknown(&known) {
+        let unknown = selection.unknown(&known);
+        for name in &unknown {
             let failure = Failure::new(format!("cannot copy topic \"{name}\""), why);
             context.report(&match &near_names(name, known.iter().copied())[..] {
                 [] => failure,
                 near => failure.remedy(format!("did you mean {}?", near.join(" or "))),
             });
+        }
+        if !unknown.is_empty() && (self.finish || self.resume) {
+            let verb = if self.finish { "finish" } else { "resume" };
+            let failure = Failure::new(format!("cannot {verb} the copy"), "nothing was changed");
+            return Err(failure.remedy("correct the names, or leave those topics out"));
         }
         let selected = selection.select(known)?;
         if selected.contains(&SCHEMAS_TOPIC) {
