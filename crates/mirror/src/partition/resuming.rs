@@ -26,6 +26,7 @@ impl PartitionCopy<'_> {
         self.source_end.set(source.stable_end);
         let (mut checkpoint, mut next_checkpoint_offset, target) = self.read_target().await?;
         let (last, at) = (checkpoint.as_ref(), next_checkpoint_offset);
+        let was_finished = last.is_some_and(|last| last.is_final);
         let origins = self.origins.as_ref().filter(|_| self.has_target);
         let origin = Origin::find(&self.context, origins, [&self.source, &self.target], last);
         let origin = origin.await?;
@@ -47,6 +48,7 @@ impl PartitionCopy<'_> {
             }
             Some(checkpoint) => {
                 self.verify(checkpoint, target.end).await?;
+                self.doubt_deleted(checkpoint, target, was_finished).await?;
                 checkpoint.map.to_source(target.end)
             }
             None if target.start < target.end => return Err(foreign_records()),
@@ -74,6 +76,39 @@ impl PartitionCopy<'_> {
         };
         self.publish(&position, asked_at);
         Ok((position, source))
+    }
+
+    /// Tells the user if a run begins behind records that the source still has, in a `target` that
+    /// has deleted all of its own: nothing shows whether those were copies. `--resume` promises to
+    /// check that, so it needs a finish to go by.
+    async fn doubt_deleted(
+        &self,
+        last: &Checkpoint,
+        target: Bounds,
+        was_finished: bool,
+    ) -> Result<()> {
+        if target.start < target.end || !self.has_checkpoints || self.position.borrow().is_some() {
+            return Ok(());
+        }
+        let Some(open) = self.log().describing(last, target.end).await? else {
+            return Ok(());
+        };
+        let (first, next) = (open.map.first().source, last.map.to_source(target.end));
+        let held = self.context.source.rest(&self.source, first).await?;
+        if held.is_empty() || held.start >= next {
+            return Ok(());
+        }
+        let doubt = format!(
+            "the target has deleted all of its records. If another producer wrote some of them, \
+             as many of the source's records before offset {next} are not copied"
+        );
+        if self.context.options.resume && !was_finished {
+            return Err(Error::permanent(doubt).remedy(
+                "if none did, leave out --resume. Otherwise delete the target topic and start over",
+            ));
+        }
+        self.context.note(format!("{}: {doubt}", self.source));
+        Ok(())
     }
 
     /// The checkpoint at `offset` that begins the way back or resumes a finished copy, if this run

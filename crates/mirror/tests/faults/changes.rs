@@ -307,3 +307,28 @@ async fn commits_in_a_source_that_has_reused_offsets_are_not_copied() {
     assert!(errors.contains("differs from its copy"), "{errors}");
     assert!(!pair.target.groups.borrow().contains_key("new"));
 }
+
+#[tokio::test]
+async fn deleted_records_do_not_pass_for_copies_without_a_word() {
+    let pair = Pair::default();
+    produce(&pair.source, &[0, 1]);
+    assert_eq!(pair.run().await, "");
+    produce(&pair.source, &[2]);
+    produce(&pair.target, &[50]);
+    pair.target.log(TOPIC).start = 3;
+    for resume in [true, false] {
+        let said = copy(
+            &pair.source,
+            &pair.target,
+            Options {
+                resume,
+                ..options()
+            },
+        )
+        .await;
+        assert!(said.contains("records before offset 3"), "{said}");
+        assert_eq!(said.starts_with("error"), resume);
+    }
+    pair.source.log(TOPIC).start = 3;
+    assert_eq!(pair.run().await, "");
+}
