@@ -12,7 +12,7 @@ use super::{PartitionCopy, Position};
 use crate::checkpoint::Checkpoint;
 use crate::context::Context;
 use crate::likeness::{Likeness, compare};
-use crate::offset_map::Anchor;
+use crate::offset_map::{Anchor, OffsetMap};
 use crate::repack::{MAX_DECOMPRESSED_BYTES, find_record, find_record_in};
 use crate::topic::{OF_ANOTHER_TOPIC, foreign_records, is_compacted, open_transaction};
 use crate::way_back::{Origin, finished};
@@ -60,7 +60,7 @@ impl PartitionCopy<'_> {
         if next_source > source.end {
             self.check_source_reaches(next_source).await?;
         }
-        let position = Position {
+        let mut position = Position {
             next: Anchor {
                 source: next_source,
                 target: target.end,
@@ -74,6 +74,12 @@ impl PartitionCopy<'_> {
             next_checkpoint_offset,
             origin: origin.map(Rc::new),
         };
+        // With nothing to copy, only a checkpoint tells later runs that offsets are kept.
+        let is_unwritten = position.checkpoint.is_none() && source.end == target.end;
+        if keeps_offsets && is_unwritten && !self.context.options.dry_run {
+            let map = OffsetMap::new(Anchor::same(target.end));
+            self.write_checkpoint(&mut position, &map, false).await?;
+        }
         self.publish(&position, asked_at);
         Ok((position, source))
     }

@@ -332,3 +332,17 @@ async fn deleted_records_do_not_pass_for_copies_without_a_word() {
     pair.source.log(TOPIC).start = 3;
     assert_eq!(pair.run().await, "");
 }
+
+#[tokio::test]
+async fn a_topic_that_was_empty_in_the_first_run_keeps_its_offsets() {
+    let keeping = Options {
+        keep_offsets: true,
+        ..options()
+    };
+    let pair = Pair::default();
+    produce(&pair.source, &[]);
+    assert_eq!(copy(&pair.source, &pair.target, keeping).await, "");
+    pair.source.log(TOPIC).put(2, 40);
+    assert_eq!(pair.run().await, "");
+    assert_eq!(pair.target.log(TOPIC).end, 3);
+}
