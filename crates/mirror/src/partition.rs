@@ -121,6 +121,25 @@ impl<'a> PartitionCopy<'a> {
         let Some(position) = self.known_position() else {
             return Ok(None);
         };
+        let Some(mut target) = self.place(&position, source).await? else {
+            return Ok(None);
+        };
+        // Records that stayed behind at an earlier turn may follow the last one that it has read.
+        if let Some(origin) = &position.origin
+            && origin.is_way_back()
+            && (1..=origin.start()).contains(&source)
+            && let Some(read) = self.place(&position, source - 1).await?
+        {
+            target = target.min(read.saturating_add(1));
+        }
+        Ok(Some(Translation {
+            target: target.min(position.next.target),
+            is_final: source <= position.next.source && !position.must_skip(),
+        }))
+    }
+
+    /// The target offset of the first record at or after `source`, if the checkpoints tell it.
+    async fn place(&self, position: &Position, source: u64) -> Result<Option<u64>> {
         let next = position.next;
         let found = match &position.checkpoint {
             Some(_) if source < next.source && !self.has_checkpoints => Found::Before(next.target),
@@ -128,8 +147,8 @@ impl<'a> PartitionCopy<'a> {
             _ => Found::Within(next.target),
         };
         let is_way_back = position.checkpoint.as_ref().is_some_and(|it| it.round > 0);
-        let is_at_turn = self.is_at_turn(&position, source, found).await?;
-        let target = match (&position.origin, found) {
+        let is_at_turn = self.is_at_turn(position, source, found).await?;
+        Ok(Some(match (&position.origin, found) {
             // A group that has read all copies and nothing else also gets what was never copied.
             (Some(origin), _) if is_at_turn => {
                 origin.translate(&self.context, origin.start()).await?
@@ -139,10 +158,6 @@ impl<'a> PartitionCopy<'a> {
             }
             (None, Found::Before(_)) if is_way_back => return Ok(None),
             (_, Found::Within(target) | Found::Before(target)) => target,
-        };
-        Ok(Some(Translation {
-            target: target.min(next.target),
-            is_final: source <= next.source && !position.must_skip(),
         }))
     }
 

@@ -95,6 +95,11 @@ impl Origin {
         self.last.map.first().target
     }
 
+    /// Whether that copy had changed the direction too.
+    pub(crate) fn is_way_back(&self) -> bool {
+        self.last.round > 0
+    }
+
     /// Checks that no own record of the `source` lies before [`start`](Self::start).
     pub(crate) async fn check_start(
         &self,

@@ -425,3 +425,14 @@ async fn a_finished_copy_does_not_pass_for_that_of_another_topic() {
     let error = counting.topic(TOPIC).await.unwrap_err();
     assert!(error.message.contains("a copy of another topic"), "{error}");
 }
+
+#[tokio::test]
+async fn a_group_that_rests_through_two_failovers_passes_over_nothing() {
+    let Pair { source, target } = failed_over().await;
+    commit(&target, "idle", COPIES);
+    for [from, to] in [[&target, &source], [&source, &target], [&target, &source]] {
+        assert!(!copy(from, to, options()).await.contains("error"));
+        finish(Some(from), to).await;
+    }
+    assert_eq!(unread(&source, "idle"), [40, 41, 50, 51, 52]);
+}
