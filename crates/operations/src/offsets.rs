@@ -62,8 +62,8 @@ impl Reader {
     /// Finds an offset in a partition that is led here.
     ///
     /// # Errors
-    /// Those of `named::partition` and `position::leader_term`; `INVALID_REQUEST` for an
-    /// invalid timestamp.
+    /// Those of `named::partition`, `position::leader_term` and `position::check_not_replaced`;
+    /// `INVALID_REQUEST` for an invalid timestamp.
     pub async fn find_offset(
         &self,
         caller: &Caller,
@@ -76,6 +76,9 @@ impl Reader {
         let partition =
             named::partition(&self.partitions, caller, Permission::Describe, partition)?;
         let mut leader_epoch = self.leader_epoch(&partition, known_epoch, wait).await?;
+        if let OffsetAt::Record(offset) = at {
+            Box::pin(position::check_not_replaced(&partition, offset)).await?;
+        }
         let shared = &partition.shared;
         let end = isolation.end(Marks::of(&position::View::of(shared)));
         let timed = |(offset, timestamp_ms)| (offset < end).then_some((offset, Some(timestamp_ms)));

@@ -1,5 +1,6 @@
 //! Validates a read position against the state that the partition's shard publishes.
 
+use highwater_cluster::high_watermark;
 use highwater_machines::HostedPartition;
 use highwater_partition::{PartitionRole, PartitionShared};
 use highwater_proto::{ApiError, Reason};
@@ -109,9 +110,42 @@ pub(super) struct ReadPosition {
 /// What a reader may do at its offset, given a snapshot of the partition.
 ///
 /// # Errors
-/// As [`leader_term`] and [`check_end_is_known`]; `OFFSET_OUT_OF_RANGE` below the log start or
-/// above the log end.
-pub(super) fn position(
+/// As [`leader_term`], [`check_end_is_known`] and [`check_not_replaced`]; `OFFSET_OUT_OF_RANGE`
+/// below the log start or above the log end.
+pub(super) async fn position(
+    partition: &HostedPartition,
+    view: &View,
+    place: &ReadPosition,
+) -> Result<Position, ApiError> {
+    match local_position(partition, view, place) {
+        Err(error) if error.reason == Reason::OffsetOutOfRange => {}
+        found => return found,
+    }
+    Box::pin(check_not_replaced(partition, place.offset)).await?;
+    // The log may have grown meanwhile.
+    local_position(partition, view, place)
+}
+
+/// Checks that no other leader has committed records up to `offset`, if this one has not. A leader
+/// that is cut off learns late of its successor, and would send that one's readers back.
+///
+/// # Errors
+/// `NOT_LEADER_OR_FOLLOWER` if no majority confirms this leader.
+pub(super) async fn check_not_replaced(
+    partition: &HostedPartition,
+    offset: Offset,
+) -> Result<(), ApiError> {
+    if partition.is_sole_replica || high_watermark(partition, offset).await.is_some() {
+        return Ok(());
+    }
+    let message = format!(
+        "this broker does not have offset {offset}, and no majority confirms that it still leads \
+         the partition: refresh the metadata and ask its leader"
+    );
+    Err(ApiError::new(Reason::NotLeaderOrFollower, message))
+}
+
+fn local_position(
     partition: &HostedPartition,
     view: &View,
     place: &ReadPosition,

@@ -251,7 +251,7 @@ impl Reader {
             partition, place, ..
         } = from;
         let view = View::of(&partition.shared);
-        let position = position::position(partition, &view, place)
+        let position = (position::position(partition, &view, place).await)
             .map_err(|error| self.partitions.with_leader_of(partition, error))?;
         let nothing = |found| Read {
             marks: Marks::of(&view),

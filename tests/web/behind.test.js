@@ -1,0 +1,48 @@
+// Requests at a broker that has missed what the others have done.
+
+import assert from "node:assert/strict";
+import { connect } from "node:http2";
+import { test } from "node:test";
+import { until } from "./cluster.js";
+import { startWithNetwork } from "./network.js";
+
+/** The answer to a gRPC Fetch of `t/0` at offset 5, as text. */
+async function fetchAtFive(t, { client }) {
+  const grpc = connect(`http://127.0.0.1:${client}`).on("error", () => {});
+  t.after(() => grpc.destroy());
+  const call = grpc.request({
+    ":method": "POST",
+    ":path": "/highwater.v1.FetchService/Fetch",
+    "content-type": "application/grpc",
+  });
+  const request = Buffer.from("\0\0\0\0\x0b\x0a\x07\x0a\x03\x0a\x01t\x10\x05\x18\x7f");
+  return Buffer.concat(await call.end(request).toArray()).toString();
+}
+
+test("a leader that has been replaced moves no cursor and no consumer back", async (t) => {
+  const cluster = await startWithNetwork(t);
+  await cluster.create("t", 1);
+  const produce = (at) => cluster.api("POST /topics/t/records", { body: { value: "v" }, at });
+  for (const at of [1, 2, 3]) await produce(at);
+  const { leader } = (await cluster.api("GET /topics/t")).partitions[0];
+  const other = (leader % 3) + 1;
+  const { cursor: old } = await cluster.api("GET /topics/t/records", { at: leader });
+  // Where a page of the successor ends.
+  const cursor = old.replace(/-3$/, "-5");
+
+  cluster.network.isolate(leader);
+  const fetching = fetchAtFive(t, cluster.brokers.get(leader));
+  const paging = cluster.api(`GET /topics/t/records?cursor=${cursor}`, { at: leader });
+  const tailing = cluster.tail(`/topics/t/tail?cursor=${cursor}`, { at: leader });
+  await until("a successor", async () => {
+    const { partitions } = await cluster.api("GET /topics/t", { at: other });
+    return ![leader, null].includes(partitions[0].leader);
+  });
+  for (const _ of [3, 4, 5]) await produce(other);
+  cluster.network.heal();
+  assert.match(await fetching, /NOT_LEADER_OR_FOLLOWER|LEADER_NOT_AVAILABLE/);
+  assert.match((await paging).cursor, /-[56]$/);
+  const tail = await tailing;
+  t.after(tail.close);
+  assert.equal((await tail.next()).data.offset, 5);
+});
