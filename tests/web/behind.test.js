@@ -46,3 +46,32 @@ test("a leader that has been replaced moves no cursor and no consumer back", asy
   t.after(tail.close);
   assert.equal((await tail.next()).data.offset, 5);
 });
+
+/** A cluster in which only broker 2 has the topic `t`, and `ada` may do everything with it. */
+async function startWithUser(t, settings) {
+  const cluster = await startWithNetwork(t, { logins: true, settings });
+  await cluster.cli("cluster balance --pause");
+  await cluster.create("t", 1, { replicas: 1 });
+  await cluster.cli("cluster move t 0 --to 2 --wait");
+  await cluster.cli(`user create ada --new-password-file ${cluster.passwordFile}`);
+  await cluster.cli("grant ada all topic t");
+  await cluster.api("POST /topics/t/records", { user: "ada", body: { value: "v" } });
+  return cluster;
+}
+
+test("a tail ends when the rules of its broker are too old", async (t) => {
+  const cluster = await startWithUser(t, () => ({ "auth.max_rule_age_ms": 5000 }));
+  const tail = await cluster.tail("/topics/t/tail", { user: "ada" });
+  t.after(tail.close);
+  cluster.network.deafen(1);
+  // Rules stay recent for as long as nothing changes.
+  await until("a change", async () => {
+    const body = { topic: "news", replicas: 1 };
+    return [200, 409].includes((await cluster.ask("POST /topics", { body, at: 2 })).status);
+  });
+  const whoami = () => cluster.ask("GET /whoami", { user: "ada" });
+  await until("old rules", async () => (await whoami()).status === 503);
+  await cluster.api("POST /topics/t/records", { body: { value: "later" }, at: 2 });
+  const { event, data } = await tail.next();
+  assert.deepEqual([event, data.reason, data.retriable], ["failure", "BROKER_NOT_AVAILABLE", true]);
+});

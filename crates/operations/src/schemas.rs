@@ -306,11 +306,7 @@ fn can_read(caller: &Caller, subject: &str) -> bool {
 }
 
 fn check_rule_age(caller: &Caller) -> Result<(), ApiError> {
-    let authorizer = caller.authorizer();
-    match authorizer.is_admin(caller.login()) {
-        true => Ok(()),
-        false => authorizer.check_rule_age(),
-    }
+    caller.authorizer().check_rule_age_for(caller.login())
 }
 
 /// Checks that the caller may read a version of a subject.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use highwater_access::{Login, Method};
 use highwater_auth::Secret;
+use highwater_net::access::Authorizer;
 use highwater_net::login::{Session, SessionToken, session_expired};
 use highwater_net::{ConnectionInfo, WebClient};
 use http::header::AUTHORIZATION;
@@ -28,6 +29,7 @@ pub(crate) struct Visitor {
     pub(crate) client: WebClient,
     /// Held, because a session that nothing holds is not watched for its end.
     session: Option<Arc<Session>>,
+    authorizer: Arc<Authorizer>,
 }
 
 impl Visitor {
@@ -37,7 +39,7 @@ impl Visitor {
         let is_by_password =
             |it: &&Arc<Session>| matches!(it.login.method, Method::Plain | Method::Scram);
         let session = self.session.as_ref().filter(is_by_password);
-        let Some(session) = session.filter(|_| sources.authorizer.is_enforcing()) else {
+        let Some(session) = session.filter(|_| self.authorizer.is_enforcing()) else {
             return Ok(());
         };
         let refused = |error| Error::from(error).without_effect();
@@ -49,7 +51,8 @@ impl Visitor {
         }
     }
 
-    /// Does `work` until the login ends, which the brokers that serve its calls do not look at.
+    /// Does `work` until the login ends, or this broker's rules are too old to tell. The brokers
+    /// that serve its calls look at neither.
     pub(crate) async fn during_login<T>(
         &self,
         work: impl Future<Output = Result<T, Error>>,
@@ -57,8 +60,13 @@ impl Visitor {
         let Some(session) = &self.session else {
             return work.await;
         };
-        let outcome = session.ended().run_until_cancelled(work).await;
-        outcome.unwrap_or_else(|| Err(Error::from(session_expired()).perhaps_done(true)))
+        let end = tokio::select! {
+            biased;
+            () = session.ended().cancelled() => session_expired(),
+            error = self.authorizer.rules_too_old_for(&self.client.login) => error,
+            outcome = work => return outcome,
+        };
+        Err(Error::from(end).perhaps_done(true))
     }
 }
 
@@ -133,6 +141,7 @@ impl Sessions {
         Ok(Visitor {
             client: WebClient { address, login },
             session,
+            authorizer: Arc::clone(&sources.authorizer),
         })
     }
 
@@ -184,9 +193,7 @@ impl Sessions {
 fn let_in(sources: &Sources, connection: &ConnectionInfo, login: &Arc<Login>) -> Result<(), Error> {
     let authorizer = &sources.authorizer;
     // Other brokers take this one's word, which is worth no more than its list of users.
-    if !authorizer.is_admin(login) {
-        authorizer.check_rule_age()?;
-    }
+    authorizer.check_rule_age_for(login)?;
     let login = Some(Arc::clone(login));
     let caller = highwater_net::caller(authorizer, Some(connection), login, None, None);
     Ok(connection.take_place(&caller)?)

@@ -17,6 +17,9 @@ use super::{Permission, Resource};
 use crate::audit::{Audit, Event};
 use crate::metrics::{Metrics, UserCounters};
 
+/// How often old rules are asked whether a login is still an administrator's.
+const DEMOTION_INTERVAL: Duration = Duration::from_millis(200);
+
 /// Decides for all callers of a broker.
 #[derive(Debug)]
 pub struct Authorizer {
@@ -124,6 +127,29 @@ impl Authorizer {
             "this broker serves only administrators, because the controller has not confirmed its \
              access rules within auth.max_rule_age_ms: try again when it reaches the controller",
         ))
+    }
+
+    /// The same unless the login is an administrator's.
+    pub fn check_rule_age_for(&self, login: &Login) -> Result<(), ApiError> {
+        match self.check_rule_age() {
+            Err(error) if !self.is_admin(login) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Waits until [`check_rule_age_for`](Self::check_rule_age_for) fails, and returns its error.
+    pub async fn rules_too_old_for(&self, login: &Login) -> ApiError {
+        let Some(until_ms) = &self.recent_until_ms else {
+            return std::future::pending().await;
+        };
+        loop {
+            if let Err(error) = self.check_rule_age_for(login) {
+                return error;
+            }
+            let until = Duration::from_millis(until_ms.load(Ordering::Relaxed));
+            let left = until.checked_sub(self.started.elapsed());
+            tokio::time::sleep(left.unwrap_or(DEMOTION_INTERVAL)).await;
+        }
     }
 
     /// Whether the rules allow the operation. Does not count or audit.
