@@ -272,6 +272,26 @@ test("a change is previewed, and a loss must be confirmed by name", async () => 
   assert.equal((await cluster.ask("GET /topics/payments")).status, 404);
 });
 
+test("a trim spares the records that came after its preview", async () => {
+  await cluster.create("growing", 2);
+  const produce = (...partitions) =>
+    cluster.api("POST /topics/growing/records?keep_partitions=true", {
+      body: partitions.map((partition) => ({ partition, value: "v" })),
+    });
+  await produce(0, 0, 1);
+  await visit("topics/growing/partitions");
+  await press("Trim");
+  await page.getByLabel("Delete the records before").fill("end");
+  await press("Preview");
+  await shows(page, "This deletes 3 records");
+  await produce(0, 1);
+  await page.getByLabel("To confirm").fill("growing");
+  await press("Trim", dialog());
+  await dialog().waitFor({ state: "detached" });
+  const { records } = await cluster.api("GET /topics/growing/records");
+  assert.deepEqual(records.map((it) => `${it.partition}/${it.offset}`).sort(), ["0/2", "1/1"]);
+});
+
 test("a page on another port can neither read nor change anything", async (t) => {
   const foreign = createServer((_, answer) => answer.end("<!doctype html><title>foreign</title>"));
   await once(foreign.listen(0, "127.0.0.1"), "listening");

@@ -104,15 +104,40 @@ function Delete({ topic: { topic } }) {
 }
 
 /** @param {Shown} props */
-function partitionActions({ topic: { topic, partitions }, query }) {
+function Trim({ topic: { topic }, query }) {
+  // The offsets whose loss was shown, even if `end` or `@-1h` mean others meanwhile.
+  const shown = useRef(/** @type {Schemas["OffsetChange"][]} */ ([]));
   /** @param {Values} body */
-  const trim = (body) =>
-    change(
-      "post",
-      "/topics/{topic}/trim",
-      { topic },
-      { ...body, partitions: body.partitions || null },
-    );
+  const trim = (body) => change("post", "/topics/{topic}/trim", { topic }, body);
+  return h(Action, {
+    title: `Trim ${topic}`,
+    verb: "Trim",
+    confirm: topic,
+    fields: [
+      field("Delete the records before", "before", {
+        required: true,
+        hint: "end for all, @-7d for what is older than a week, -1000 to keep 1,000, or an offset",
+      }),
+      field("Partitions", "partitions", { placeholder: "all" }),
+    ],
+    preview: async ({ before, partitions }) => {
+      const { data } = await trim({ before, partitions: partitions || null, dry_run: true });
+      shown.current = data;
+      const lost = counted(sum(data.map((it) => Number(it.to) - Number(it.from))), "record");
+      return [notice("warning", `This deletes ${lost}. It cannot be undone.`), offsetChanges(data)];
+    },
+    apply: async () => {
+      for (const { partition, from, to } of shown.current) {
+        if (to !== from) await trim({ before: `${to}`, partitions: `${partition}` });
+      }
+      query.reload();
+    },
+  });
+}
+
+/** @param {Shown} props */
+function partitionActions(props) {
+  const { topic, topic_id, partitions } = props.topic;
   return [
     h(Action, {
       title: `Add partitions to ${topic}`,
@@ -125,29 +150,10 @@ function partitionActions({ topic: { topic, partitions }, query }) {
         hint: "Keys then go to other partitions. Partitions cannot be removed.",
       }),
       apply: (body) =>
-        change("post", "/topics/{topic}/partitions", { topic }, body).then(query.reload),
+        change("post", "/topics/{topic}/partitions", { topic }, body).then(props.query.reload),
     }),
-    h(Action, {
-      title: `Trim ${topic}`,
-      verb: "Trim",
-      confirm: topic,
-      fields: [
-        field("Delete the records before", "before", {
-          required: true,
-          hint: "end for all, @-7d for what is older than a week, -1000 to keep 1,000, or an offset",
-        }),
-        field("Partitions", "partitions", { placeholder: "all" }),
-      ],
-      preview: async (body) => {
-        const { data } = await trim({ ...body, dry_run: true });
-        const lost = counted(sum(data.map((it) => Number(it.to) - Number(it.from))), "record");
-        return [
-          notice("warning", `This deletes ${lost}. It cannot be undone.`),
-          offsetChanges(data),
-        ];
-      },
-      apply: (body) => trim(body).then(query.reload),
-    }),
+    // Its dialog closes if another topic takes the name.
+    h(Trim, { key: topic_id, ...props }),
   ];
 }
 
