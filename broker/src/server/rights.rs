@@ -289,7 +289,8 @@ fn as_user(broker: &Broker, name: &str) -> Client {
     let metrics = Arc::new(Metrics::new(&mut Catalog::default(), &[]));
     let dropped = metrics.logins.audit_dropped.clone();
     let audit = Audit::open("".as_ref(), false, Clock::default(), dropped).unwrap();
-    let authorizer = Authorizer::new(&config, Arc::clone(broker.cluster()), audit, metrics);
+    let cluster = Arc::clone(broker.cluster());
+    let authorizer = Authorizer::new(&config, cluster, audit, metrics, Clock::default());
     let login = Login::of(Principal::user(name).unwrap());
     let caller = Caller::new(authorizer.into(), login.into(), "client".into(), None);
     let pass = move |mut request: Request<()>| {

@@ -119,7 +119,8 @@ impl Services<'_> {
 
     fn access(&self) -> ops::AccessControl {
         let (cluster, metrics) = (Arc::clone(&self.node.cluster), Arc::clone(self.metrics));
-        let authorizer = Authorizer::new(self.config, cluster, self.audit.clone(), metrics);
+        let (audit, clock) = (self.audit.clone(), self.clock.clone());
+        let authorizer = Authorizer::new(self.config, cluster, audit, metrics, clock);
         ops::AccessControl {
             config: Arc::clone(self.config),
             controller: self.node.controller.clone(),

@@ -156,7 +156,7 @@ impl AccessControl {
     /// # Errors
     /// `SESSION_EXPIRED` if that ends the caller's password, and those of the controller.
     pub async fn confirm_login(&self, caller: &Caller) -> Result<Arc<Policy>, ApiError> {
-        await_newest(&self.controller, caller, &self.authorizer.policy()).await
+        await_newest(&self.controller, caller).await
     }
 
     /// As [`alter`](Self::alter), for each change of a request, with the policy from

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use highwater_access::{Login, Method, Policy, Verifier};
+use highwater_access::{Method, Policy, Verifier};
 use highwater_cluster::ControllerClient;
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::login::session_expired;
@@ -51,7 +51,7 @@ pub(crate) async fn confirm_with_newest_image<T>(
     let authorizer = caller.authorizer();
     let known = authorizer.policy();
     let checked = check()?;
-    await_newest(controller, caller, &known).await?;
+    await_newest(controller, caller).await?;
     match Arc::ptr_eq(&known, &authorizer.policy()) {
         true => Ok(checked),
         false => check(),
@@ -61,45 +61,23 @@ pub(crate) async fn confirm_with_newest_image<T>(
 /// Waits until this broker has the cluster's newest policy, and returns that.
 ///
 /// # Errors
-/// `SESSION_EXPIRED` if that lacks the caller's password, or ends a `known` one of a caller who has
-/// logged in with one; and those of the controller.
+/// `SESSION_EXPIRED` if the caller's password is not valid by that, and those of the controller.
 pub(crate) async fn await_newest(
     controller: &ControllerClient,
     caller: &Caller,
-    known: &Policy,
 ) -> Result<Arc<Policy>, ApiError> {
-    let (login, newest) = (
-        caller.login(),
-        controller.newest_image(caller.deadline()).await?,
-    );
-    let name = login.principal.name();
-    // A request may have waited since its login was checked, so `known` can lack the password too.
-    let is_gone = caller.password().is_some() && stored_password(caller, newest.policy()).is_none();
-    match is_gone || (has_shown_password(login) && loses_password(known, newest.policy(), name)) {
+    let newest = controller.newest_image(caller.deadline()).await?;
+    // A relayed caller has none: the broker that relays it checks its password.
+    match caller.password().is_some() && stored_password(caller, newest.policy()).is_none() {
         true => Err(session_expired()),
         false => Ok(Arc::clone(newest.policy())),
     }
 }
 
-/// What `policy` stores of the password that the caller has shown.
+/// What `policy` stores of the password that the caller has shown, if that is still valid.
 pub(crate) fn stored_password<'a>(caller: &Caller, policy: &'a Policy) -> Option<&'a Verifier> {
     let shown = caller.password()?;
     let user = policy.user(caller.login().principal.name())?;
-    let mut stored = user.verifiers.iter();
-    stored.find(|one| one.stored_key == shown.stored_key)
-}
-
-fn has_shown_password(login: &Login) -> bool {
-    matches!(login.method, Method::Scram | Method::Plain)
-}
-
-/// Whether the `later` policy removes a password of the user, or changes when it ends.
-fn loses_password(earlier: &Policy, later: &Policy, name: &str) -> bool {
-    let [earlier, later] =
-        [earlier, later].map(|policy| policy.user(name).map_or(&[][..], |it| &it.verifiers[..]));
-    let is_kept = |old: &Verifier| {
-        let mut kept = later.iter().filter(|new| new.stored_key == old.stored_key);
-        kept.any(|new| new.valid_until_ms == old.valid_until_ms)
-    };
-    !earlier.iter().all(is_kept)
+    let mut valid = user.valid_verifiers(shown.mechanism, caller.authorizer().now_ms());
+    valid.find(|one| one.stored_key == shown.stored_key)
 }

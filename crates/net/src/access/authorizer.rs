@@ -8,6 +8,7 @@ use highwater_access::{
     Decision, Explanation, Login, Policy, Principal, ResourceType, Scope, Verdict,
 };
 use highwater_config::Config;
+use highwater_consensus::Clock;
 use highwater_controller::ClusterView;
 use highwater_proto::{ApiError, Reason};
 use tokio::time::Instant;
@@ -28,6 +29,7 @@ pub struct Authorizer {
     pub(super) usage: Usage,
     pub(super) started: Instant,
     pub(super) audit: Audit,
+    clock: Clock,
     mode: Mode,
     super_users: Vec<Principal>,
     /// Milliseconds from `started` until which the rules count as recent, if their age is limited.
@@ -49,6 +51,7 @@ impl Authorizer {
         cluster: Arc<ClusterView>,
         audit: Audit,
         metrics: Arc<Metrics>,
+        clock: Clock,
     ) -> Self {
         let auth = &config.auth;
         let mode = match (auth.is_on(), auth.enforce) {
@@ -63,6 +66,7 @@ impl Authorizer {
             usage: Usage::default(),
             started: Instant::now(),
             audit,
+            clock,
             mode,
             super_users: auth.super_users().flat_map(str::parse).collect(),
             recent_until_ms: limits_age.then(AtomicU64::default),
@@ -72,6 +76,11 @@ impl Authorizer {
     /// The newest users, rules and quotas that this broker knows.
     pub fn policy(&self) -> Arc<Policy> {
         self.cluster.with_policy(Arc::clone)
+    }
+
+    /// The time by which passwords end, in milliseconds since the Unix epoch.
+    pub fn now_ms(&self) -> i64 {
+        self.clock.now_ms()
     }
 
     /// Whether any quota is set.
