@@ -1,6 +1,7 @@
 // Requests at a broker that has missed what the others have done.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { connect } from "node:http2";
 import { test } from "node:test";
 import { until } from "./cluster.js";
@@ -74,4 +75,21 @@ test("a tail ends when the rules of its broker are too old", async (t) => {
   await cluster.api("POST /topics/t/records", { body: { value: "later" }, at: 2 });
   const { event, data } = await tail.next();
   assert.deepEqual([event, data.reason, data.retriable], ["failure", "BROKER_NOT_AVAILABLE", true]);
+});
+
+test("a broker that has missed a new password relays no administration for the old", async (t) => {
+  const cluster = await startWithUser(t);
+  cluster.network.deafen(1);
+  const file = cluster.write("new", "another password");
+  const words = ["--local", cluster.brokers.get(2).settings.data_dir, "--new-password-file", file];
+  const passwd = () => cluster.spawn("highwater", ["user", "passwd", "ada", ...words]);
+  await until("the new password", async () => (await once(passwd(), "exit"))[0] === 0);
+  const trim = () => cluster.ask("POST /topics/t/trim", { user: "ada", body: { before: "end" } });
+  const { status, json } = await trim();
+  assert.deepEqual([status, json.no_effect], [503, true]);
+  // Records go by the rules that the broker has.
+  assert.equal((await cluster.api("GET /topics/t/records", { user: "ada" })).records.length, 1);
+  cluster.network.heal();
+  await until("the end of the login", async () => (await trim()).status === 401);
+  assert.equal((await cluster.api("GET /topics/t/records")).records.length, 1);
 });

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { get } from "node:http";
 import { connect } from "node:net";
 import { after, before, test } from "node:test";
 import { basic, Cluster, until } from "./cluster.js";
@@ -201,4 +202,23 @@ test("as many logins as are served at once can produce at another broker", async
     const { status } = await cluster.askFrom(`127.0.1.${host}`, request, basic("wild"), body);
     assert.equal(status, 200, `login ${host}`);
   }
+});
+
+test("one user does not get all logins", async (t) => {
+  const settings = () => ({ "server.web.max_logins": 4 });
+  const small = await Cluster.start({ count: 1, logins: true, settings });
+  t.after(() => small.stop());
+  await small.cli(`user create wild --new-password-file ${small.passwordFile}`);
+  await small.cli("grant wild read topic t");
+  await small.cli("topic create t");
+  // A user has a login for each of its addresses, and a tail keeps that in use.
+  const statuses = [];
+  for (const host of [1, 2, 3, 4]) {
+    const options = { localAddress: `127.0.1.${host}`, headers: { authorization: basic("wild") } };
+    const [answer] = await once(get(small.url("/api/v1/topics/t/tail"), options), "response");
+    answer.on("error", () => {});
+    statuses.push(answer.statusCode);
+  }
+  assert.deepEqual(statuses, [200, 200, 200, 429]);
+  await small.api("GET /whoami");
 });
