@@ -11,6 +11,8 @@ pub(crate) struct Route {
     /// What the query or the body may name.
     pub(crate) parameters: &'static [&'static str],
     pub(crate) action: Action,
+    /// Whether it is a change that the broker's own rules decide on, as over the other protocols.
+    works_without_controller: bool,
 }
 
 /// What a request does.
@@ -44,6 +46,7 @@ const fn route(request: &'static str, parameters: &'static [&str], action: Actio
         request,
         parameters,
         action,
+        works_without_controller: false,
     }
 }
 
@@ -79,7 +82,7 @@ pub(crate) const ROUTES: &[Route] = &[
 
     route("POST topics/{topic}/records",
         &["format", "key", "key_field", "keep_partitions", "schema", "key_schema", "message"],
-        Action::Work(Work::Produce)),
+        Action::Work(Work::Produce)).without_controller(),
     route("GET topics/{topic}/records",
         &["from", "cursor", "partitions", "limit", "backward", "key", "header", "contains",
             "field", "decode"], Action::Work(Work::Read)),
@@ -109,7 +112,8 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET groups/{group}", NONE, one("group describe {group}")),
     route("DELETE groups/{group}", &["dry_run"], one("group delete {group}")),
     route("GET groups/{group}/explain", &["commit_within"], run("group explain {group}")),
-    route("POST groups/{group}/seek", &["to", "topics", "dry_run"], run("group seek {group}")),
+    route("POST groups/{group}/seek",
+        &["to", "topics", "dry_run"], run("group seek {group}")).without_controller(),
 
     route("GET cluster", NONE, run("cluster info")),
     route("GET cluster/health", NONE, run("cluster health")),
@@ -122,7 +126,8 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET transactions",
         &["all", "search", "offset", "limit"], list("transaction list", "owner")),
     route("GET transactions/{owner}", NONE, run("transaction describe {owner}")),
-    route("POST transactions/{owner}/abort", NONE, run("transaction abort {owner}")),
+    route("POST transactions/{owner}/abort",
+        NONE, run("transaction abort {owner}")).without_controller(),
 
     route("GET apps", PAGES, scan("app list", Shape::List("app"))),
     route("GET apps/{app}", NONE, scan("app describe {app}", Shape::Whole)),
@@ -164,11 +169,14 @@ impl Route {
         self.parts().0 == "GET"
     }
 
-    /// Whether the cluster's newest policy decides on it. Records, commits and transactions go on
-    /// without the controller, as over the other protocols.
+    /// Whether the cluster's newest policy decides on it.
     pub(crate) fn is_administration(&self) -> bool {
-        let last = self.parts().1.rsplit('/').next();
-        !self.is_query() && !matches!(last, Some("records" | "seek" | "abort"))
+        !self.is_query() && !self.works_without_controller
+    }
+
+    const fn without_controller(mut self) -> Self {
+        self.works_without_controller = true;
+        self
     }
 
     fn is_at(&self, path: &str) -> bool {
