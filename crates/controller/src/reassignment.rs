@@ -16,8 +16,9 @@
 //!
 //! A change is reported as made when the voters know that the joint configuration is left. One that
 //! does not could only be elected with votes of replicas that are deleted. A lost voter is not
-//! waited for: it never runs again. Nor is a minority whose brokers are away: the others can elect
-//! a leader, and its request for a vote tells such a voter what is committed.
+//! waited for: it never runs again. Nor is a minority that is out of sync, for whatever reason: the
+//! others can elect a leader, and its request for a vote tells such a voter what is committed. A
+//! damaged voter is rebuilt only after the change, so each would wait for the other.
 
 use std::collections::BTreeSet;
 
@@ -52,11 +53,11 @@ pub fn steps(
     };
     let mut begun = [0; 2];
     for (partition, status) in led {
-        let has_begun = ReassignmentView::of(partition, status, away).has_begun();
+        let has_begun = ReassignmentView::of(partition, status).has_begun();
         begun[queue(partition)] += usize::from(has_begun);
     }
     let next = |(partition, status): &(&Partition, &ReplicaStatus)| {
-        let mut view = ReassignmentView::of(partition, status, away);
+        let mut view = ReassignmentView::of(partition, status);
         let begun = &mut begun[queue(partition)];
         view.may_begin = *begun < at_once;
         let step = decide(&view);
@@ -81,8 +82,6 @@ struct ReassignmentView<'a> {
     commit: RaftIndex,
     /// Whether another partition may begin to copy its records.
     may_begin: bool,
-    /// Brokers that have been silent for too long to be merely slow.
-    away: &'a BTreeSet<BrokerId>,
 }
 
 /// What to do next about a partition.
@@ -166,12 +165,8 @@ impl ReassignmentView<'_> {
         let voters = self.followers.iter().filter(|other| !other.is_learner);
         let unaware = Vec::from_iter(voters.filter(|it| it.committed < self.members_since));
         let is_minority = 2 * unaware.len() < self.members.voters.len();
-        let is_away = |id| {
-            let mut replicas = self.partition.everybody();
-            replicas.any(|at| at.id == id && self.away.contains(&at.broker))
-        };
         unaware.iter().all(|voter| {
-            self.partition.lost.contains(&voter.replica) || is_minority && is_away(voter.replica)
+            self.partition.lost.contains(&voter.replica) || is_minority && !voter.is_in_sync
         })
     }
 
@@ -217,11 +212,7 @@ fn joins(changes: &[MemberChange]) -> bool {
 }
 
 impl<'a> ReassignmentView<'a> {
-    fn of(
-        partition: &'a Partition,
-        status: &'a ReplicaStatus,
-        away: &'a BTreeSet<BrokerId>,
-    ) -> Self {
+    fn of(partition: &'a Partition, status: &'a ReplicaStatus) -> Self {
         Self {
             partition,
             members: &status.members,
@@ -230,7 +221,6 @@ impl<'a> ReassignmentView<'a> {
             followers: &status.followers,
             commit: status.commit,
             may_begin: false,
-            away,
         }
     }
 }

@@ -53,13 +53,12 @@ fn followers(members: &Members, leader: u64, matched: u64, committed: u64) -> Ve
         .collect()
 }
 
-/// A settled group whose move may begin, with no broker away.
+/// A settled group whose move may begin.
 fn view<'a>(
     partition: &'a Partition,
     members: &'a Members,
     followers: &'a [FollowerStatus],
 ) -> ReassignmentView<'a> {
-    static NOBODY: BTreeSet<BrokerId> = BTreeSet::new();
     ReassignmentView {
         partition,
         members,
@@ -68,7 +67,6 @@ fn view<'a>(
         followers,
         commit: COMMIT,
         may_begin: true,
-        away: &NOBODY,
     }
 }
 
@@ -136,8 +134,8 @@ fn a_lost_voter_need_not_know_that_a_change_was_made() {
 }
 
 #[test]
-fn a_minority_that_is_away_need_not_know_that_a_change_was_made() {
-    for (unaware, away, expected) in [
+fn a_minority_that_is_out_of_sync_need_not_know_that_a_change_was_made() {
+    for (unaware, behind, expected) in [
         (&[4][..], &[4][..], Step::Report),
         (&[4], &[2], Step::Wait),
         (&[2, 4], &[2, 4], Step::Wait),
@@ -145,15 +143,14 @@ fn a_minority_that_is_away_need_not_know_that_a_change_was_made() {
         let members = members(&[1, 2, 4], &[]);
         let mut followers = followers(&members, 1, 5_000, 5_000);
         for follower in &mut followers {
+            follower.is_in_sync = !behind.contains(&follower.replica.0);
             if unaware.contains(&follower.replica.0) {
                 follower.committed = RaftIndex(0);
             }
         }
-        let step = decide(&ReassignmentView {
-            away: &away.iter().copied().map(BrokerId).collect(),
-            ..view(&moving(&[1, 2, 3], &[1, 2, 4], false), &members, &followers)
-        });
-        assert_eq!(step, expected, "{unaware:?} {away:?}");
+        let partition = moving(&[1, 2, 3], &[1, 2, 4], false);
+        let step = decide(&view(&partition, &members, &followers));
+        assert_eq!(step, expected, "{unaware:?} {behind:?}");
     }
 }
 
