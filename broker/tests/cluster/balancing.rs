@@ -6,7 +6,7 @@ use highwater_broker::{Broker, Config};
 use highwater_kit::embedded::Cluster;
 use highwater_kit::{in_time, until};
 use highwater_proto::{Reason, v1};
-use highwater_storage::fs::SimFs;
+use highwater_storage::fs::{Fault, FsOperation, SimFs};
 
 use crate::cluster::brokers::{Client, Clients as _};
 use crate::cluster::members::{decommission, until_gone};
@@ -69,6 +69,29 @@ async fn a_new_broker_fills_and_a_dead_one_is_replaced() {
         assert_eq!(cluster.values("t", partition).await, ["a"]);
     }
     cluster.stop_all(&[1, 3, 4]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_whose_data_directory_failed_is_replaced_although_it_runs() {
+    let mut cluster = with_topic(|_, config| {
+        config.cluster.balance_after_ms = 100;
+        config.cluster.replace_dead_after_ms = 3_000;
+    })
+    .await;
+    let (first, disk) = (cluster.client(1), SimFs::new(1));
+    let builder = cluster.builder(4).file_system(Arc::new(disk.clone()));
+    let builder = builder.configure(|config| config.storage.min_free_bytes = 0);
+    let failing = in_time(builder.start()).await.unwrap();
+    until("the new broker's share", async || {
+        held_by(&first, 4).await >= 4
+    })
+    .await;
+    disk.inject(Fault::new(FsOperation::SyncData, "journal").lasting());
+    // Every broker writes a new topic into its replica of the controller.
+    first.create("u", 1, 3).await.unwrap();
+    until("the replacement", async || held_by(&first, 4).await == 0).await;
+    in_time(failing.shutdown()).await;
+    cluster.stop_all(&[1, 2, 3]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -61,9 +61,12 @@ pub(super) struct Journal {
     measured_ticket: AtomicU64,
 }
 
-/// When the running sync began. It outlives the journal.
+/// When the running sync began, and when the data directory failed. It outlives the journal.
 #[derive(Debug, Default)]
-pub(super) struct SyncClock(Mutex<Option<Instant>>);
+pub(super) struct SyncClock {
+    began: Mutex<Option<Instant>>,
+    failed_at: OnceLock<Instant>,
+}
 
 impl SyncClock {
     /// How long the current sync has been running; `None` if there is none.
@@ -72,12 +75,17 @@ impl SyncClock {
         began.map(|began| began.elapsed())
     }
 
+    /// How long ago the data directory failed, if it has.
+    pub(super) fn failed_for(&self) -> Option<Duration> {
+        self.failed_at.get().map(Instant::elapsed)
+    }
+
     fn set(&self, began: Option<Instant>) {
         *self.began() = began;
     }
 
     fn began(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.began.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -132,6 +140,7 @@ impl Journal {
 
     /// Notes a failure that was met outside a sync.
     pub(super) fn fail(&self, reason: &str) {
+        self.clock.failed_at.get_or_init(Instant::now);
         if self.failure.set(reason.into()).is_ok() {
             tracing::error!(reason, "the data directory failed and takes no more writes");
         }

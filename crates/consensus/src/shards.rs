@@ -294,10 +294,15 @@ impl<M: Machine> Shards<M> {
         staying
     }
 
-    /// How long the current sync has been running, if there is one. Peers should not rely on a
-    /// broker for which this is long.
+    /// How long the current sync has been running, if there is one.
     pub fn sync_age(&self) -> Option<Duration> {
         self.sync_clock.age()
+    }
+
+    /// The same, or how long ago the data directory failed: it finishes no sync from then on. Peers
+    /// should not rely on a broker for which this is long.
+    pub fn stalled_for(&self) -> Option<Duration> {
+        self.sync_age().max(self.sync_clock.failed_for())
     }
 
     /// Waits until a checkpoint covers the current state of every group. Returns false if the disk

@@ -41,7 +41,8 @@ pub(super) struct Limits {
 pub struct Pulse {
     /// Its shards, in order.
     pub shards: Vec<ShardPulse>,
-    /// For how many milliseconds the oldest sync has been under way; 0: none is.
+    /// For how many milliseconds the oldest sync has been under way, or the data directory has been
+    /// failed; 0: neither.
     pub(crate) sync_age_ms: u64,
     /// Whether it should be given no leadership: it is about to stop, or its clock is wrong.
     pub(crate) is_leaving: bool,

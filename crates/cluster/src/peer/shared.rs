@@ -123,7 +123,7 @@ impl Groups for Shards<GroupMachine> {
             turns: shard.turns(),
             is_ticking: shard.is_ticking(),
         });
-        let sync_age = self.sync_age().unwrap_or_default();
+        let sync_age = self.stalled_for().unwrap_or_default();
         Pulse {
             shards: shards.collect(),
             sync_age_ms: u64::try_from(sync_age.as_millis()).unwrap_or(u64::MAX),
