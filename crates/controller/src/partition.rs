@@ -122,6 +122,11 @@ impl Partition {
         new.filter(|new| brokers.contains(&new.broker))
     }
 
+    /// Whether a reassignment that is not cancelled adds this replica.
+    pub fn waits_for(&self, replica: ReplicaId) -> bool {
+        (self.adding()).any(|new| new.id == replica && self.coming().contains(new))
+    }
+
     /// Whether a reassignment that is not cancelled cannot end without these brokers: it adds a
     /// replica on one, or it would leave no majority elsewhere although the partition has one.
     pub fn move_depends_on(&self, brokers: &BTreeSet<BrokerId>) -> bool {

@@ -181,8 +181,8 @@ pub struct HostedPartitions {
     by_name: SharedMap<String, TopicId>,
     topics: SharedMap<TopicId, Arc<HostedEntry>>,
     coordinators: HashMap<PartitionIndex, HostedCoordinator>,
-    /// The reason for each lost local replica of a partition or coordinator.
-    lost: HashMap<TopicIdPartition, String>,
+    /// Each lost local replica of a partition or coordinator, and the reason.
+    lost: HashMap<TopicIdPartition, (ReplicaId, String)>,
 }
 
 #[derive(Clone, Debug)]
@@ -320,8 +320,15 @@ impl HostedPartitions {
     }
 
     /// Notes that a partition or a coordinator has lost its replica here.
-    pub fn set_lost(&mut self, topic: TopicId, index: PartitionIndex, reason: String) {
-        self.lost.insert(TopicIdPartition { topic, index }, reason);
+    pub fn set_lost(
+        &mut self,
+        topic: TopicId,
+        index: PartitionIndex,
+        replica: ReplicaId,
+        reason: String,
+    ) {
+        self.lost
+            .insert(TopicIdPartition { topic, index }, (replica, reason));
     }
 
     /// Every partition, in no order, without the coordinators.
@@ -338,16 +345,16 @@ impl HostedPartitions {
             .chain(coordinators.map(|coordinator| &coordinator.partition))
     }
 
-    /// The partitions and coordinators that have lost their replica here, and why.
-    pub fn lost(&self) -> impl Iterator<Item = (TopicId, PartitionIndex, &str)> {
+    /// The partitions and coordinators that have lost their replica here, its id, and why.
+    pub fn lost(&self) -> impl Iterator<Item = (TopicId, PartitionIndex, ReplicaId, &str)> {
         let lost = self.lost.iter();
-        lost.map(|(place, reason)| (place.topic, place.index, &**reason))
+        lost.map(|(place, (replica, reason))| (place.topic, place.index, *replica, &**reason))
     }
 
     /// Why a partition or a coordinator has lost its replica here, if it has.
     pub fn lost_reason(&self, topic: TopicId, index: PartitionIndex) -> Option<&str> {
         let place = TopicIdPartition { topic, index };
-        self.lost.get(&place).map(String::as_str)
+        self.lost.get(&place).map(|(_, reason)| &**reason)
     }
 
     /// The partitions of one topic, in no order.

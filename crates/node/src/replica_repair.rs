@@ -97,6 +97,11 @@ impl ReplicaRepair {
             if repair_plan == RepairPlan::Rebuild && room > 0 {
                 room -= 1;
                 self.rebuild(&patient).await;
+            } else if patient.failure.failure_kind == FailureKind::Damaged
+                && patient.partition.waits_for(patient.replica)
+            {
+                // Its move would never end. Undoing that needs no room.
+                self.rebuild(&patient).await;
             }
         }
         self.health.set_failed_replicas(findings);
@@ -248,33 +253,39 @@ impl ReplicaRepair {
     /// The failed local replicas.
     async fn patients<'a>(&self, image: &'a ClusterImage) -> Vec<Patient<'a>> {
         let hosted = self.hosted.load();
-        let mut failed: Vec<(TopicId, PartitionIndex, Failure)> = Vec::new();
-        for (topic, index, reason) in hosted.lost() {
+        let mut failed: Vec<(TopicId, PartitionIndex, ReplicaId, Failure)> = Vec::new();
+        for (topic, index, replica, reason) in hosted.lost() {
             let failure = Failure {
                 failure_kind: FailureKind::Damaged,
                 reason: reason.to_owned(),
             };
-            failed.push((topic, index, failure));
+            failed.push((topic, index, replica, failure));
         }
         let is_quarantined = |partition: &&Arc<HostedPartition>| {
             partition.shared.role() == PartitionRole::Quarantined
         };
         for partition in hosted.replicas().filter(is_quarantined) {
             let status = self.shards.status(partition.group).await;
-            let failure = status.ok().flatten().and_then(|status| status.failure);
-            failed.extend(failure.map(|failure| (partition.topic.id, partition.index, failure)));
+            if let Ok(Some(status)) = status
+                && let Some(failure) = status.failure
+            {
+                failed.push((partition.topic.id, partition.index, status.replica, failure));
+            }
         }
-        let patients = failed.into_iter().filter_map(|(id, index, failure)| {
-            let (topic, partition) = placed(image, id, index)?;
-            let replica = partition.replica_on(self.me)?.id;
-            Some(Patient {
-                topic,
-                index,
-                partition,
-                replica,
-                failure,
-            })
-        });
+        let patients = failed
+            .into_iter()
+            .filter_map(|(id, index, replica, failure)| {
+                let (topic, partition) = placed(image, id, index)?;
+                // The image may name its successor already.
+                let is_current = partition.replica_on(self.me)?.id == replica;
+                is_current.then_some(Patient {
+                    topic,
+                    index,
+                    partition,
+                    replica,
+                    failure,
+                })
+            });
         patients.collect()
     }
 

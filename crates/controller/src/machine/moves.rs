@@ -157,6 +157,11 @@ impl ControllerMachine {
             let name = topic_id.to_string();
             return Err(Error::UnknownTopic { name });
         };
+        // The move is undone, which deletes the replica. An automatic one then begins again.
+        if partition.waits_for(replica) {
+            let (event, undone) = cancellation(topic, index, partition);
+            return Ok(self.begin(&[event], vec![undone], false));
+        }
         if partition.is_changing() {
             let (topic, partition) = (topic.name.clone(), index);
             return Err(Error::AlreadyMoving { topic, partition });

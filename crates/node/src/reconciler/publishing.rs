@@ -36,7 +36,7 @@ impl Reconciler {
                     replica: replica.id,
                 };
                 if let Some(reason) = self.lost.get(&location) {
-                    hosted.set_lost(topic.id, index, reason.clone());
+                    hosted.set_lost(topic.id, index, replica.id, reason.clone());
                 }
                 let Some(running) = self.running.get(&location) else {
                     continue;

@@ -86,3 +86,21 @@ fn a_rebuilt_replica_that_is_lost_as_a_voter_is_rebuilt_again() {
     let new = controller.partition(0).replica_on(BrokerId(3)).unwrap();
     assert!(new.id > first[2].id, "a new id");
 }
+
+#[test]
+fn a_move_whose_new_replica_is_damaged_is_undone_and_a_drain_begins_it_again() {
+    let mut controller = with_topic(4, 1, 3);
+    let before = controller.partition(0).replicas.clone();
+    controller.done(decommission(3));
+    controller.done(continue_moves());
+    let damaged = controller.target(0)[2];
+    let refused = controller.refusal_of(replacement(before[0].id));
+    assert!(matches!(refused, Error::AlreadyMoving { .. }));
+    controller.done(replacement(damaged.id));
+    let again = controller.refusal_of(replacement(damaged.id));
+    assert!(matches!(again, Error::AlreadyMoving { .. }));
+    report_voters(&mut controller, &before);
+    assert_eq!(controller.removed(), [(damaged.id, damaged.broker)]);
+    controller.done(continue_moves());
+    assert!(controller.target(0)[2].id > damaged.id, "a new id");
+}
