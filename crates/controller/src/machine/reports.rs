@@ -59,6 +59,9 @@ impl ControllerMachine {
                     true => cancelled.target.len(),
                     false => partition.coming().len(),
                 });
+            // Only an operator's cancellation takes back a higher number, and it does so at once.
+            // Otherwise balancing adds the missing replicas.
+            let settled = settled.filter(|factor| is_done || *factor > topic.replication_factor);
             events.extend(settled.map(|factor| factor_set(topic, factor)));
         }
         propose(&events, Response::Done)

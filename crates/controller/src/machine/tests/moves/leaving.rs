@@ -385,3 +385,14 @@ fn a_replica_that_is_on_its_way_out_makes_no_room_yet() {
     controller.commit_all();
     assert_eq!(planned(&controller).len(), 2);
 }
+
+#[test]
+fn a_topic_keeps_its_higher_number_if_all_its_moves_led_to_a_dead_broker() {
+    let mut controller = with_racks("abcd", &[&[1]]);
+    controller.done(factor("a", 3));
+    let absence = absent(&[], &[controller.target(0)[1].broker.0]);
+    controller.go_on(&absence, &[]);
+    controller.undo();
+    let plan = controller.image().plan_balance(&absence, &Disks::default());
+    assert_eq!(plan.cause, Some(Cause::MissingReplicas));
+}
