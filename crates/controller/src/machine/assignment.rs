@@ -44,7 +44,7 @@ pub(super) fn assigned_partitions(
         }
     }
     for brokers in assignments {
-        check_brokers(view, brokers).map_err(invalid)?;
+        check_brokers(view, brokers, &[]).map_err(invalid)?;
         if brokers.len() != replication_factor as usize {
             return Err(invalid(format!(
                 "every partition must have {replication_factor} replicas"
@@ -54,8 +54,13 @@ pub(super) fn assigned_partitions(
     Ok(Some(with_new_ids(view, assignments.iter().cloned())))
 }
 
-/// Whether these brokers can hold the replicas of one partition. The error says why not.
-pub(super) fn check_brokers(view: &ClusterImage, brokers: &[BrokerId]) -> Result<(), String> {
+/// Whether these brokers can hold the replicas of one partition, which has `held` now. The error
+/// says why not.
+pub(super) fn check_brokers(
+    view: &ClusterImage,
+    brokers: &[BrokerId],
+    held: &[ReplicaAssignment],
+) -> Result<(), String> {
     if brokers.is_empty() {
         return Err("no broker is named".to_owned());
     }
@@ -63,7 +68,9 @@ pub(super) fn check_brokers(view: &ClusterImage, brokers: &[BrokerId]) -> Result
     for id in brokers {
         let broker = view.broker(*id);
         let broker = broker.ok_or_else(|| format!("broker {id} is not registered"))?;
-        if broker.state != BrokerState::Active {
+        let keeps_its_own =
+            broker.state == BrokerState::Replaceable && held.iter().any(|at| at.broker == *id);
+        if broker.state != BrokerState::Active && !keeps_its_own {
             return Err(format!(
                 "broker {id} is being decommissioned or replaced and gets no replicas"
             ));

@@ -282,8 +282,12 @@ fn check_move(
             partition: wanted.partition,
         });
     }
+    let check = || {
+        check_brokers(view, brokers, &partition.replicas)
+            .map_err(|problem| invalid(wanted, problem))
+    };
     if allow_resize && !topic.is_internal() {
-        check_brokers(view, brokers).map_err(|problem| invalid(wanted, problem))?;
+        check()?;
         let count = u32::try_from(brokers.len()).unwrap_or(u32::MAX);
         return check_min_insync_replicas(&topic.config, count);
     }
@@ -305,7 +309,7 @@ fn check_move(
     if let Some(id) = brokers.iter().find(|id| view.broker(**id).is_none()) {
         return Err(Error::UnknownBroker { id: *id });
     }
-    check_brokers(view, brokers).map_err(|problem| invalid(wanted, problem))
+    check()
 }
 
 /// The new replication factors of topics whose partitions get these numbers of replicas.

@@ -396,3 +396,17 @@ fn a_topic_keeps_its_higher_number_if_all_its_moves_led_to_a_dead_broker() {
     let plan = controller.image().plan_balance(&absence, &Disks::default());
     assert_eq!(plan.cause, Some(Cause::MissingReplicas));
 }
+
+#[test]
+fn a_dead_broker_is_replaced_beside_one_that_waits_for_an_empty_disk() {
+    let mut controller = with_racks("abcdef", &[&[1, 2, 3, 4, 5]]);
+    controller.done(Command::AllowReplacement {
+        broker: BrokerId(5),
+        avoid: [BrokerId(5)].into(),
+        validate_only: false,
+    });
+    let plan = (controller.image()).plan_balance(&absent(&[], &[4, 5]), &Disks::default());
+    let (command, _) = plan.begin(controller.image());
+    controller.done(command);
+    assert_eq!(controller.target(0)[3].broker, BrokerId(6));
+}
