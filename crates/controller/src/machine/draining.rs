@@ -205,7 +205,9 @@ impl<'a> Relocation<'a> {
         // A coordinator gets fewer replicas only in a cluster that has fewer brokers. One that is
         // dead still counts, so its place is waited for.
         let is_on = |it: &Arc<Broker>| brokers.contains(&it.id) || draining.contains(&it.id);
+        let stays_dead = |id: &BrokerId| dead.contains(id) && !draining.contains(id);
         if topic.is_internal()
+            && !brokers.iter().any(stays_dead)
             && brokers.iter().any(|id| !draining.contains(id))
             && staying(self.image).all(is_on)
         {

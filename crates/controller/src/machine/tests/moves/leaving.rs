@@ -410,3 +410,16 @@ fn a_dead_broker_is_replaced_beside_one_that_waits_for_an_empty_disk() {
     controller.done(command);
     assert_eq!(controller.target(0)[3].broker, BrokerId(6));
 }
+
+#[test]
+fn a_coordinator_does_not_shrink_onto_a_dead_broker() {
+    let mut controller = with_racks("abc", &[&[2]]);
+    controller.done(Command::CreateCoordinators {
+        topic_id: topic_id(2),
+        count: 1,
+        avoid: BTreeSet::new(),
+    });
+    controller.done(decommission(1));
+    assert_eq!(controller.go_on(&absent(&[], &[3]), &[]), []);
+    assert_eq!(controller.go_on(&absent(&[], &[]), &[]).len(), 1);
+}
