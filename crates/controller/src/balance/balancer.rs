@@ -16,6 +16,8 @@ use crate::machine::MOVES_UNDER_WAY;
 
 /// The least time between two rounds of one plan.
 const ROUND: Duration = Duration::from_secs(2);
+/// The most time between two plans while replicas are on a dead broker.
+const WHILE_DEAD: Duration = Duration::from_secs(60);
 
 /// What a leader remembers during its term. Times count from its beginning.
 #[derive(Debug, Default)]
@@ -59,7 +61,11 @@ impl Balancer {
         (self.ready, self.under_way) = (ready, under_way);
         self.is_calm = now > self.calm_since && now - self.calm_since >= calm;
         let has_dead = absence.dead.iter().any(|id| image.holds_replicas(*id));
-        let pause = if self.is_running { ROUND } else { calm };
+        let pause = match (self.is_running, has_dead) {
+            (true, _) => ROUND,
+            (false, true) => calm.min(WHILE_DEAD),
+            (false, false) => calm,
+        };
         (self.is_calm || has_dead)
             && image.moves_in_progress(&absence.down) <= MOVES_UNDER_WAY / 2
             && self.planned_at.is_none_or(|at| now >= at + pause)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
-use crate::balance::{Balancer, Cause};
+use crate::balance::{BalancePlan, Balancer, Cause};
 
 const MANY: u32 = 300;
 
@@ -422,4 +422,12 @@ fn a_coordinator_does_not_shrink_onto_a_dead_broker() {
     controller.done(decommission(1));
     assert_eq!(controller.go_on(&absent(&[], &[3]), &[]), []);
     assert_eq!(controller.go_on(&absent(&[], &[]), &[]).len(), 1);
+}
+
+#[test]
+fn a_long_interval_of_balancing_delays_no_replacement() {
+    let (controller, mut balancer) = (with_racks("abcd", &[&[1, 2, 3]]), Balancer::default());
+    balancer.accepts(&BalancePlan::default(), Duration::ZERO);
+    let (calm, now) = (Duration::from_secs(86_400), Duration::from_secs(60));
+    assert!(balancer.is_due(controller.image(), &absent(&[], &[3]), calm, now));
 }
