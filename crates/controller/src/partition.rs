@@ -128,14 +128,12 @@ impl Partition {
     }
 
     /// Whether a reassignment that is not cancelled cannot end without these brokers: it adds a
-    /// replica on one, or it would leave no majority elsewhere although the partition has one.
+    /// replica on one, or it would leave no majority elsewhere although the partition has one. A
+    /// target that is about to be renewed is judged afterwards.
     pub fn move_depends_on(&self, brokers: &BTreeSet<BrokerId>) -> bool {
-        let loses_majority = |replicas: &[ReplicaAssignment]| {
-            let there = replicas.iter().filter(|at| brokers.contains(&at.broker));
-            there.count() * 2 >= replicas.len()
-        };
-        self.leads_to(brokers).next().is_some()
-            || loses_majority(self.coming()) && !loses_majority(&self.replicas)
+        let loses_majority = self.keeps_majority(&self.replicas, brokers)
+            && !self.keeps_majority(self.coming(), brokers);
+        self.leads_to(brokers).next().is_some() || loses_majority && !self.needs_new_target()
     }
 
     /// Whether a reassignment that is not cancelled leads to a replica whose data directory is

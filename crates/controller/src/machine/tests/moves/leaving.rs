@@ -431,3 +431,16 @@ fn a_long_interval_of_balancing_delays_no_replacement() {
     let (calm, now) = (Duration::from_secs(86_400), Duration::from_secs(60));
     assert!(balancer.is_due(controller.image(), &absent(&[], &[3]), calm, now));
 }
+
+#[test]
+fn a_lost_replica_is_no_part_of_the_majority_that_a_lowering_needs() {
+    for (factor_wanted, dead, is_undone) in [(3, true, true), (3, false, false), (2, false, false)]
+    {
+        let mut controller = with_racks("abcde", &[&[1, 2, 3, 4, 5]]);
+        controller.done(factor("a", factor_wanted));
+        let [lost, other] = [0, 1].map(|rank| controller.target(0)[rank].broker.0);
+        controller.wipe(lost);
+        let absence = absent(&[], &Vec::from_iter(dead.then_some(other)));
+        assert_eq!(Balancer::must_undo(controller.image(), &absence), is_undone);
+    }
+}
