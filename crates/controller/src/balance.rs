@@ -37,6 +37,13 @@ pub struct Absence {
     pub dead: BTreeSet<BrokerId>,
 }
 
+impl Absence {
+    /// The brokers that are down or dead: those that should get no replicas.
+    pub fn all(&self) -> BTreeSet<BrokerId> {
+        &self.down | &self.dead
+    }
+}
+
 /// Why a plan would have to be undone or made again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
@@ -110,7 +117,7 @@ impl ClusterImage {
         let active = self.brokers().filter(|it| it.state == BrokerState::Active);
         let active = BTreeSet::from_iter(active.map(|broker| broker.id));
         let mut planner = Planner {
-            brokers: &active - &(&absence.down | &absence.dead),
+            brokers: &active - &absence.all(),
             racks: self.racks(),
             usage: Usage::within(disks.limits.clone()),
         };

@@ -313,7 +313,7 @@ impl ControllerClient {
 
 /// Adds to the command the brokers that should get no new replicas.
 fn avoiding(mut command: Command, absence: &Absence) -> Command {
-    let absent = &(&absence.down | &absence.dead);
+    let absent = &absence.all();
     match &mut command {
         Command::CreateTopic(create) => create.avoid.clone_from(absent),
         Command::AddPartitions(add) => add.avoid.clone_from(absent),

@@ -47,7 +47,7 @@ impl Balancer {
         calm: Duration,
         now: Duration,
     ) -> bool {
-        let absent = &absence.down | &absence.dead;
+        let absent = absence.all();
         let ready = image.brokers().filter(|it| !absent.contains(&it.id));
         let ready = Vec::from_iter(ready.map(|broker| (broker.id, broker.start.run_id)));
         let under_way = image.reassigned().len();

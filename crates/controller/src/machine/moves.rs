@@ -203,8 +203,7 @@ impl ControllerMachine {
                 planned.push(due.planned);
             }
         }
-        let absent = avoid | &absence.dead;
-        self.grow_own_topics(&absent, &mut ids, &mut events, &mut planned);
+        self.grow_own_topics(&absence.all(), &mut ids, &mut events, &mut planned);
         self.begin(&events, planned, false)
     }
 
