@@ -14,8 +14,7 @@ mod room;
 mod search;
 mod traces;
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_config::LiveConfig;
@@ -57,8 +56,6 @@ pub struct ControllerClient {
     hosted: Arc<Hosted>,
     survey: DiskSurvey,
     last_survey: Arc<LastSurvey>,
-    /// The brokers that counted as dead at the last look.
-    dead: Arc<Mutex<BTreeSet<BrokerId>>>,
     config: LiveConfig,
     timeout: Duration,
 }
@@ -95,7 +92,6 @@ impl ControllerClient {
             hosted: Arc::clone(&survey.hosted),
             survey,
             last_survey: Arc::default(),
-            dead: Arc::default(),
             timeout: config.get().requests.timeout(),
             config,
         }
@@ -422,6 +418,8 @@ pub fn unexpected() -> ApiError {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use tonic::Status;
     use tonic::transport::Endpoint;
 

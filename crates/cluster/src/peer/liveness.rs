@@ -102,6 +102,8 @@ struct Other {
     run_began_ms: u64,
     /// The short runs in a row before that one, and when the first of them began.
     short_runs: Option<(u32, u64)>,
+    /// When it was last down.
+    down_at_ms: u64,
 }
 
 /// The state reported by a peer's heartbeats.
@@ -223,11 +225,16 @@ impl Liveness {
         self.silence_ms(broker).max(stall_ms.unwrap_or(0))
     }
 
-    /// Milliseconds for which `broker` has been ending soon after each start; 0 if it is not.
+    /// Milliseconds for which `broker` has been ending soon after each start; 0 if it is not. Its
+    /// present run does not count, since that may last.
     pub(super) fn crash_loop_ms(&self, broker: BrokerId) -> u64 {
-        match self.others.get(&broker).and_then(|other| other.short_runs) {
-            Some((SHORT_RUNS_OF_A_LOOP.., since_ms)) => {
-                self.last_tick_ms.unwrap_or(0).saturating_sub(since_ms)
+        match self
+            .others
+            .get(&broker)
+            .map(|it| (it.short_runs, it.down_at_ms))
+        {
+            Some((Some((SHORT_RUNS_OF_A_LOOP.., since_ms)), down_at_ms)) => {
+                down_at_ms.saturating_sub(since_ms)
             }
             _ => 0,
         }
@@ -252,6 +259,7 @@ impl Liveness {
         if has_restarted {
             other.heard = None;
             other.answered = 0;
+            other.down_at_ms = now_ms;
         }
         let before = other.heard.take();
         if before
@@ -314,6 +322,9 @@ impl Liveness {
                 _ => {}
             }
             other.is_up = judged.is_ok();
+            if !other.is_up {
+                other.down_at_ms = now_ms;
+            }
             other.sent += 1;
         }
         let limits = &self.limits;
@@ -505,7 +516,11 @@ mod tests {
             pair.a.crash_loop_ms(B)
         };
         let seen = [(); 5].map(|()| loops_after_restart(&mut pair));
-        assert_eq!(seen, [0, 0, 0, 19_900, 24_900]);
+        assert_eq!(seen, [0, 0, 0, 15_000, 20_000]);
+        pair.b_to_a = false;
+        pair.intervals(10);
+        assert_eq!(pair.a.crash_loop_ms(B), 25_900);
+        pair.b_to_a = true;
         pair.intervals(600);
         assert_eq!(pair.a.crash_loop_ms(B), 0);
         assert_eq!(loops_after_restart(&mut pair), 0);

@@ -341,7 +341,7 @@ impl Peers {
         Duration::from_millis(self.shared.liveness().outage_ms(broker))
     }
 
-    /// How long `broker` has been ending soon after each start.
+    /// How long `broker` had been ending soon after each start when it was last down.
     pub(crate) fn crash_loop(&self, broker: BrokerId) -> Duration {
         Duration::from_millis(self.shared.liveness().crash_loop_ms(broker))
     }

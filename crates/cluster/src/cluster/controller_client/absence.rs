@@ -6,7 +6,6 @@ use std::time::Duration;
 use highwater_config::Balancing;
 use highwater_controller::{AWAY_AFTER, Absence};
 use highwater_proto::BrokerId;
-use highwater_storage::mutex::lock;
 
 use super::ControllerClient;
 
@@ -19,9 +18,7 @@ impl ControllerClient {
         }
     }
 
-    /// The brokers that are down, and those that are to be replaced. One in a crash loop comes to
-    /// count as dead only while it is down, since its present run may last. It then stays dead
-    /// until a run has lasted.
+    /// The brokers that are down, and those that are to be replaced.
     pub fn absence(&self) -> Absence {
         let (down, image) = (self.brokers_down(), self.cluster.image());
         let patience = Duration::from_millis(self.config().cluster.replace_dead_after_ms);
@@ -33,10 +30,7 @@ impl ControllerClient {
             }
             replaces && useless_for >= patience && !image.is_in_maintenance(*id)
         };
-        let mut remembered = lock(&self.dead);
-        remembered.extend(&down);
-        remembered.retain(is_dead);
-        let dead = remembered.clone();
+        let dead = image.brokers().map(|it| it.id).filter(is_dead).collect();
         Absence { down, dead }
     }
 
