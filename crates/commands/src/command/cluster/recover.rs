@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use highwater_client::election::Outlook;
 use highwater_client::question::stuck;
-use highwater_client::{Admin, GROUPS_TOPIC, Moves, OfflinePartition, Reason, SilentBroker};
+use highwater_client::{
+    Admin, GROUPS_TOPIC, Moves, OfflinePartition, Reason, RemainingReplica, SilentBroker,
+};
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
@@ -425,14 +427,20 @@ fn table(lost: &[OfflinePartition]) -> String {
             &survivor.map_or("0".to_owned(), |at| match is_coordinator(partition) {
                 _ if partition.is_lossless => "nothing".to_owned(),
                 true => String::new(),
-                false if at.high_watermark < at.log_end_offset => {
-                    format!("{}, perhaps {}", at.log_end_offset, at.high_watermark)
-                }
-                false => at.log_end_offset.to_string(),
+                false => lost_from(at),
             }),
         ]);
     }
     table.to_string()
+}
+
+/// The offset from which acknowledged records are lost, and the one from which they may be.
+fn lost_from(survivor: &RemainingReplica) -> String {
+    let (end, committed) = (survivor.log_end_offset, survivor.high_watermark);
+    match committed < end {
+        true => format!("{end}, perhaps {committed}"),
+        false => end.to_string(),
+    }
 }
 
 /// Whether the partition stores the committed offsets of consumer groups.
@@ -443,4 +451,22 @@ fn is_coordinator(partition: &OfflinePartition) -> bool {
 fn numbers(brokers: &[u32]) -> String {
     let brokers: Vec<String> = brokers.iter().map(u32::to_string).collect();
     brokers.join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_that_the_survivor_does_not_know_as_committed_are_perhaps_lost() {
+        let shown = [1000, 980].map(|high_watermark| {
+            lost_from(&RemainingReplica {
+                broker: 3,
+                log_start_offset: 0,
+                log_end_offset: 1000,
+                high_watermark,
+            })
+        });
+        assert_eq!(shown, ["1000", "1000, perhaps 980"]);
+    }
 }
