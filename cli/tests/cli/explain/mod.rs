@@ -4,6 +4,7 @@
 mod compaction;
 mod faults;
 mod group;
+mod moves;
 mod producers;
 mod scrub;
 mod silence;

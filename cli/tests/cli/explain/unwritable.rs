@@ -339,7 +339,7 @@ async fn admin(cluster: &Cluster) -> Admin {
 }
 
 /// Creates a topic of one partition on these brokers, and waits until all brokers know that.
-async fn create_on(cluster: &Cluster, topic: &str, brokers: &str) {
+pub(super) async fn create_on(cluster: &Cluster, topic: &str, brokers: &str) {
     let (address, count) = (cluster.addresses(), brokers.split(',').count().to_string());
     run(
         &address,

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use highwater_client::{Admin, BrokerDescription, Moves, OngoingMove, PlannedMove};
+use highwater_client::{
+    Admin, BrokerDescription, Moves, OngoingMove, PartitionPlacement, PlannedMove,
+};
 use highwater_controller::{BrokerId, Racks};
 use highwater_diagnosis::view::topic::Moving;
 use highwater_terminal::{Progress, Table, counted, parse_partition};
@@ -99,6 +101,10 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         context.note("nothing to change: the partition is already on these brokers");
     } else if waits {
         wait(&admin, &what, &planned, Planned::is).await?;
+        let has_arrived = |it: &PartitionPlacement| {
+            it.partition != partition || to.iter().all(|broker| it.replicas.contains(broker))
+        };
+        check_arrived(&admin, &what, &topic, has_arrived).await?;
     }
     context.answer(|| planned_table(&planned), || &planned)
 }
@@ -182,6 +188,30 @@ pub(crate) async fn wait<T>(
         progress.draw(summary(&moves));
         tokio::time::sleep(LOOK_INTERVAL).await;
     }
+}
+
+/// Checks that the moves of a topic, which have ended, were not undone.
+pub(crate) async fn check_arrived(
+    admin: &Admin,
+    what: &str,
+    topic: &str,
+    has_arrived: impl Fn(&PartitionPlacement) -> bool,
+) -> Result<(), Failure> {
+    let topology = admin.linearizable_topology(&[topic.to_owned()]).await;
+    let topics = topology.map_err(|error| explain(what, &error))?.topics;
+    let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let Some(undone) = partitions.find(|partition| !has_arrived(partition)) else {
+        return Ok(());
+    };
+    let why = format!(
+        "the move of {topic}-{} was undone, and its brokers are {}",
+        undone.partition,
+        joined(&undone.replicas)
+    );
+    Err(Failure::new(what, why).remedy(
+        "it was cancelled, or a broker or replica that it needed has failed: see highwater cluster \
+         health, and repeat the command",
+    ))
 }
 
 /// The brokers, if one answers. Naming any `topic` keeps all others out of the answer.

@@ -1,7 +1,7 @@
 //! `highwater topic alter`
 
 use clap::Args;
-use highwater_client::{Admin, ConfigChanges, Reassignment, TopicDescription};
+use highwater_client::{Admin, ConfigChanges, PartitionPlacement, Reassignment, TopicDescription};
 use highwater_terminal::{Table, counted, parse_at_least_one};
 use serde::Serialize;
 
@@ -126,15 +126,29 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     if dry_run {
         context.note("dry run: nothing was changed");
     } else if wait {
-        moves::wait(
-            &admin,
-            "cannot wait for the replicas",
-            &changed,
-            |change, moved| change.config == REPLICAS && change.topic == moved.plan.topic,
-        )
-        .await?;
+        wait_for_replicas(&admin, context, &changed, replicas).await?;
     }
     context.answer(|| text(&changed), || &changed)
+}
+
+/// Waits for the moves that a new number of replicas takes, and reports those that were undone.
+async fn wait_for_replicas(
+    admin: &Admin,
+    context: &CommandContext,
+    changed: &[Changed],
+    replicas: Option<u32>,
+) -> Result<(), Failure> {
+    const WHAT: &str = "cannot wait for the replicas";
+    let resized = changed.iter().filter(|change| change.config == REPLICAS);
+    let topics = Vec::from_iter(resized.map(|change| &change.topic));
+    moves::wait(admin, WHAT, &topics, |topic, it| **topic == it.plan.topic).await?;
+    let has_arrived = |it: &PartitionPlacement| u32::try_from(it.replicas.len()).ok() == replicas;
+    for topic in topics {
+        if let Err(failure) = moves::check_arrived(admin, WHAT, topic, has_arrived).await {
+            context.report(&failure);
+        }
+    }
+    Ok(())
 }
 
 /// What is to be changed of each topic.
