@@ -7,18 +7,51 @@ import { test } from "node:test";
 import { until } from "./cluster.js";
 import { startWithNetwork } from "./network.js";
 
-/** The answer to a gRPC Fetch of `t/0` at offset 5, as text. */
-async function fetchAtFive(t, { client }) {
+/** The status of a gRPC call, and its answer as text. `message` has fewer than 128 bytes. */
+async function call(t, { client }, method, message, headers) {
   const grpc = connect(`http://127.0.0.1:${client}`).on("error", () => {});
   t.after(() => grpc.destroy());
-  const call = grpc.request({
+  const stream = grpc.request({
     ":method": "POST",
-    ":path": "/highwater.v1.FetchService/Fetch",
+    ":path": `/highwater.v1.${method}`,
     "content-type": "application/grpc",
+    ...headers,
   });
-  const request = Buffer.from("\0\0\0\0\x0b\x0a\x07\x0a\x03\x0a\x01t\x10\x05\x18\x7f");
-  return Buffer.concat(await call.end(request).toArray()).toString();
+  let status;
+  for (const event of ["response", "trailers"]) {
+    stream.on(event, (fields) => {
+      status = fields["grpc-status"];
+    });
+  }
+  const request = Buffer.from(`\0\0\0\0${String.fromCharCode(message.length)}${message}`);
+  const text = Buffer.concat(await stream.end(request).toArray()).toString();
+  return { status, text };
 }
+
+/** A field of a protobuf message that holds text or another message. */
+const field = (number, text) => String.fromCharCode(8 * number + 2, text.length) + text;
+const PARTITION = field(1, field(1, "t"));
+const NOT_LEADER = /NOT_LEADER_OR_FOLLOWER|LEADER_NOT_AVAILABLE/;
+
+test("a leader that is cut off does not say where its partition ends", async (t) => {
+  const cluster = await startWithNetwork(t);
+  await cluster.create("t", 1);
+  await cluster.api("POST /topics/t/records", { body: { value: "v" } });
+  const { leader } = (await cluster.api("GET /topics/t")).partitions[0];
+  const list = (spec) => {
+    const item = field(1, PARTITION + field(2, spec));
+    return call(t, cluster.brokers.get(leader), "OffsetsService/ListOffsets", item);
+  };
+  // The latest offset, that of a time, and the record at the end.
+  const specs = [field(2, ""), "\x18\x01", "\x20\x01"];
+  for (const spec of specs) {
+    const { status, text } = await list(spec);
+    assert.equal(status, "0");
+    assert.doesNotMatch(text, /[A-Z]+_[A-Z]+/);
+  }
+  cluster.network.isolate(leader);
+  for (const { text } of await Promise.all(specs.map(list))) assert.match(text, NOT_LEADER);
+});
 
 test("a leader that has been replaced moves no cursor and no consumer back", async (t) => {
   const cluster = await startWithNetwork(t);
@@ -32,7 +65,8 @@ test("a leader that has been replaced moves no cursor and no consumer back", asy
   const cursor = old.replace(/-3$/, "-5");
 
   cluster.network.isolate(leader);
-  const fetching = fetchAtFive(t, cluster.brokers.get(leader));
+  const atFive = `${field(1, `${PARTITION}\x10\x05`)}\x18\x7f`;
+  const fetching = call(t, cluster.brokers.get(leader), "FetchService/Fetch", atFive);
   const paging = cluster.api(`GET /topics/t/records?cursor=${cursor}`, { at: leader });
   const tailing = cluster.tail(`/topics/t/tail?cursor=${cursor}`, { at: leader });
   await until("a successor", async () => {
@@ -41,7 +75,7 @@ test("a leader that has been replaced moves no cursor and no consumer back", asy
   });
   for (const _ of [3, 4, 5]) await produce(other);
   cluster.network.heal();
-  assert.match(await fetching, /NOT_LEADER_OR_FOLLOWER|LEADER_NOT_AVAILABLE/);
+  assert.match((await fetching).text, NOT_LEADER);
   assert.match((await paging).cursor, /-[56]$/);
   const tail = await tailing;
   t.after(tail.close);

@@ -123,17 +123,10 @@ pub async fn find_one(
         let found = admin.find_offset(topic, partition, start).await?;
         Ok::<u64, Error>(found.offset.0)
     };
-    let mut held = HeldOffsets {
+    let held = HeldOffsets {
         start: find(StartOffset::Earliest).await?,
         end: find(StartOffset::Latest).await?,
     };
-    // The end may be that of a leader that has been replaced, which does not answer this.
-    if let OffsetSpec::At(offset) = spec
-        && offset > held.end
-    {
-        admin.record_at(topic, partition, Offset(offset)).await?;
-        held.end = find(StartOffset::Latest).await?;
-    }
     let at_time = match spec {
         OffsetSpec::Time(timestamp_ms) => Some(find(StartOffset::Timestamp(timestamp_ms)).await?),
         _ => None,

@@ -59,7 +59,8 @@ pub struct ElectionWait {
 }
 
 impl Reader {
-    /// Finds an offset in a partition that is led here.
+    /// Finds an offset in a partition that is led here. Whatever depends on the partition's end
+    /// takes all records into account that were acknowledged before the call.
     ///
     /// # Errors
     /// Those of `named::partition`, `position::leader_term` and `position::check_not_replaced`;
@@ -76,8 +77,10 @@ impl Reader {
         let partition =
             named::partition(&self.partitions, caller, Permission::Describe, partition)?;
         let mut leader_epoch = self.leader_epoch(&partition, known_epoch, wait).await?;
-        if let OffsetAt::Record(offset) = at {
-            Box::pin(position::check_not_replaced(&partition, offset)).await?;
+        if !matches!(at, OffsetAt::Earliest | OffsetAt::EpochOf(_)) {
+            let confirming = position::check_not_replaced(&partition, Offset(u64::MAX));
+            (Box::pin(confirming).await)
+                .map_err(|error| self.partitions.with_leader_of(&partition, error))?;
         }
         let shared = &partition.shared;
         let end = isolation.end(Marks::of(&position::View::of(shared)));

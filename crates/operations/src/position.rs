@@ -138,10 +138,8 @@ pub(super) async fn check_not_replaced(
     if partition.is_sole_replica || high_watermark(partition, offset).await.is_some() {
         return Ok(());
     }
-    let message = format!(
-        "this broker does not have offset {offset}, and no majority confirms that it still leads \
-         the partition: refresh the metadata and ask its leader"
-    );
+    let message = "no majority confirms that this broker still leads the partition, so it may \
+                   lack the newest records: refresh the metadata and ask its leader";
     Err(ApiError::new(Reason::NotLeaderOrFollower, message))
 }
 
