@@ -82,6 +82,17 @@ test("a leader that has been replaced moves no cursor and no consumer back", asy
   assert.equal((await tail.next()).data.offset, 5);
 });
 
+test("a controller that is cut off takes no change for made", async (t) => {
+  const cluster = await startWithNetwork(t);
+  await cluster.create("t", 1);
+  const { controller } = await cluster.api("GET /cluster");
+  cluster.network.isolate(controller);
+  // By its metadata this changes nothing, but a successor may have set the config.
+  const [old, unset] = [cluster.brokers.get(controller), field(1, "t") + field(4, "retention.ms")];
+  const { status } = await call(t, old, "AdminService/AlterTopic", unset, { "grpc-timeout": "3S" });
+  assert.notEqual(status, "0");
+});
+
 /** A cluster in which only broker 2 has the topic `t`, and `ada` may do everything with it. */
 async function startWithUser(t, settings) {
   const cluster = await startWithNetwork(t, { logins: true, settings });

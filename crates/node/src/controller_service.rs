@@ -185,7 +185,7 @@ impl ControllerService for Controller {
         if let Command::RegisterBroker(registration) = &command {
             self.check_run(registration).await?;
         }
-        let answered = self.client.execute_here(command).await?;
+        let answered = self.client.execute_confirmed(command).await?;
         Ok(Response::new(wire::ExecuteResponse {
             metadata_version: answered.metadata_version,
             result: answered.response.encode(),

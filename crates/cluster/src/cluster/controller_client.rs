@@ -266,7 +266,7 @@ impl ControllerClient {
 
     async fn put_here(&self, question: &Question) -> Result<ControllerReply, ApiError> {
         match question {
-            Question::Execute(command) => self.execute_here(command.clone()).await,
+            Question::Execute(command) => self.execute_confirmed(command.clone()).await,
             Question::Barrier => self.barrier_here().await,
         }
     }
