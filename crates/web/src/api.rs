@@ -121,16 +121,13 @@ impl Api {
             let memory = &share.memory;
             let body = body::read(self, memory, body, registry::MAX_BODY_BYTES, &mut paid).await?;
             let acting = async {
+                let user = self.clients.of(&visitor.client).await?;
+                let _turn = share.commands.take().await;
                 if request.is_administration(&body) {
                     visitor.confirm(&self.sources).await?;
                 }
-                let user = self.clients.of(&visitor.client).await?;
                 let acting = registry::act(memory, user.client.schemas(), &request, &body);
-                paid_for(
-                    memory,
-                    share.commands.run(acting).await?,
-                    request.is_query(),
-                )
+                paid_for(memory, acting.await?, request.is_query())
             };
             in_time(acting).await
         });
@@ -182,9 +179,6 @@ impl Api {
             parameters.add_segment(name, segment)?;
         }
         let acting = async {
-            if route.is_administration() {
-                visitor.confirm(&self.sources).await?;
-            }
             let call = Call {
                 api: self,
                 request,
@@ -209,7 +203,13 @@ async fn act(call: Call<'_>, work: &Work, body: Vec<u8>) -> Result<Answer, Error
         Work::Keys => records::keys(&call).await?,
         Work::Histogram => share.commands.run(records::histogram(&call)).await?,
         Work::Readers => share.commands.run(readers::list(&call)).await?,
-        Work::Run(command) => share.commands.run(command.run(&call)).await?,
+        Work::Run(command) => {
+            let _turn = share.commands.take().await;
+            if call.route.is_administration() {
+                call.visitor.confirm(&call.api.sources).await?;
+            }
+            command.run(&call).await?
+        }
         Work::Scan(command) => {
             let turn = share.scans.take().await;
             let done = turn.recall().run_until_cancelled(command.run(&call)).await;

@@ -207,6 +207,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn all_administration_is_work_that_confirms_its_login() {
+        for route in ROUTES.iter().filter(|route| route.is_administration()) {
+            if let Action::Work(work) = &route.action {
+                assert!(matches!(work, Work::Run(_)), "{route:?}");
+            }
+        }
+    }
+
+    #[test]
     fn the_openapi_file_has_these_routes_and_parameters() {
         let file: Value = serde_json::from_str(include_str!("../openapi.json")).unwrap();
         let mut described = BTreeMap::new();
