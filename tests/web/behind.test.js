@@ -82,6 +82,21 @@ test("a leader that has been replaced moves no cursor and no consumer back", asy
   assert.equal((await tail.next()).data.offset, 5);
 });
 
+test("a cursor beyond the end moves back, and that is told", async (t) => {
+  const cluster = await startWithNetwork(t);
+  await cluster.create("t", 1);
+  await cluster.api("POST /topics/t/records", { body: { value: "v" } });
+  const { cursor: end } = await cluster.api("GET /topics/t/records");
+  const cursor = end.replace(/-1$/, "-5");
+  const { json, notes } = await cluster.ask(`GET /topics/t/records?cursor=${cursor}`);
+  assert.equal(json.cursor, end);
+  assert.deepEqual(notes, ["partition 0: offset 5 is beyond the end; reading goes on at 1"]);
+  const tail = await cluster.tail(`/topics/t/tail?cursor=${cursor}`);
+  t.after(tail.close);
+  const data = { partition: 0, from: 5, to: 1, reason: "OFFSET_OUT_OF_RANGE" };
+  assert.deepEqual(await tail.next(), { event: "gap", id: end, data });
+});
+
 test("a controller that is cut off takes no change for made", async (t) => {
   const cluster = await startWithNetwork(t);
   await cluster.create("t", 1);

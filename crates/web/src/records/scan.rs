@@ -198,6 +198,12 @@ impl Run<'_> {
             let last = held.start - 1;
             let note = format!("partition {partition}: offsets {offset} to {last} are deleted");
             self.page.borrow_mut().notes.push(note);
+        } else if offset > held.end && !scan.is_backward {
+            let end = held.end;
+            let note = format!(
+                "partition {partition}: offset {offset} is beyond the end; reading goes on at {end}"
+            );
+            self.page.borrow_mut().notes.push(note);
         }
         Ok(Some(Lane {
             partition,

@@ -100,10 +100,12 @@ impl Tail {
         if selection.is_whole {
             (cursor.offsets).retain(|partition, _| selection.partitions.contains(partition));
         }
+        let mut lost = Vec::new();
         for position in found {
             // One below the start is kept, so that the loss is told.
             let offset = position.offset.min(position.held.end);
-            cursor.offsets.insert(position.partition, offset);
+            let known = cursor.offsets.insert(position.partition, offset);
+            lost.extend(known.filter(|known| *known > offset).map(|_| position));
         }
         let named = (!selection.is_whole).then(|| selection.partitions.clone());
         let mut tail = Self {
@@ -117,6 +119,14 @@ impl Tail {
         };
         tail.feed.consumer(&tail.cursor).await?;
         tail.tell("begin", &json!({"partitions": selection.partitions}));
+        for it in lost {
+            tail.tell_gap(
+                it.partition,
+                it.offset,
+                it.held.end,
+                Reason::OffsetOutOfRange,
+            );
+        }
         Ok(tail)
     }
 
@@ -223,8 +233,12 @@ impl Tail {
 
     fn skip(&mut self, partition: u32, next: u64, reason: Reason) {
         let from = self.cursor.offsets.insert(partition, next).unwrap_or(0);
+        self.tell_gap(partition, from, next, reason);
+    }
+
+    fn tell_gap(&mut self, partition: u32, from: u64, to: u64, reason: Reason) {
         let reason = reason.name();
-        let gap = json!({"partition": partition, "from": from, "to": next, "reason": reason});
+        let gap = json!({"partition": partition, "from": from, "to": to, "reason": reason});
         self.tell("gap", &gap);
     }
 
