@@ -119,6 +119,7 @@ function actions({ group, members }, reload) {
         return [
           skipped > 0 && notice("warning", `The group will skip ${counted(skipped, "record")}.`),
           offsetChanges(data),
+          h("p", null, "Seek looks the offsets up again: end, -100 and @-1h move on meanwhile."),
         ];
       },
       apply: (entered) => seek(entered, false).then(reload),
