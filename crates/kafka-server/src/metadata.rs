@@ -44,13 +44,17 @@ pub(super) async fn describe(
     let listed = listed(&metadata.brokers, metadata.controller, |id| {
         cluster.silence(id)
     });
+    let readable = readable(&metadata.brokers, |id| cluster.is_stalled(id));
     metadata.brokers.retain(is_reachable);
     let brokers = &metadata.brokers;
     let describe = |topic: TopicMetadata| MetadataResponseTopic {
         topic_id: topic.id.0,
         partitions: (0..)
             .zip(&topic.partitions)
-            .map(|(index, one)| partition(brokers, index, one))
+            .map(|(index, one)| match one.replicas.len() {
+                1 => partition(&readable, index, one),
+                _ => partition(brokers, index, one),
+            })
             .collect(),
         topic_authorized_operations: call.authorized_operations(
             request.include_topic_authorized_operations,
@@ -105,6 +109,16 @@ fn listed(
 /// Whether Kafka's clients are sent to a broker: it is up and has a listener for them.
 pub(super) fn is_reachable(broker: &BrokerMetadata) -> bool {
     broker.is_up && broker.port != 0
+}
+
+/// The brokers that clients are sent to for a partition with one replica. One that is down only
+/// because it cannot write still serves reads, and no other can take over.
+fn readable(
+    brokers: &[BrokerMetadata],
+    is_stalled: impl Fn(BrokerId) -> bool,
+) -> Vec<BrokerMetadata> {
+    let answers = |it: &&BrokerMetadata| is_reachable(it) || it.port != 0 && is_stalled(it.id);
+    brokers.iter().filter(answers).cloned().collect()
 }
 
 /// The broker that administrators are sent to. Any will do: each passes changes to the controller.
@@ -272,9 +286,9 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn only_a_broker_with_a_controller_leaves_silent_ones_out() {
-        let brokers = [1, 2, 3].map(|id| BrokerMetadata {
+    /// Three brokers, of which the first is up.
+    fn brokers() -> [BrokerMetadata; 3] {
+        [1, 2, 3].map(|id| BrokerMetadata {
             id: BrokerId(id),
             host: "localhost".to_owned(),
             port: 9092,
@@ -282,7 +296,28 @@ mod tests {
             is_up: id == 1,
             state: BrokerState::Active,
             is_in_maintenance: false,
+        })
+    }
+
+    #[test]
+    fn a_sole_replica_is_read_from_a_broker_that_cannot_write() {
+        let readable = readable(&brokers(), |id| id == BrokerId(2));
+        let leaders = [1, 2, 3].map(|id| {
+            let sole = PartitionMetadata {
+                leader: Some(BrokerId(id)),
+                leader_epoch: 1,
+                replicas: vec![BrokerId(id)],
+                adding: Vec::new(),
+                in_sync: Vec::new(),
+            };
+            partition(&readable, 0, &sole).leader_id
         });
+        assert_eq!(leaders, [1, 2, -1]);
+    }
+
+    #[test]
+    fn only_a_broker_with_a_controller_leaves_silent_ones_out() {
+        let brokers = brokers();
         let silence = |id: BrokerId| LISTED_WHILE_SILENT * id.0 / 3;
         let ids = |controller: Option<u32>| {
             let listed = listed(&brokers, controller.map(BrokerId), silence);

@@ -23,6 +23,11 @@ impl Cluster {
         self.peers.silence(broker)
     }
 
+    /// Whether `broker` is heard, and says that its disk or a shard makes no progress.
+    pub fn is_stalled(&self, broker: BrokerId) -> bool {
+        self.peers.outage(broker) > self.peers.silence(broker)
+    }
+
     /// The topics that the caller may see, by name.
     pub fn all_topics(&self, caller: &Caller) -> Vec<TopicMetadata> {
         let mut topics: Vec<_> = with_sources(&self.partitions, |sources| {
