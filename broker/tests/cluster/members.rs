@@ -1,5 +1,6 @@
 //! Brokers leave, and are replaced.
 
+use highwater_kit::embedded::Cluster;
 use highwater_kit::{in_time, until};
 use highwater_proto::{ApiError, Reason, v1};
 use serde_json::Value;
@@ -159,4 +160,30 @@ async fn a_move_and_a_decommissioning_name_their_user_in_the_audit_log() {
         assert_eq!(line["principal"], "User:ANONYMOUS");
         assert_eq!(line[field], value);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_was_only_cut_off_is_replaceable_no_more_when_it_is_back() {
+    let (mut cluster, network) = Cluster::start_with_passages().await;
+    let first = cluster.client(1);
+    let is = async |state: v1::BrokerState| {
+        let brokers = first.metadata().await.brokers;
+        (brokers.iter()).any(|it| it.broker_id == 3 && it.state() == state)
+    };
+    network.isolate(3);
+    let request = || v1::ReplaceBrokerRequest {
+        broker_id: 3,
+        validate_only: false,
+    };
+    until("the replacement to be allowed", async || {
+        first.placement().replace_broker(request()).await.is_ok()
+            && is(v1::BrokerState::Replaceable).await
+    })
+    .await;
+    network.heal();
+    until("the broker to be active", async || {
+        is(v1::BrokerState::Active).await
+    })
+    .await;
+    cluster.stop_all(&[1, 2, 3]).await;
 }

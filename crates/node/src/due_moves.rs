@@ -1,5 +1,5 @@
 //! Asks the controller for the moves that draining brokers, dead brokers and lost replicas call
-//! for, while this broker leads it.
+//! for, while this broker leads it. Takes back the replacement of a broker that has returned.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +19,7 @@ pub(super) async fn run(controller: ControllerClient, cluster: Arc<ClusterView>)
     let mut role = cluster.watch_role();
     let leads = |role: &Option<Role>| matches!(role, Some(Role::Leader { serving: true, .. }));
     while role.wait_for(leads).await.is_ok() {
+        controller.reinstate_returned().await;
         let pause = look(&controller, &cluster).await;
         tokio::time::sleep(pause).await;
     }

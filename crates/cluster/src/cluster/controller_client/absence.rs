@@ -1,13 +1,19 @@
 //! Which brokers are missing, and for how long.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_config::Balancing;
-use highwater_controller::{AWAY_AFTER, Absence};
-use highwater_proto::BrokerId;
+use highwater_controller::{AWAY_AFTER, Absence, Broker, BrokerState, Command, Registration};
+use highwater_proto::{ApiError, BrokerId};
+use tracing::{debug, info};
 
 use super::ControllerClient;
+use crate::peer::describe;
+
+/// How long a broker that is back may take to say which process it is.
+const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
 impl ControllerClient {
     /// Whether the cluster moves replicas unasked, by this broker's configuration.
@@ -32,6 +38,45 @@ impl ControllerClient {
         };
         let dead = image.brokers().map(|it| it.id).filter(is_dead).collect();
         Absence { down, dead }
+    }
+
+    /// Makes the replaceable brokers that are up active again, if this broker leads the controller.
+    /// One that was only cut off or paused does not start, so it does not register by itself.
+    pub async fn reinstate_returned(&self) {
+        let image = self.cluster.image();
+        let is_given_up = |it: &&Arc<Broker>| it.state == BrokerState::Replaceable;
+        for broker in Vec::from_iter(image.brokers().filter(is_given_up)) {
+            if !self.brokers_down().contains(&broker.id)
+                && let Err(error) = self.reinstate(broker).await
+            {
+                debug!(broker = %broker.id, %error, "a broker that is back stays replaceable");
+            }
+        }
+    }
+
+    /// Repeats a broker's registration if the process that made it still runs.
+    async fn reinstate(&self, broker: &Broker) -> Result<(), ApiError> {
+        let mut run_id = Some(self.peers.me().run_id);
+        if broker.id != self.peers.me().broker {
+            let described = describe(&self.peers, broker.id, ANSWER_LIMIT).await?;
+            run_id = described.map(|it| it.run_id);
+        }
+        if run_id != Some(broker.start.run_id) {
+            return Ok(());
+        }
+        let registration = Registration {
+            id: broker.id,
+            incarnation_id: broker.incarnation_id,
+            listeners: broker.listeners.clone(),
+            rack: broker.rack.clone(),
+            start: broker.start,
+            lost_controller_replica: None,
+            is_set_back: false,
+        };
+        self.execute_here(Command::RegisterBroker(registration))
+            .await?;
+        info!(broker = %broker.id, "a broker that was to be replaced is back with its data");
+        Ok(())
     }
 
     /// Brokers that are down as far as this one knows.
