@@ -11,6 +11,9 @@
 //! a change that adds none waits: for a scrub of a replica that stays, and if that finds damage,
 //! for a repair, an accepted loss, or its cancellation.
 //!
+//! Nor do they leave before a majority of the target has answered that its replicas run. Being in
+//! sync proves too little: a leader assumes it for a while after an election or a broker's return.
+//!
 //! A change whose target is out of reach because replicas are lost is undone like a cancelled one.
 //! The controller then starts it again with new replicas.
 //!
@@ -36,8 +39,14 @@ const CLOSE_ENTRIES: u64 = 1_000;
 pub struct Next {
     /// What to do.
     pub step: Step,
-    /// If it removes voters: the brokers of which one must first vouch that its replica is whole.
+    /// If it removes voters: the brokers that are asked first, for [`may_remove_voters`].
     pub heirs: Option<Vec<BrokerId>>,
+}
+
+/// Whether the voters of `partition` may leave. Each answer is that of a replica of its target
+/// which runs, and says whether that is whole.
+pub fn may_remove_voters(partition: &Partition, answers: &[bool]) -> bool {
+    answers.contains(&true) && 2 * answers.len() > partition.coming().len()
 }
 
 /// The next step for each of the partitions that one broker leads. At most `at_once` of them copy

@@ -19,8 +19,8 @@ use highwater_cluster::peer::Peers;
 use highwater_cluster::{ControllerClient, is_verified_whole};
 use highwater_consensus::machine::Role;
 use highwater_consensus::{GroupId, MemberChange, ReplicaStatus, ShardOperation, Shards};
-use highwater_controller::reassignment::{Next, Step, steps};
-use highwater_controller::{ClusterView, Command, MembersReport};
+use highwater_controller::reassignment::{Next, Step, may_remove_voters, steps};
+use highwater_controller::{ClusterView, Command, MembersReport, Partition};
 use highwater_machines::{GroupMachine, Hosted, HostedPartition};
 use highwater_partition as partition;
 use highwater_proto::{BrokerId, PartitionIndex, TopicId};
@@ -100,7 +100,7 @@ impl Reassigner {
         for moving in [blocked, free] {
             let states = Vec::from_iter(moving.iter().map(|(_, at, status)| (*at, status)));
             for ((led, partition, _), next) in moving.iter().zip(steps(&states, at_once, &away)) {
-                making.push(self.clone().make_or_hold(*led, partition.epoch, next));
+                making.push(self.clone().make_or_hold(*led, partition, next));
             }
         }
         let mut steps = futures::stream::iter(making).buffer_unordered(STEPS_AT_ONCE);
@@ -112,7 +112,8 @@ impl Reassigner {
                 info!(
                     topic = %led.topic_id,
                     partition = %led.partition,
-                    "a change of replicas waits until one of those that stay is known to be whole"
+                    "a change of replicas waits until one of those that stay is known to be whole, \
+                     and most of them run"
                 );
             }
         }
@@ -155,21 +156,21 @@ impl Reassigner {
         (status.role == serves).then_some(status)
     }
 
-    /// Makes a step, unless it has `heirs` and none of them is whole.
-    async fn make_or_hold(self, led: Led, epoch: u64, next: Next) -> Result<(), Led> {
+    /// Makes a step, unless it has `heirs` and they cannot take over.
+    async fn make_or_hold(self, led: Led, partition: &Partition, next: Next) -> Result<(), Led> {
         let Next { step, heirs } = next;
         if let Some(heirs) = heirs {
-            let asked = tokio::time::timeout(STEP_TIMEOUT, self.is_any_whole(led, &heirs)).await;
-            if asked != Ok(true) {
+            let asking = self.can_take_over(led, partition, &heirs);
+            if tokio::time::timeout(STEP_TIMEOUT, asking).await != Ok(true) {
                 return Err(led);
             }
         }
-        self.make(led, epoch, step).await;
+        self.make(led, partition.epoch, step).await;
         Ok(())
     }
 
-    /// Whether one of these brokers says that its replica is verified and knows of no damage.
-    async fn is_any_whole(&self, led: Led, brokers: &[BrokerId]) -> bool {
+    /// Whether the answers of these brokers let the other voters leave.
+    async fn can_take_over(&self, led: Led, partition: &Partition, brokers: &[BrokerId]) -> bool {
         let here = self
             .hosted
             .load()
@@ -182,22 +183,27 @@ impl Reassigner {
         for broker in brokers {
             answers.push(self.is_whole(&here, *broker));
         }
+        let mut running = Vec::new();
         while let Some(is_whole) = answers.next().await {
-            if is_whole {
+            running.extend(is_whole);
+            if may_remove_voters(partition, &running) {
                 return true;
             }
         }
         false
     }
 
-    async fn is_whole(&self, here: &Arc<HostedPartition>, broker: BrokerId) -> bool {
+    /// Whether a broker's replica is verified and knows of no damage; `None` if it does not run.
+    async fn is_whole(&self, here: &Arc<HostedPartition>, broker: BrokerId) -> Option<bool> {
         if broker == self.peers.me().broker {
-            return self.hosted.verifications().is_verified(here, &self.cluster)
-                && here.reader.damaged_ranges().is_empty();
+            let is_verified = self.hosted.verifications().is_verified(here, &self.cluster);
+            return Some(is_verified && here.reader.damaged_ranges().is_empty());
         }
-        let is_whole = is_verified_whole(&self.peers, broker, here).await;
-        // Such a version leaves its group when it knows of damage.
-        is_whole.unwrap_or_else(|status| status.code() == Code::Unimplemented)
+        match is_verified_whole(&self.peers, broker, here).await {
+            Ok(is_whole) => Some(is_whole),
+            // Such a version leaves its group when it knows of damage.
+            Err(status) => (status.code() == Code::Unimplemented).then_some(true),
+        }
     }
 
     async fn make(self, led: Led, epoch: u64, step: Step) {

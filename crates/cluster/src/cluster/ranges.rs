@@ -55,6 +55,9 @@ impl RangeService for Ranges {
         let status = here.shards.status(here.group).await.ok().flatten();
         let status = status.filter(|status| status.replica.0 == here.reader.id().0);
         let status = status.ok_or_else(not_here)?;
+        if request.verify && status.failure.is_some() {
+            return Err(Status::unavailable("the replica has left its group"));
+        }
 
         let committed = RaftIndex(request.to_index).min(status.commit.next());
         let indexes = RaftIndex(request.from_index)..committed;
@@ -136,7 +139,7 @@ pub async fn fetch_range(
 /// Whether the replica on `broker` is whole, by a scrub that the first such question begins.
 ///
 /// # Errors
-/// As [`fetch_range`].
+/// As [`fetch_range`]; UNAVAILABLE if the replica does not run or has failed.
 pub async fn is_verified_whole(
     peers: &Peers,
     broker: BrokerId,

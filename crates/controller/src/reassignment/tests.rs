@@ -291,3 +291,18 @@ proptest! {
         prop_assert!(voters == from || voters == to);
     }
 }
+
+#[test]
+fn voters_leave_when_most_of_the_target_runs_and_one_of_it_is_whole() {
+    for (target, answers, may) in [
+        (&[1, 2][..], &[true][..], false),
+        (&[1, 2], &[true, false], true),
+        (&[1, 2], &[false, false], false),
+        (&[1], &[true], true),
+        (&[1, 2, 4], &[true, true], true),
+    ] {
+        let partition = moving(&[1, 2, 3], target, false);
+        let found = may_remove_voters(&partition, answers);
+        assert_eq!(found, may, "{target:?} {answers:?}");
+    }
+}
