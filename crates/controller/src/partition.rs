@@ -122,9 +122,11 @@ impl Partition {
         new.filter(|new| brokers.contains(&new.broker))
     }
 
-    /// Whether a reassignment that is not cancelled adds this replica.
+    /// Whether a reassignment that is not cancelled may be unable to end without this replica: it
+    /// adds it, or keeps it while it lowers their number.
     pub fn waits_for(&self, replica: ReplicaId) -> bool {
-        (self.adding()).any(|new| new.id == replica && self.coming().contains(new))
+        let lowers = self.coming().len() < self.replicas.len();
+        (self.coming().iter()).any(|at| at.id == replica && (lowers || !self.replicas.contains(at)))
     }
 
     /// Whether a reassignment that is not cancelled cannot end without these brokers: it adds a

@@ -30,10 +30,11 @@ use highwater_net::health::{
 use highwater_partition::PartitionRole;
 use highwater_proto::{BrokerId, FindingReason, PartitionIndex, TopicId};
 use highwater_storage::LogId;
+use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 
 pub(super) use self::range_repair::RangeRepairs;
-use self::repair_plan::{Case, RepairPlan};
+use self::repair_plan::{Case, RepairPlan, undoes_move};
 use super::tasks::every;
 
 /// Interval between checks.
@@ -41,6 +42,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Replicas of this broker that are rebuilt at once. A whole directory may be damaged, and the
 /// others have other work.
 const AT_ONCE: usize = 16;
+/// The least time between two rounds that undo moves for failed logs. The next copy may fail too.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// See the module's documentation.
 #[derive(Clone)]
@@ -68,6 +71,7 @@ impl ReplicaRepair {
     pub(super) async fn run(self) {
         let mut looks = every(INTERVAL);
         let mut had_controller_failed = false;
+        let mut retried_at = Instant::now();
         loop {
             looks.tick().await;
             let controller = self.controller_failure();
@@ -75,11 +79,15 @@ impl ReplicaRepair {
                 error!("{}", failure.message);
             }
             had_controller_failed = controller.is_some();
-            self.look(controller).await;
+            let may_retry = retried_at.elapsed() >= RETRY_INTERVAL;
+            if may_retry {
+                retried_at = Instant::now();
+            }
+            self.look(controller, may_retry).await;
         }
     }
 
-    async fn look(&self, controller: Option<HealthFinding>) {
+    async fn look(&self, controller: Option<HealthFinding>, may_retry: bool) {
         let image = self.cluster.image();
         self.stop_damaged(&image);
         let mut findings = self.being_rebuilt(&image);
@@ -97,7 +105,7 @@ impl ReplicaRepair {
             if repair_plan == RepairPlan::Rebuild && room > 0 {
                 room -= 1;
                 self.rebuild(&patient).await;
-            } else if patient.failure.failure_kind == FailureKind::Damaged
+            } else if undoes_move(patient.failure.failure_kind, may_retry)
                 && patient.partition.waits_for(patient.replica)
             {
                 // Its move would never end. Undoing that needs no room.

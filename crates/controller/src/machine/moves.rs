@@ -157,7 +157,8 @@ impl ControllerMachine {
             let name = topic_id.to_string();
             return Err(Error::UnknownTopic { name });
         };
-        // The move is undone, which deletes the replica. An automatic one then begins again.
+        // The move is undone. That deletes a new replica, and lets an old one be rebuilt. An
+        // automatic move then begins again.
         if partition.waits_for(replica) {
             let (event, undone) = cancellation(topic, index, partition);
             return Ok(self.begin(&[event], vec![undone], false));

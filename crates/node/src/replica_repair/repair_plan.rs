@@ -62,6 +62,12 @@ impl Case {
     }
 }
 
+/// Whether a move that waits for a replica with this failure is undone. A disk that failed a log
+/// may fail the next one too, so that is done only at the times at which it `may_retry`.
+pub(super) fn undoes_move(failure_kind: FailureKind, may_retry: bool) -> bool {
+    failure_kind == FailureKind::Damaged || failure_kind == FailureKind::LogFailed && may_retry
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -139,6 +145,14 @@ mod tests {
             Some(RepairPlan::Investigate)
         );
         assert_eq!(repair_plan(FailureKind::Stopped), None);
+    }
+
+    #[test]
+    fn a_move_is_undone_for_damage_at_once_and_for_a_failed_log_now_and_then() {
+        let undoes = |kind| [false, true].map(|may_retry| undoes_move(kind, may_retry));
+        assert_eq!(undoes(FailureKind::Damaged), [true, true]);
+        assert_eq!(undoes(FailureKind::LogFailed), [false, true]);
+        assert_eq!(undoes(FailureKind::Stuck), [false, false]);
     }
 
     proptest! {

@@ -104,3 +104,18 @@ fn a_move_whose_new_replica_is_damaged_is_undone_and_a_drain_begins_it_again() {
     controller.done(continue_moves());
     assert!(controller.target(0)[2].id > damaged.id, "a new id");
 }
+
+#[test]
+fn lowering_is_undone_for_the_rebuild_of_a_replica_that_stays() {
+    let mut controller = with_topic(3, 1, 3);
+    let before = controller.partition(0).replicas.clone();
+    controller.done(factor("a", 2));
+    let staying = controller.target(0)[1];
+    let leaving = *controller.partition(0).removing().next().unwrap();
+    let refused = controller.refusal_of(replacement(leaving.id));
+    assert!(matches!(refused, Error::AlreadyMoving { .. }));
+    controller.done(replacement(staying.id));
+    report_voters(&mut controller, &before);
+    controller.done(replacement(staying.id));
+    assert!(controller.partition(0).is_rebuilding());
+}
