@@ -128,7 +128,7 @@ impl ClusterImage {
             Pool::of(&topics, &mut planner, &dead, disks)
         });
         for pool in pools.iter_mut().filter(|_| !dead.is_empty()) {
-            planner.replace_dead(&mut pool.after);
+            planner.replace_dead(&mut pool.after, |id| self.is_in_maintenance(id));
         }
         let mut cause = Some(Cause::DeadBroker);
         if pools.iter().all(|pool| pool.before == pool.after) {

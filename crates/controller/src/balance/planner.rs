@@ -50,8 +50,13 @@ pub(super) struct Planner {
 }
 
 impl Planner {
-    /// Gives each replica that is on none of the brokers a place on one, if there is any.
-    pub(super) fn replace_dead(&mut self, partitions: &mut [Placed]) {
+    /// Gives each replica that is on none of the brokers a place on one, if there is any. Those
+    /// in maintenance come last: a move to one that stops would wait, as it never counts as dead.
+    pub(super) fn replace_dead(
+        &mut self,
+        partitions: &mut [Placed],
+        is_in_maintenance: impl Fn(BrokerId) -> bool,
+    ) {
         let mut loads = count(partitions, &self.brokers, Load::Replicas);
         for partition in partitions.iter_mut().filter(|it| !it.is_fixed) {
             for rank in 0..partition.brokers.len() {
@@ -60,7 +65,13 @@ impl Planner {
                 if live.contains(&partition.brokers[rank]) {
                     continue;
                 }
-                let weight = |id: &BrokerId| (self.racks.neighbours(*id, &live), loads[id]);
+                let weight = |id: &BrokerId| {
+                    (
+                        is_in_maintenance(*id),
+                        self.racks.neighbours(*id, &live),
+                        loads[id],
+                    )
+                };
                 if let Some(to) = self.takers(partition).min_by_key(weight) {
                     self.hand(partition, rank, to, &mut loads);
                 }
