@@ -1,7 +1,7 @@
 //! A command that waits for a move says so if that is undone.
 
 use super::stage::{Cluster, attempt, seek};
-use super::unwritable::create_on;
+use super::unwritable::{create_on, insist};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_for_a_move_that_is_undone_fails() {
@@ -30,4 +30,24 @@ async fn waiting_for_a_move_that_is_undone_fails() {
             () = cancelling => {}
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_says_that_it_ends_a_decommissioning_and_so_does_who_waits_for_that() {
+    let mut cluster = Cluster::start().await;
+    create_on(&cluster, "t", "3").await;
+    cluster.stop(3).await;
+    let address = cluster.addresses();
+    let says = async |words: &[&str], wanted: &str| {
+        let said = attempt(&address, words).await.stderr;
+        (String::from_utf8(said).unwrap().contains(wanted)).then_some(())
+    };
+    let decommission = ["cluster", "decommission", "3", "--wait"];
+    let waiting = seek(async || says(&decommission, "its decommissioning was ended").await);
+    let replacing = async {
+        let foreseen = ["cluster", "replace", "3", "--dry-run"];
+        seek(async || says(&foreseen, "ends the decommissioning of broker 3").await).await;
+        insist(&address, &foreseen[..3]).await;
+    };
+    tokio::join!(waiting, replacing);
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use highwater_client::{Admin, Reassignment};
+use highwater_client::{Admin, BrokerDescription, BrokerState, Reassignment};
 use highwater_terminal::{Progress, counted};
 use tokio::time::Instant;
 
@@ -81,6 +81,18 @@ async fn wait(admin: &Admin, what: &str, broker: u32) -> Result<(), Failure> {
         if !brokers.any(|known| known.id == broker) {
             progress.finish();
             return Ok(());
+        }
+        let stays = |it: &BrokerDescription| it.id == broker && it.state != BrokerState::Draining;
+        // The broker that answered may not have heard of the decommissioning yet.
+        if topology.brokers.iter().any(stays)
+            && let Ok(newest) = admin.linearizable_topology(&[]).await
+            && newest.brokers.iter().any(stays)
+        {
+            let why = "its decommissioning was ended, and it stays in the cluster".to_owned();
+            return Err(Failure::new(what, why).remedy(
+                "highwater cluster cancel or highwater cluster replace has named it: repeat the \
+                 command to remove it",
+            ));
         }
         let moves = admin.reassignments(None).await;
         let mut moves = moves.map_err(|error| explain(what, &error))?;

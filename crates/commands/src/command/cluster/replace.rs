@@ -58,6 +58,12 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let checked = admin.replace_broker(broker, true).await;
     checked.map_err(|error| explain(&what, &error))?;
     let topology = admin.topology(&[]).await.unwrap_or_default();
+    if (topology.brokers.iter()).any(|it| it.id == broker && it.state == BrokerState::Draining) {
+        context.note(&format!(
+            "warning: the replacement ends the decommissioning of broker {broker}, and it stays in \
+             the cluster. To remove it after all: highwater cluster decommission {broker}"
+        ));
+    }
     let brokers = topology.brokers.iter();
     let given_up = brokers.filter(|other| other.state == BrokerState::Replaceable);
     let given_up: Vec<_> = given_up.map(|other| other.id).collect();
