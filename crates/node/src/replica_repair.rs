@@ -91,8 +91,9 @@ impl ReplicaRepair {
         let image = self.cluster.image();
         self.stop_damaged(&image);
         let mut findings = self.being_rebuilt(&image);
-        findings.extend(self.lost(&image));
+        // Lost replicas take no room until they are rebuilt: without a majority that is never.
         let mut room = AT_ONCE.saturating_sub(findings.len());
+        findings.extend(self.lost(&image));
         findings.extend(self.damaged_alone(&image));
         for patient in self.patients(&image).await {
             let Some(repair_plan) = self.case(&patient).repair_plan() else {
