@@ -64,17 +64,17 @@ pub(crate) async fn find(
             });
         }
     };
-    // If no record is at or after the timestamp, the result is the end offset.
-    for spec in [spec, Spec::Latest(v1::LatestOffset {})] {
-        if let Some(found) = list(cluster, topic, partition, spec, isolation).await? {
-            return Ok(found);
-        }
+    let list = |spec| list(cluster, topic, partition, spec, isolation);
+    if let Some(found) = list(spec).await? {
+        return Ok(found);
     }
-    let problem = "the broker answered without an offset";
-    Err(Error::Api(ApiError::new(
-        Reason::UnknownServerError,
-        problem,
-    )))
+    // If no record is at or after the timestamp, the result is the end offset. One may have come
+    // before that was asked for, so the search is repeated.
+    let end = list(Spec::Latest(v1::LatestOffset {})).await?;
+    list(spec).await?.or(end).ok_or_else(|| {
+        let problem = "the broker answered without an offset";
+        Error::Api(ApiError::new(Reason::UnknownServerError, problem))
+    })
 }
 
 /// The first record at or after an offset, with its timestamp if it has one; `None` if there is

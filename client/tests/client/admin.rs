@@ -11,7 +11,7 @@ async fn broker_and_client() -> (FakeBroker, Client) {
 
 #[tokio::test]
 async fn a_created_topic_is_listed_and_can_be_produced_to() {
-    let (_broker, client) = broker_and_client().await;
+    let (broker, client) = broker_and_client().await;
     let admin = client.admin();
     let created = admin
         .create_topic(NewTopic::new("t").partitions(3))
@@ -34,6 +34,8 @@ async fn a_created_topic_is_listed_and_can_be_produced_to() {
         (after_all.offset, after_all.timestamp_ms),
         (Offset(1), None)
     );
+    broker.state().is_search_early = true;
+    assert_eq!(find(StartOffset::Timestamp(1)).await.unwrap(), by_time);
 }
 
 #[tokio::test]

@@ -106,6 +106,8 @@ pub(crate) struct State {
     pub(crate) watches: usize,
     /// Metadata watches are refused.
     pub(crate) refuse_watches: bool,
+    /// The next search by time finds nothing, as if all records came just after it.
+    pub(crate) is_search_early: bool,
     /// Bytes of batches pushed so far.
     pub(crate) pushed_bytes: u64,
     pub(crate) group: groups::Group,
@@ -680,6 +682,7 @@ impl OffsetsService for Service {
     ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
         self.thawed().await;
         let mut state = self.state();
+        let is_early = std::mem::take(&mut state.is_search_early);
         let list = |item: v1::ListOffsetsItem| {
             let mut answer = v1::ListedOffset {
                 partition: item.partition.clone(),
@@ -692,7 +695,7 @@ impl OffsetsService for Service {
                     v1::offset_spec::Spec::Earliest(_) => answer.offset = Some(log.start),
                     v1::offset_spec::Spec::Latest(_) => answer.offset = Some(log.next),
                     v1::offset_spec::Spec::TimestampMs(time) => {
-                        let is_found = |_, found| found >= time;
+                        let is_found = |_, found| found >= time && !is_early;
                         if let Some((offset, found)) = first(log, is_found) {
                             (answer.offset, answer.timestamp_ms) = (Some(offset), found);
                         }
