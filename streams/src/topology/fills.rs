@@ -154,6 +154,31 @@ impl<'a> Route<'a> {
         route
     }
 
+    /// A moved topic that gets old records, and a step or an output behind it that does not want
+    /// them. The topic's readers cannot tell old records from new ones.
+    pub(super) fn bystander(&self) -> Option<(&'a str, &'a str)> {
+        // For each node, a moved topic whose old records come out of it.
+        let mut topics: Vec<Option<&str>> = Vec::new();
+        for (index, Placed { node, .. }) in self.placed.iter().enumerate() {
+            let is_in = |steps: &BTreeSet<String>| node.is_keyed && steps.contains(&node.name);
+            let wants = |input: usize| {
+                (is_in(&self.fill.steps) && (input == 1 || !is_lookup(node)))
+                    || (is_in(&self.fill.added) && node.rows == Rows::Passes)
+            };
+            let inputs = sources(self.placed, index).into_iter();
+            let mut unwanted = inputs.filter(|(input, _)| !wants(*input));
+            let topic = unwanted.find_map(|(_, source)| topics[source]);
+            let target = node.target.as_ref().map(|target| &*target.name);
+            let keeps = node.is_keyed && node.rows != Rows::Passes;
+            let taker = (target.filter(|_| !node.is_move)).or(keeps.then_some(&*node.name));
+            if let Some(found) = topic.zip(taker) {
+                return Some(found);
+            }
+            topics.push(topic.or(target.filter(|_| self.roles.contains_key(&index))));
+        }
+        None
+    }
+
     /// Lets old records come out of a node. Returns whether its stage has to fill for that.
     ///
     /// An aggregate gives its rows from the start whenever its task opens, so only a step that

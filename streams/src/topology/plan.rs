@@ -148,6 +148,13 @@ impl Plan {
             added: fills::added(placed, old),
         };
         let route = Route::new(placed, &fill);
+        if let Some((topic, bystander)) = route.bystander() {
+            return Err(Error::Invalid(format!(
+                "the old records for a new step would pass {topic}, and so reach `{bystander}` \
+                 too. Let the new step read the input through steps of its own, or run the program \
+                 without it first"
+            )));
+        }
         for source in route.roles.keys().map(|index| &placed[*index]) {
             if let Some(Reading { topic, .. }) = source.node.reading()
                 && old.has_grown(&topic.name, source.partitions)

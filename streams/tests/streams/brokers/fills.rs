@@ -168,3 +168,26 @@ async fn an_input_that_grows_does_not_cut_off_the_rows_that_pass_an_older_step()
     let reason = "a new step still needs its old rows";
     cluster.assert_refused(program(Some(true)), reason).await;
 }
+
+#[tokio::test]
+async fn old_records_pass_no_moved_topic_that_an_older_step_reads() {
+    let program = |has_total: bool| {
+        let app = app();
+        let events = app.stream(&text("in"));
+        events.count().to(&Topic::json("out"));
+        if has_total {
+            let rows = events.latest().regroup(|_, _| ("rows".to_owned(), ()));
+            rows.aggregate(count());
+        }
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a"]).await;
+    cluster.run(program(false)).await;
+    let admin = cluster.client.admin();
+    admin.add_partitions("in", 2).await.unwrap();
+    let started = program(true).run_to_end_on(&cluster.client).await;
+    assert_eq!(cluster.shown("out").await, "a=1");
+    let error = started.unwrap_err().to_string();
+    assert!(error.contains("and so reach `count` too"), "{error}");
+}
