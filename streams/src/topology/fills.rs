@@ -32,18 +32,22 @@ pub(super) fn is_lookup(node: &Node) -> bool {
     matches!(node.rows, Rows::LooksUp | Rows::LooksUpVersions) && !node.wants_history
 }
 
-/// The new steps that need old records. Those before a step that wants history want it too.
+/// The new steps that need old records. Those before a new step that wants history want it too.
 pub(super) fn wanting(nodes: &mut [Node], old: &stored::Plan) -> BTreeSet<String> {
     let is_new = |node: &Node| node.is_keyed && !old.state.contains_key(&node.name);
-    let mut wanted = vec![false; nodes.len()];
+    // Whether a step behind the node wants history, and then whether such a step is new.
+    let mut wanted: Vec<Option<bool>> = vec![None; nodes.len()];
     for (index, node) in nodes.iter_mut().enumerate().rev() {
         // A step that an earlier upgrade has filled must plan as it did then.
         let was_filled = old.fills.iter().any(|fill| fill.steps.contains(&node.name));
-        node.wants_history |= wanted[index] && (is_new(node) || was_filled);
-        if node.wants_history || (wanted[index] && !node.is_keyed) {
-            node.inputs
-                .iter()
-                .for_each(|it| wanted[it.from.node] = true);
+        node.wants_history |=
+            wanted[index].is_some_and(|by_new| was_filled || (by_new && is_new(node)));
+        let own = match node.is_keyed {
+            true => node.wants_history.then(|| is_new(node)),
+            false => wanted[index],
+        };
+        for edge in &node.inputs {
+            wanted[edge.from.node] = wanted[edge.from.node].max(own);
         }
     }
     // Whether the app has read something that a node stems from.

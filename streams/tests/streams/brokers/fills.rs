@@ -191,3 +191,20 @@ async fn old_records_pass_no_moved_topic_that_an_older_step_reads() {
     let error = started.unwrap_err().to_string();
     assert!(error.contains("and so reach `count` too"), "{error}");
 }
+
+#[tokio::test]
+async fn from_history_on_an_older_step_gives_no_history_to_a_new_one_before_it() {
+    let cluster = Cluster::new(1).await;
+    for (key, has_step) in [("a", false), ("b", true)] {
+        let app = app();
+        let mut events = app.stream(&text("in"));
+        if has_step {
+            events = events.deduplicate(minutes(1));
+            events.to(&Topic::text("out"));
+        }
+        events.count().from_history();
+        cluster.send(&[key]).await;
+        cluster.run(app).await;
+    }
+    assert_eq!(cluster.shown("out").await, "b=b");
+}
