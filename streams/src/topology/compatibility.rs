@@ -97,12 +97,16 @@ impl Plan {
 
     fn describe(&self, index: usize, old: &stored::Plan, has_new_state: bool) -> stored::Stage {
         let stage = &self.stages[index];
+        let new = stored::Input {
+            joined_after: old.fills.last().map(|fill| fill.epoch),
+            ..stored::Input::default()
+        };
         let inputs = stage.inputs().map(|(reading, partitions)| stored::Input {
             topic: reading.topic.name.to_string(),
             partitions,
             moved_format: reading.moved_format,
             has_grown: old.has_grown(&reading.topic.name, partitions),
-            ..old.input(&reading.topic.name).cloned().unwrap_or_default()
+            ..old.input(&reading.topic.name).unwrap_or(&new).clone()
         });
         let mut inputs: Vec<_> = inputs.collect();
         let outputs: Vec<_> = stage.outputs().map(ToString::to_string).collect();

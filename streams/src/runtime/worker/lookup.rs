@@ -72,7 +72,9 @@ pub(super) async fn handover(
             .unwrap_or(earliest);
         // An offset that a tool has set has no watermarks, so time begins again there.
         let at = commit.and_then(|commit| Progress::parse(offset, &commit.metadata));
-        let at = at.unwrap_or(Progress::start(offset, session.plan().epoch));
+        let mut at = at.unwrap_or(Progress::start(offset, session.plan().epoch));
+        let joined_after = stored.and_then(|stored| stored.joined_after);
+        at.epoch = at.epoch.max(joined_after.unwrap_or(0));
         if at.offset < earliest {
             return Err(Error::Gap {
                 topic,

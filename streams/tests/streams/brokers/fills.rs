@@ -208,3 +208,22 @@ async fn from_history_on_an_older_step_gives_no_history_to_a_new_one_before_it()
     }
     assert_eq!(cluster.shown("out").await, "b=b");
 }
+
+#[tokio::test]
+async fn an_input_that_comes_back_has_no_part_in_the_fills_that_it_has_missed() {
+    let cluster = cluster_with_rows(1, &["a"]).await;
+    cluster.send(&["b"]).await;
+    for (has_rows, has_history) in [(true, false), (false, true), (true, true)] {
+        let app = app();
+        let mut events = app.stream(&text("in"));
+        if has_rows {
+            events = events.merge(&app.stream(&text("rows")));
+        }
+        events.to(&Topic::text("copy"));
+        if has_history {
+            events.count().from_history().to(&Topic::json("out"));
+        }
+        cluster.run(app).await;
+    }
+    assert_eq!(cluster.shown("out").await, "b=1");
+}
