@@ -64,7 +64,7 @@ impl Deployment {
         let mut stored = plan.succeed(&old)?;
         let exists = |input: &stored::Input| existing.contains_key(&input.topic);
         stored.former_inputs.retain(exists);
-        leftovers::check(instance, &plan, &old, &existing).await?;
+        leftovers::check(instance, &plan, [&old, &stored], &existing).await?;
         for input in stored.stages.iter_mut().flat_map(|stage| &mut stage.inputs) {
             let is_newcomer = is_newcomer(instance, &input.topic, &old);
             pin_input(&admin, &plan, input, &existing, is_newcomer).await?;

@@ -12,16 +12,17 @@ use super::{Delivery, Instance};
 use crate::error::{Error, Result};
 use crate::steps::moved;
 use crate::task::{Progress, read_records};
-use crate::topology::{FillRole, Plan, PlannedStep, Rows};
+use crate::topology::{FillRole, Plan, PlannedStep, Routes, Rows};
 
 const SAMPLED_KEYS: usize = 1000;
 
 pub(super) async fn check(
     instance: &Instance,
     plan: &Plan,
-    old: &stored::Plan,
+    [old, new]: [&stored::Plan; 2],
     existing: &Catalog,
 ) -> Result<()> {
+    let routes = Routes::new(old).zip(Routes::new(new));
     if old.fills.last().map_or(0, |fill| fill.epoch) < plan.epoch {
         check_fill(instance, plan, existing).await?;
     }
@@ -58,29 +59,32 @@ pub(super) async fn check(
                 stage.name
             )));
         }
-        for input in &stage.inputs {
-            let topic = &input.topic;
-            let is_dropped = input
-                .moved_format
-                .is_some_and(|format| !plan.can_read(topic, format));
-            if is_dropped && leads_to_kept(plan, old, topic) && has_reader(instance, topic).await? {
-                return Err(Error::Incompatible(format!(
-                    "a running copy moves events through {topic}, and this program no longer \
-                     reads it or expects another type. Pause the input, and stop all copies once \
-                     they show no lag"
-                )));
-            }
-            if is_dropped
-                && existing.contains_key(topic)
-                && has_unread(instance, topic, input.partitions, moved::is_event).await?
-            {
-                return Err(Error::Incompatible(format!(
-                    "{topic} has unprocessed events, and this program no longer reads it or \
-                     expects another type. Pause the input, and let the program that ran last \
-                     process them; or convert them with `state_from`; or go back to a savepoint \
-                     with `highwater app restore`"
-                )));
-            }
+    }
+    for input in old.stages.iter().flat_map(|stage| &stage.inputs) {
+        let (topic, Some(format)) = (&input.topic, input.moved_format) else {
+            continue;
+        };
+        let is_dropped = !plan.can_read(topic, format);
+        let is_rerouted = (routes.as_ref()).is_some_and(|(old, new)| old.differ_behind(new, topic));
+        let change = match is_dropped {
+            true => "no longer reads it or expects another type",
+            false if is_rerouted => "leads its events to other steps or outputs",
+            false => continue,
+        };
+        if (!is_dropped || leads_to_kept(plan, old, topic)) && has_reader(instance, topic).await? {
+            return Err(Error::Incompatible(format!(
+                "a running copy moves events through {topic}, and this program {change}. Pause \
+                 the input, and stop all copies once they show no lag"
+            )));
+        }
+        if existing.contains_key(topic)
+            && has_unread(instance, topic, input.partitions, moved::is_event).await?
+        {
+            return Err(Error::Incompatible(format!(
+                "{topic} has unprocessed events, and this program {change}. Pause the input, and \
+                 let the program that ran last process them; or convert another type with \
+                 `state_from`; or go back to a savepoint with `highwater app restore`"
+            )));
         }
     }
     Ok(())

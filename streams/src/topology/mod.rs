@@ -6,6 +6,7 @@ mod needs;
 mod patterns;
 mod plan;
 mod planner;
+mod routes;
 mod sharing;
 
 use std::any::Any;
@@ -18,6 +19,7 @@ use highwater_proto::batch::Record;
 
 pub(crate) use self::fills::FillRole;
 pub(crate) use self::plan::{Plan, PlannedStep, Stage, duplicate};
+pub(crate) use self::routes::Routes;
 use crate::error::{Error, Result};
 use crate::state::Upgrade;
 use crate::task::{Setup, Source, Step};

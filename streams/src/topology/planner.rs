@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_streams_plan::{self as stored, topics};
 
+use super::routes::{Place, Routes};
 use super::sharing::{self, Reader};
 use super::{Edge, Node, Port, Reading, Work, fills};
 use crate::topic::TopicSettings;
@@ -58,6 +59,8 @@ struct Planner<'a> {
     given: Given<'a>,
     placed: Vec<Placed>,
     moves: Vec<Move>,
+    /// Those of the stored plan.
+    routes: Option<Routes<'a>>,
 }
 
 pub(super) fn place(nodes: &[Node], given: Given<'_>) -> Vec<Placed> {
@@ -65,6 +68,7 @@ pub(super) fn place(nodes: &[Node], given: Given<'_>) -> Vec<Placed> {
         given,
         placed: Vec::new(),
         moves: Vec::new(),
+        routes: Routes::new(given.old),
     };
     let (mut indexes, mut behind_moves) = (Vec::new(), BTreeMap::new());
     for (index, node) in nodes.iter().enumerate() {
@@ -120,7 +124,16 @@ impl<'a> Planner<'a> {
             output: 0,
         };
         let has_topic = |reader: &Reader<'_>| self.had_move(reader.node, reader.side);
-        let shared = sharing::find(readers, has_topic, |it| self.home_of_state(it.node));
+        let shares = |owner: &Reader<'_>, reader: &Reader<'_>| {
+            let (home, topic) = (
+                self.home_of_state(owner.node),
+                self.moved_topic(owner.node, owner.side),
+            );
+            home.is_some()
+                && home == self.home_of_state(reader.node)
+                && self.may_share(reader.node, reader.side, &topic)
+        };
+        let shared = sharing::find(readers, has_topic, shares);
         let mut behind = Vec::new();
         if let Some(shared) = shared {
             let edge = Edge {
@@ -198,10 +211,12 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// A new moved topic lacks the events that are on their way in an old one.
+    /// A new moved topic lacks the events that are on their way in an old one. The start checks
+    /// that, unless the stored plan is of 0.1.1 and does not say where they go.
     fn misses_nothing(&self, home: &str, stages: [usize; 2]) -> bool {
         let old = self.given.old;
-        let before = old.stages.iter().filter(|stage| stage.name == home);
+        let before =
+            (old.stages.iter()).filter(|stage| stage.name == home && stage.edges.is_empty());
         let mut inputs = before.flat_map(|stage| &stage.inputs);
         let is_read = |moved: &&Move| stages.contains(&self.placed[moved.sink + 1].stage);
         let mut read = self.moves.iter().filter(is_read);
@@ -257,13 +272,24 @@ impl<'a> Planner<'a> {
         }
         let own = self.is_by_key(edge, partitions).then_some(edge.from);
         let shared = self.moved_copies(edge).filter(|port| {
-            self.placed[port.node].partitions == partitions && !(is_filled && side == 1)
+            let source = &self.placed[port.node];
+            source.partitions == partitions
+                && !(is_filled && side == 1)
+                && (source.node.reading())
+                    .is_some_and(|it| self.may_share(node, side, &it.topic.name))
         });
         let home = self.home_of_state(node);
         let stage_home = |port: &Port| self.home_of_stage(self.placed[port.node].stage);
         let ports = own.into_iter().chain(shared);
         let ports = ports.filter(|port| home.zip(stage_home(port)).is_none_or(|(a, b)| a == b));
         ports.min_by_key(|port| home.is_some() && stage_home(port) != home)
+    }
+
+    /// An older step begins to read no older moved topic: it may have seen the events on their way.
+    fn may_share(&self, node: &Node, side: usize, topic: &str) -> bool {
+        let is_old = self.home_of_state(node).is_some() && self.given.old.input(topic).is_some();
+        let routes = self.routes.as_ref().filter(|_| is_old);
+        routes.is_none_or(|it| it.has_link(Place::Topic(topic), Place::Step(&node.name, side)))
     }
 
     fn moved_copies(&self, edge: &Edge) -> impl Iterator<Item = Port> {

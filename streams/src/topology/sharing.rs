@@ -57,18 +57,17 @@ pub(super) struct Shared<'a> {
     pub(super) firsts: Vec<usize>,
 }
 
-/// `has_topic` says whether the stored plan has a moved topic with a reader's name, and `stage_of`
-/// where a reader has its state.
-pub(super) fn find<'a, 'b>(
+/// `has_topic` says whether the stored plan has a moved topic with a reader's name, and `shares`
+/// whether it has a second reader behind the topic of the first.
+pub(super) fn find<'a>(
     readers: &'a [Reader<'a>],
     has_topic: impl Fn(&Reader<'_>) -> bool,
-    stage_of: impl Fn(&Reader<'_>) -> Option<&'b str>,
+    shares: impl Fn(&Reader<'_>, &Reader<'_>) -> bool,
 ) -> Option<Shared<'a>> {
     let owners = || readers.iter().filter(|reader| has_topic(reader));
     owners().find_map(|owner| {
-        let stage = stage_of(owner)?;
         let is_parted = |reader: &&Reader<'_>| {
-            stage_of(reader) == Some(stage) && owners().all(|other| other.first != reader.first)
+            shares(owner, reader) && owners().all(|other| other.first != reader.first)
         };
         let parted = Vec::from_iter(readers.iter().filter(is_parted));
         let all = || [owner].into_iter().chain(parted.iter().copied());

@@ -11,6 +11,7 @@ mod inputs;
 mod kills;
 mod network;
 mod processes;
+mod routes;
 mod stored_format;
 mod time;
 mod traffic;
