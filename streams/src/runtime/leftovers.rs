@@ -12,7 +12,7 @@ use super::{Delivery, Instance};
 use crate::error::{Error, Result};
 use crate::steps::moved;
 use crate::task::{Progress, read_records};
-use crate::topology::{FillRole, Plan, PlannedStep, Routes, Rows};
+use crate::topology::{FillRole, Place, Plan, Routes};
 
 const SAMPLED_KEYS: usize = 1000;
 
@@ -25,6 +25,9 @@ pub(super) async fn check(
     let routes = Routes::new(old).zip(Routes::new(new));
     if old.fills.last().map_or(0, |fill| fill.epoch) < plan.epoch {
         check_fill(instance, plan, existing).await?;
+    }
+    if let Some(routes) = &routes {
+        check_open_fills(instance, old, routes).await?;
     }
     for stage in &old.stages {
         let Some(log) = &stage.state_topic else {
@@ -50,13 +53,6 @@ pub(super) async fn check(
                  would lead their events past their state. To move the state, run `highwater app \
                  savepoint`, and `restore --tasks` with another number than {}",
                 stage.name, stage.tasks
-            )));
-        }
-        if gets_first_moved_topic(plan, stage) && is_filling(instance, plan, old, stage).await? {
-            return Err(Error::Incompatible(format!(
-                "stage `{}` gets a moved topic while a new step still needs its old rows. Run the \
-                 program without that step, and then add the step under another name",
-                stage.name
             )));
         }
     }
@@ -152,32 +148,37 @@ async fn check_fill(instance: &Instance, plan: &Plan, existing: &Catalog) -> Res
     Ok(())
 }
 
-/// Whether a task of the stage has yet to give, pass or take rows for an earlier upgrade.
-/// Only its offsets say so, and those of a new moved topic would not.
-async fn is_filling(
+/// The old records for a new step must go the way that its upgrade has planned. Only the offsets of
+/// the topics on that way say what is left, and no other step with state may get it.
+async fn check_open_fills<'a>(
     instance: &Instance,
-    plan: &Plan,
-    old: &stored::Plan,
-    stage: &stored::Stage,
-) -> Result<bool> {
-    let offsets = commits(instance).await?.offsets;
-    let is_own = |topic: &str| stage.inputs.iter().any(|input| input.topic == topic);
-    let own = offsets.iter().filter(|(at, _)| is_own(&at.topic));
-    let epochs = own.filter_map(|(_, at)| stored::progress::filled_epoch(&at.metadata));
-    let done = epochs.min().unwrap_or(u64::MAX);
-    let next = plan.stages.iter().filter(|it| it.name == stage.name);
-    let steps = Vec::from_iter(next.flat_map(|it| &it.steps).filter(|it| it.node.is_keyed));
-    let mut open = old.fills.iter().filter(|fill| fill.epoch > done);
-    Ok(open.any(|fill| {
-        let is_new =
-            |step: &PlannedStep| step.node.is_keyed && fill.steps.contains(&step.node.name);
-        let is_wanted = plan.stages.iter().flat_map(|it| &it.steps).any(is_new);
-        steps.iter().copied().any(|step| {
-            is_new(step)
-                || step.fills.get(&fill.epoch) == Some(&FillRole::GiveRows)
-                || (is_wanted && step.node.rows == Rows::Passes)
-        })
-    }))
+    old: &'a stored::Plan,
+    (planned, next): &(Routes<'a>, Routes<'a>),
+) -> Result<()> {
+    for fill in &old.fills {
+        for step in &fill.steps {
+            let (way, new_way) = (planned.before(step), next.before(step));
+            let is_changed = way != new_way || next.leads_further(planned, Place::Step(step, 0));
+            if !is_changed || new_way.is_empty() {
+                continue;
+            }
+            let offsets = commits(instance).await?.offsets;
+            let is_open = offsets.iter().any(|(at, commit)| {
+                let joined_after = old.input(&at.topic).and_then(|input| input.joined_after);
+                let done = stored::progress::filled_epoch(&commit.metadata);
+                way.contains(&Place::Topic(&at.topic))
+                    && done.is_some_and(|done| done.max(joined_after.unwrap_or(0)) < fill.epoch)
+            });
+            if is_open {
+                return Err(Error::Incompatible(format!(
+                    "the topics or the steps with state around `{step}` change while a new step \
+                     still needs its old rows or events. Let the program that ran last read them, \
+                     or run the program without `{step}` and then add it under another name"
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Whether events that the stage has read where their producers put them are moved from now on.

@@ -19,7 +19,7 @@ use highwater_proto::batch::Record;
 
 pub(crate) use self::fills::FillRole;
 pub(crate) use self::plan::{Plan, PlannedStep, Stage, duplicate};
-pub(crate) use self::routes::Routes;
+pub(crate) use self::routes::{Place, Routes};
 use crate::error::{Error, Result};
 use crate::state::Upgrade;
 use crate::task::{Setup, Source, Step};

@@ -60,9 +60,20 @@ impl<'a> Routes<'a> {
         self.leads_further(other, topic) || other.leads_further(self, topic)
     }
 
+    /// The places whose events reach a step.
+    pub(crate) fn before(&self, step: &'a str) -> BTreeSet<Place<'a>> {
+        let mut pending = Vec::from([0, 1].map(|side| Place::Step(step, side)));
+        let mut found = BTreeSet::new();
+        while let Some(place) = pending.pop() {
+            let last = self.links.iter().filter(|(_, to)| *to == place);
+            pending.extend(last.map(|(from, _)| *from).filter(|it| found.insert(*it)));
+        }
+        found
+    }
+
     /// Whether only this plan leads from a place to one that `other` has too. An output behind a
     /// step with state gets the results of that step, so only the step counts.
-    fn leads_further(&self, other: &Self, from: Place<'a>) -> bool {
+    pub(crate) fn leads_further(&self, other: &Self, from: Place<'a>) -> bool {
         let (own, others) = (self.behind(from, |_| true), other.behind(from, |_| true));
         let direct = self.behind(from, |place| matches!(place, Place::Topic(_)));
         own.difference(&others).any(|place| {

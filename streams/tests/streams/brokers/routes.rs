@@ -35,3 +35,32 @@ async fn a_step_neither_misses_nor_repeats_the_events_on_their_way_to_another() 
         cluster.run(counting(!only_firsts, true)).await;
     }
 }
+
+#[tokio::test]
+async fn the_way_of_old_records_stays_until_they_are_read() {
+    let program = |works: Option<bool>, only_firsts: bool| {
+        let app = app();
+        let mut events = app.stream(&text("in"));
+        events.to(&Topic::text("copy"));
+        if only_firsts {
+            events = events.deduplicate(minutes(1));
+        }
+        if let Some(works) = works {
+            let events = events.try_map(move |_| works.then_some(()).ok_or("a bad release"));
+            events.count().from_history().to(&Topic::json("out"));
+        }
+        app.unreadable(OnUnreadable::Stop)
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a"]).await;
+    cluster.run(program(None, false)).await;
+    let bad = program(Some(false), false);
+    cluster.assert_refused(bad, "a bad release").await;
+    let reason = "around `count` change while a new step still needs";
+    cluster
+        .assert_refused(program(Some(true), true), reason)
+        .await;
+    cluster.run(program(Some(true), false)).await;
+    cluster.run(program(Some(true), true)).await;
+    assert_eq!(cluster.shown("out").await, "a=1");
+}
