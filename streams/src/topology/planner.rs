@@ -7,6 +7,7 @@
 //! State stays in the stage and with the number of partitions that the stored plan has for it.
 //! Where an upgrade or a topic that has grown would change either, the input is moved instead.
 //! A topic that has grown is moved for all later steps too, since its old records stay in place.
+//! If that would part steps that share a state log, their stage gets all its inputs moved.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,6 +58,9 @@ pub(super) struct Given<'a> {
 
 struct Planner<'a> {
     given: Given<'a>,
+    nodes: &'a [Node],
+    /// The stages of the stored plan that read the program's inputs only through moved topics.
+    detached: BTreeSet<&'a str>,
     placed: Vec<Placed>,
     moves: Vec<Move>,
     /// Those of the stored plan.
@@ -64,8 +68,22 @@ struct Planner<'a> {
 }
 
 pub(super) fn place(nodes: &[Node], given: Given<'_>) -> Vec<Placed> {
+    let mut detached = BTreeSet::new();
+    loop {
+        let planner = attempt(nodes, given, detached.clone());
+        let parted = planner.parted_homes();
+        if parted.is_subset(&detached) {
+            return planner.placed;
+        }
+        detached.extend(parted);
+    }
+}
+
+fn attempt<'a>(nodes: &'a [Node], given: Given<'a>, detached: BTreeSet<&'a str>) -> Planner<'a> {
     let mut planner = Planner {
         given,
+        nodes,
+        detached,
         placed: Vec::new(),
         moves: Vec::new(),
         routes: Routes::new(given.old),
@@ -79,7 +97,7 @@ pub(super) fn place(nodes: &[Node], given: Given<'_>) -> Vec<Placed> {
         }
         let partitions = match node.reading() {
             Some(reading) => given.existing[&*reading.topic.name],
-            None => planner.connect(&mut node),
+            None => planner.connect(&mut node, planner.detached_partitions(index)),
         };
         let has_grown = |it: &Reading| given.old.has_grown(&it.topic.name, partitions);
         node.scatters_keys |= node.reading().is_some_and(has_grown);
@@ -88,7 +106,7 @@ pub(super) fn place(nodes: &[Node], given: Given<'_>) -> Vec<Placed> {
         behind_moves.extend(planner.keep_moves(&readers, indexes[index]));
     }
     planner.reunite();
-    planner.placed
+    planner
 }
 
 impl<'a> Planner<'a> {
@@ -224,6 +242,46 @@ impl<'a> Planner<'a> {
             || read.all(|moved| old.input(&moved.topic).is_some())
     }
 
+    /// The stages of the stored plan whose steps with state are in several stages now.
+    fn parted_homes(&self) -> BTreeSet<&'a str> {
+        let mut stages = BTreeMap::new();
+        let parted = self.placed.iter().filter_map(|placed| {
+            let home = self.home_of_state(&placed.node)?;
+            (*stages.entry(home).or_insert(placed.stage) != placed.stage).then_some(home)
+        });
+        parted.collect()
+    }
+
+    /// The number of partitions of the step of a detached stage that a node of the program is, or
+    /// leads to without a new key or a moved topic of that step.
+    fn detached_partitions(&self, index: usize) -> Option<u32> {
+        let of_state = |node: &Node| {
+            self.home_of_state(node)
+                .filter(|home| self.detached.contains(home))?;
+            Some(self.given.old.state[&node.name].partitions)
+        };
+        if self.nodes[index].is_keyed || self.detached.is_empty() {
+            return of_state(&self.nodes[index]);
+        }
+        self.nodes.iter().enumerate().find_map(|(next, node)| {
+            let side = node.inputs.iter().position(|it| it.from.node == index)?;
+            match node.is_keyed {
+                true => of_state(node).filter(|_| !self.had_move(node, side)),
+                false if node.scatters_keys => None,
+                false => self.detached_partitions(next),
+            }
+        })
+    }
+
+    /// Whether only steps without state lie between the program's inputs and an edge.
+    fn is_from_inputs(&self, edge: &Edge) -> bool {
+        let node = &self.source(edge).node;
+        match node.reading() {
+            Some(reading) => reading.moved_format.is_none(),
+            None => !node.is_keyed && node.inputs.iter().all(|it| self.is_from_inputs(it)),
+        }
+    }
+
     fn source(&self, edge: &Edge) -> &Placed {
         &self.placed[edge.from.node]
     }
@@ -234,13 +292,25 @@ impl<'a> Planner<'a> {
     }
 
     /// Moves the inputs that need it, and returns the node's number of partitions.
-    fn connect(&mut self, node: &mut Node) -> u32 {
-        let partitions = self.partitions_for(node);
-        let sides = 0..node.inputs.len();
-        let mut ports = Vec::from_iter(sides.map(|side| self.direct(node, side, partitions)));
+    fn connect(&mut self, node: &mut Node, detached: Option<u32>) -> u32 {
+        // Steps without state belong to a detached stage only behind one of its steps or topics.
+        let is_before = !node.is_keyed && node.inputs.iter().all(|it| self.is_from_inputs(it));
+        let can_move = node.inputs.iter().all(|edge| edge.mover.is_some());
+        let detached = detached.filter(|_| can_move && !is_before);
+        let partitions = detached.unwrap_or_else(|| self.partitions_for(node));
+        let is_in_detached = |edge: &Edge| {
+            let home = self.home_of_stage(self.source(edge).stage);
+            home.is_some_and(|home| self.detached.contains(home)) && !self.is_from_inputs(edge)
+        };
+        let joins_detached =
+            detached.is_some() || (can_move && node.inputs.iter().any(is_in_detached));
+        let port = |side: usize| {
+            let is_detached = joins_detached && self.is_from_inputs(&node.inputs[side]);
+            self.direct(node, side, partitions, is_detached)
+        };
+        let mut ports = Vec::from_iter((0..node.inputs.len()).map(port));
         let stages = ports.iter().flatten().map(|it| self.placed[it.node].stage);
         let homes = BTreeSet::from_iter(stages.filter_map(|stage| self.home_of_stage(stage)));
-        let can_move = node.inputs.iter().all(|edge| edge.mover.is_some());
         if can_move && (homes.len() > 1 || self.would_feed_itself(node, &ports)) {
             ports.fill(None);
         }
@@ -255,10 +325,13 @@ impl<'a> Planner<'a> {
     }
 
     /// Where an input can be read without a moved topic of its own.
-    fn direct(&self, node: &Node, side: usize, partitions: u32) -> Option<Port> {
+    fn direct(&self, node: &Node, side: usize, partitions: u32, is_detached: bool) -> Option<Port> {
         let edge = &node.inputs[side];
         if !node.is_keyed {
-            return Some(edge.from);
+            // A merge keeps its moved topic, if its name shows that the topic is its own.
+            let namesakes = self.nodes.iter().filter(|it| it.name == node.name);
+            let keeps = edge.mover.is_some() && self.had_move(node, side) && namesakes.count() == 1;
+            return (!is_detached && !keeps).then_some(edge.from);
         }
         let topic = self.moved_topic(node, side);
         match self.moves.iter().find(|moved| moved.topic == topic) {
@@ -270,7 +343,7 @@ impl<'a> Planner<'a> {
         if is_filled && !fills::is_lookup(node) {
             return None;
         }
-        let own = self.is_by_key(edge, partitions).then_some(edge.from);
+        let own = (self.is_by_key(edge, partitions) && !is_detached).then_some(edge.from);
         let shared = self.moved_copies(edge).filter(|port| {
             let source = &self.placed[port.node];
             source.partitions == partitions

@@ -1,6 +1,6 @@
 //! Upgrades that change the ways of events.
 
-use highwater_streams::{App, OnUnreadable, Topic};
+use highwater_streams::{App, OnUnreadable, Topic, at};
 
 use super::{Cluster, app};
 use crate::fixture::{minutes, text};
@@ -63,4 +63,26 @@ async fn the_way_of_old_records_stays_until_they_are_read() {
     cluster.run(program(Some(true), false)).await;
     cluster.run(program(Some(true), true)).await;
     assert_eq!(cluster.shown("out").await, "a=1");
+}
+
+#[tokio::test]
+async fn steps_that_share_a_state_log_stay_together_when_one_of_their_inputs_grows() {
+    let cluster = Cluster::new(1).await;
+    cluster.create("other", 1).await;
+    for round in 0..3 {
+        let app = app();
+        let (events, other) = (app.stream(&text("in")), app.stream(&text("other")));
+        events.count().named("own").to(&Topic::json("own"));
+        let both = events.deduplicate(minutes(1)).merge(&other);
+        both.count().to(&Topic::json("out"));
+        cluster.send(&["a"]).await;
+        cluster.send_to("other", "a", "v", at("10:00")).await;
+        cluster.run(app).await;
+        if round == 0 {
+            let admin = cluster.client.admin();
+            admin.add_partitions("other", 2).await.unwrap();
+        }
+    }
+    assert_eq!(cluster.shown("own").await, "a=3");
+    assert_eq!(cluster.shown("out").await, "a=4");
 }
