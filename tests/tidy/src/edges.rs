@@ -94,12 +94,13 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         &["highwater-client", "highwater-terminal"],
     ),
     ("highwater-streams-plan", &[]),
-    // The broker and the kit are for its tests only.
+    // The broker, the commands and the kit are for its tests only.
     (
         "highwater-streams",
         &[
             "highwater-broker",
             "highwater-client",
+            "highwater-commands",
             "highwater-kit",
             "highwater-proto",
             "highwater-streams-plan",

@@ -7,6 +7,7 @@ mod copies;
 mod disk;
 mod failures;
 mod fills;
+mod generated;
 mod inputs;
 mod kills;
 mod network;

@@ -1,0 +1,488 @@
+//! What each step must write, by the table of changes in `docs/run/streams-upgrades.md`.
+//!
+//! It knows nothing of stages and fills. A result is [`Open`] where the manual leaves it so, or
+//! where it depends on the order of arrival, and so is all that is made of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::program::{
+    KEYS, Op, Program, Step, Written, deduplicated, group_of, joined, passes_filter,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Open;
+
+type Known<T> = Result<T, Open>;
+type Row = Known<Option<u64>>;
+/// A key without an entry has no row.
+type Rows = BTreeMap<u64, Row>;
+
+#[derive(Clone)]
+pub(super) struct Event {
+    /// Rises with the time.
+    pub(super) id: u64,
+    pub(super) key: u64,
+    /// `None` deletes a row.
+    pub(super) value: Option<u64>,
+    /// Events that have come the same way keep their order.
+    pub(super) way: String,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Change {
+    row: Row,
+    /// Otherwise it may be left out.
+    is_sure: bool,
+}
+
+/// What comes out of a step in one run: events if it gives a stream, and otherwise rows.
+#[derive(Clone)]
+struct Flow {
+    events: Known<Vec<Event>>,
+    /// Also the old events, as a new step with history gets them.
+    all_events: Known<Vec<Event>>,
+    changes: BTreeMap<u64, Change>,
+    /// Also the old rows, as a new lookup, join or `regroup` gets them.
+    all_rows: Rows,
+}
+
+impl Flow {
+    fn stream(events: Known<Vec<Event>>, all_events: Known<Vec<Event>>) -> Self {
+        Self {
+            events,
+            all_events,
+            ..Self::table(BTreeMap::new(), Rows::new())
+        }
+    }
+
+    fn table(changes: BTreeMap<u64, Change>, all_rows: Rows) -> Self {
+        Self {
+            events: Ok(Vec::new()),
+            all_events: Ok(Vec::new()),
+            changes,
+            all_rows,
+        }
+    }
+
+    /// For a step that gets an unknown part of it.
+    fn in_part(self) -> Self {
+        Self {
+            events: Err(Open),
+            changes: sure(&open_rows()),
+            ..self
+        }
+    }
+
+    fn each(&self, change: impl Fn(Event) -> Option<Event>) -> Self {
+        let each = |events: &Known<Vec<Event>>| -> Known<_> {
+            Ok(events.clone()?.into_iter().filter_map(&change).collect())
+        };
+        Self::stream(each(&self.events), each(&self.all_events))
+    }
+}
+
+fn open_rows() -> Rows {
+    (0..KEYS).map(|key| (key, Err(Open))).collect()
+}
+
+fn row_of(rows: &Rows, key: u64) -> Row {
+    rows.get(&key).copied().unwrap_or(Ok(None))
+}
+
+fn sure(rows: &Rows) -> BTreeMap<u64, Change> {
+    let change = |row: Row| Change {
+        row,
+        is_sure: row.is_ok(),
+    };
+    rows.iter().map(|(key, row)| (*key, change(*row))).collect()
+}
+
+fn apply(rows: &mut Rows, key: u64, Change { row, is_sure }: Change) {
+    let is_known = is_sure || row == row_of(rows, key);
+    rows.insert(key, if is_known { row } else { Err(Open) });
+}
+
+/// The last value of each key that occurs.
+fn last_values(events: &Known<Vec<Event>>) -> Rows {
+    let Ok(events) = events else {
+        return open_rows();
+    };
+    let last = |event: &Event| {
+        let mut others = events.iter().filter(|other| other.key == event.key);
+        let is_ordered = others.all(|other| other.way == event.way);
+        (event.key, is_ordered.then_some(event.value).ok_or(Open))
+    };
+    events.iter().map(last).collect()
+}
+
+fn merge(left: &Flow, right: &Flow) -> Flow {
+    let [left, right] = [(left, '<'), (right, '>')].map(|(flow, side)| {
+        flow.each(|mut event| {
+            event.way.push(side);
+            Some(event)
+        })
+    });
+    let both = |left: Known<Vec<Event>>, right: Known<_>| Ok::<_, Open>([left?, right?].concat());
+    let events = both(left.events, right.events);
+    Flow::stream(events, both(left.all_events, right.all_events))
+}
+
+#[derive(Default)]
+struct Input {
+    records: Vec<Event>,
+    /// The number of those that the app has read.
+    read: usize,
+    /// A run that ended halfway has read only some of those.
+    is_behind: bool,
+}
+
+/// How a program meets one of its steps.
+#[derive(Clone, Copy)]
+struct Meeting {
+    is_new: bool,
+    is_back: bool,
+    has_history: bool,
+    is_moved: bool,
+}
+
+/// What the output of a step must get.
+struct Expected {
+    /// Keys and values, in any order.
+    events: Known<Vec<(u64, u64)>>,
+    /// For a lookup, the rows that its events find.
+    changes: BTreeMap<u64, Change>,
+}
+
+#[derive(Default)]
+pub(super) struct Oracle {
+    inputs: BTreeMap<String, Input>,
+    /// The rows of both sides of each step that a program has had.
+    states: BTreeMap<String, [Rows; 2]>,
+    last: Option<Program>,
+    expected: BTreeMap<String, Expected>,
+    newest: u64,
+    /// The newest id at the last check.
+    checked: u64,
+}
+
+impl Oracle {
+    pub(super) fn sent(&mut self, topic: &str, event: Event) {
+        self.newest = event.id;
+        let input = self.inputs.entry(topic.to_owned()).or_default();
+        input.records.push(event);
+    }
+
+    pub(super) fn has_read(&self, topic: &str) -> bool {
+        self.states.contains_key(topic)
+    }
+
+    /// A program runs to the end. `moved` has its steps whose events pass a moved topic.
+    ///
+    /// A second call before [`Oracle::check`] means that the first program got only halfway. The
+    /// steps that are the same in both then give what they would have given anyway.
+    pub(super) fn run(&mut self, program: &Program, moved: &BTreeSet<String>) {
+        let last = self.last.replace(program.clone());
+        let before = last.as_ref().map(Program::lineages).unwrap_or_default();
+        let (lineages, takes_over) = (program.lineages(), !self.expected.is_empty());
+        for name in before.keys() {
+            if takes_over && !lineages.contains_key(name) {
+                self.abandon(name);
+            }
+        }
+        let (with_history, mut flows) = (self.with_history(program), BTreeMap::<_, Flow>::new());
+        for step in program.steps() {
+            let name = &*step.name;
+            let mut inputs = Vec::from_iter(step.inputs.iter().map(|it| flows[&**it].clone()));
+            if takes_over && before.get(name) != lineages.get(name) {
+                inputs = inputs.into_iter().map(Flow::in_part).collect();
+            }
+            let is_new = !self.states.contains_key(name);
+            let meeting = Meeting {
+                is_new,
+                is_back: !is_new && !before.contains_key(name),
+                has_history: with_history.contains(name),
+                is_moved: moved.contains(name),
+            };
+            let flow = self.flow(step, &inputs, meeting);
+            self.expect(name, &flow);
+            flows.insert(name, flow);
+        }
+    }
+
+    fn abandon(&mut self, name: &str) {
+        self.expected.remove(name);
+        self.states
+            .insert(name.to_owned(), [open_rows(), open_rows()]);
+        if let Some(input) = self.inputs.get_mut(name) {
+            input.is_behind = true;
+        }
+    }
+
+    /// The new steps with `from_history`, and the new steps before them.
+    fn with_history<'a>(&self, program: &'a Program) -> BTreeSet<&'a str> {
+        let (mut wanted, mut steps) = (BTreeSet::new(), BTreeSet::new());
+        for step in program.steps().rev() {
+            let is_old = step.op.has_state() && self.states.contains_key(&step.name);
+            if !is_old && (step.wants_history || wanted.contains(&step.name)) {
+                steps.insert(&*step.name);
+                wanted.extend(&step.inputs);
+            }
+        }
+        steps
+    }
+
+    fn flow(&mut self, step: &Step, inputs: &[Flow], meeting: Meeting) -> Flow {
+        let state = self.states.entry(step.name.clone()).or_default();
+        match step.op {
+            Op::Events | Op::Rows => read(self.inputs.entry(step.name.clone()).or_default(), step),
+            Op::SameKey => inputs[0].clone(),
+            Op::KeyByValue => inputs[0].each(|event| {
+                Some(Event {
+                    key: event.value? % KEYS,
+                    way: format!("{}/{}", event.way, event.key),
+                    ..event
+                })
+            }),
+            Op::Filter => inputs[0].each(|event| passes_filter(event.value?).then_some(event)),
+            Op::Merge => merge(&inputs[0], &inputs[1]),
+            Op::Map => {
+                let mut flow = inputs[0].clone();
+                let changed = flow.changes.values_mut().map(|change| &mut change.row);
+                for row in changed.chain(flow.all_rows.values_mut()) {
+                    *row = row.map(|row| Some(row? + 1));
+                }
+                flow
+            }
+            Op::Deduplicate => deduplicate(&mut state[0], &inputs[0], meeting),
+            Op::Lookup => look_up(&mut state[1], inputs, meeting, self.checked),
+            Op::Count => count(&mut state[0], &inputs[0], meeting),
+            Op::Latest => latest(&inputs[0], meeting),
+            Op::Join | Op::Regroup => derive(step.op, state, inputs, meeting),
+        }
+    }
+
+    fn expect(&mut self, name: &str, flow: &Flow) {
+        let expected = self.expected.entry(name.to_owned()).or_insert(Expected {
+            events: Ok(Vec::new()),
+            changes: BTreeMap::new(),
+        });
+        match (&mut expected.events, &flow.events) {
+            (Ok(all), Ok(new)) => all.extend(new.iter().map(|it| (it.key, it.value.unwrap()))),
+            (all, _) => *all = Err(Open),
+        }
+        for (key, change) in &flow.changes {
+            let first = expected.changes.entry(*key).or_insert(*change);
+            if first.row != change.row {
+                (first.row, first.is_sure) = (Err(Open), false);
+            }
+        }
+    }
+
+    /// `written` has the records that each output has got since the last check.
+    pub(super) fn check(
+        &mut self,
+        written: &BTreeMap<String, Vec<(u64, Written)>>,
+    ) -> Result<(), String> {
+        let (mut expected, program) = (std::mem::take(&mut self.expected), self.last.as_ref());
+        self.checked = self.newest;
+        for step in program.unwrap().steps().filter(|step| step.has_output) {
+            let (expected, written) = (expected.remove(&step.name).unwrap(), &written[&step.name]);
+            let checked = match step.op {
+                Op::Map | Op::Count | Op::Latest | Op::Join | Op::Regroup => {
+                    expected.check_table(written)
+                }
+                _ => expected.check_stream(step.op, written),
+            };
+            checked.map_err(|problem| format!("`{}` {problem}", step.name))?;
+        }
+        Ok(())
+    }
+}
+
+impl Expected {
+    fn check_table(self, written: &[(u64, Written)]) -> Result<(), String> {
+        let last = BTreeMap::from_iter(written.iter().map(|(key, (_, row))| (*key, *row)));
+        for key in 0..KEYS {
+            let (found, change) = (last.get(&key), self.changes.get(&key));
+            let is_right = match (found, change) {
+                (None, change) => change.is_none_or(|change| !change.is_sure),
+                (Some(row), Some(change)) => change.row == Ok(*row) || change.row == Err(Open),
+                (Some(_), None) => false,
+            };
+            if !is_right {
+                return Err(format!("wrote {found:?} for key {key}, and not {change:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_stream(self, op: Op, written: &[(u64, Written)]) -> Result<(), String> {
+        for (key, (value, found)) in written.iter().filter(|_| op == Op::Lookup) {
+            if let Some(Ok(row)) = self.changes.get(key).map(|change| change.row)
+                && row != *found
+            {
+                return Err(format!(
+                    "found {found:?} for {key}={value}, and not {row:?}"
+                ));
+            }
+        }
+        let Ok(mut events) = self.events else {
+            return Ok(());
+        };
+        let mut found = Vec::from_iter(written.iter().map(|(key, (value, _))| (*key, *value)));
+        found.sort_unstable();
+        events.sort_unstable();
+        match found == events {
+            true => Ok(()),
+            false => Err(format!("wrote {found:?}, and not {events:?}")),
+        }
+    }
+}
+
+fn read(input: &mut Input, step: &Step) -> Flow {
+    let first = std::mem::replace(&mut input.read, input.records.len());
+    let (new, all) = (
+        Ok(input.records[first..].to_vec()),
+        Ok(input.records.clone()),
+    );
+    let flow = match step.op {
+        Op::Rows => Flow::table(sure(&last_values(&new)), last_values(&all)),
+        _ => Flow::stream(new, all),
+    };
+    match std::mem::take(&mut input.is_behind) {
+        true => flow.in_part(),
+        false => flow,
+    }
+}
+
+impl Meeting {
+    fn events(self, input: &Flow) -> Known<Vec<Event>> {
+        match self.has_history {
+            true => input.all_events.clone(),
+            false => input.events.clone(),
+        }
+    }
+
+    /// Old events cannot pass an older step with state.
+    fn gives(self, events: Known<Vec<Event>>) -> Flow {
+        let all = events.clone().ok().filter(|_| self.is_new).ok_or(Open);
+        Flow::stream(events, all)
+    }
+}
+
+fn deduplicate(seen: &mut Rows, input: &Flow, meeting: Meeting) -> Flow {
+    let Ok(mut events) = meeting.events(input) else {
+        let unsure = open_rows().into_iter();
+        *seen = unsure.chain(std::mem::take(seen)).collect();
+        return meeting.gives(Err(Open));
+    };
+    events.sort_by_key(|event| event.id);
+    let firsts = events.into_iter().map(|event| -> Known<_> {
+        let before = seen.insert(event.key, Ok(Some(0))).transpose()?;
+        Ok(before.is_none().then(|| Event {
+            value: Some(deduplicated(event.key)),
+            way: event.id.to_string(),
+            ..event
+        }))
+    });
+    let firsts = Vec::from_iter(firsts.filter_map(Result::transpose));
+    meeting.gives(firsts.into_iter().collect())
+}
+
+/// `checked` is the id of the last record of earlier rounds.
+fn look_up(rows: &mut Rows, inputs: &[Flow], meeting: Meeting, checked: u64) -> Flow {
+    let (events, table) = (meeting.events(&inputs[0]), &inputs[1]);
+    if meeting.is_new {
+        rows.clone_from(&table.all_rows);
+    } else if meeting.is_back {
+        for key in 0..KEYS {
+            let (row, is_sure) = (row_of(&table.all_rows, key), false);
+            apply(rows, key, Change { row, is_sure });
+        }
+    } else {
+        (table.changes.iter()).for_each(|(key, change)| apply(rows, *key, *change));
+    }
+    // An old event may find a row that is older than the last.
+    let has_old_events = |key| {
+        let events = events.as_ref();
+        events.map_or(true, |all| {
+            all.iter().any(|it| it.key == key && it.id <= checked)
+        })
+    };
+    let gets_old_rows = meeting.is_new || meeting.is_back;
+    let found = (0..KEYS).map(|key| {
+        let is_open = table.changes.contains_key(&key) || (gets_old_rows && has_old_events(key));
+        (
+            key,
+            if is_open {
+                Err(Open)
+            } else {
+                row_of(rows, key)
+            },
+        )
+    });
+    Flow {
+        changes: sure(&found.collect()),
+        ..meeting.gives(events)
+    }
+}
+
+fn count(counts: &mut Rows, input: &Flow, meeting: Meeting) -> Flow {
+    let mut changed = Rows::new();
+    match meeting.events(input) {
+        Err(Open) => changed = open_rows(),
+        Ok(events) => {
+            for Event { key, .. } in events {
+                let count = changed.entry(key).or_insert(row_of(counts, key));
+                *count = count.map(|count| Some(count.unwrap_or(0) + 1));
+            }
+        }
+    }
+    counts.extend(changed.clone());
+    Flow::table(sure(&changed), counts.clone())
+}
+
+/// Behind a moved topic it may lack old rows for a new step, or get them as changes.
+fn latest(input: &Flow, meeting: Meeting) -> Flow {
+    let changed = last_values(&meeting.events(input));
+    match meeting {
+        _ if meeting.has_history => Flow::table(sure(&changed), changed),
+        _ if !meeting.is_moved => Flow::table(sure(&changed), last_values(&input.all_events)),
+        _ if meeting.is_new => Flow::table(sure(&open_rows()), open_rows()),
+        _ => Flow::table(sure(&changed), open_rows()),
+    }
+}
+
+/// A join of tables or a `regroup`.
+fn derive(op: Op, state: &mut [Rows; 2], inputs: &[Flow], meeting: Meeting) -> Flow {
+    let result = |[left, right]: &[Rows; 2], key| -> Row {
+        if op == Op::Join {
+            return Ok(joined(row_of(left, key)?, row_of(right, key)?));
+        }
+        let members = left.iter().filter(|(member, _)| group_of(**member) == key);
+        let rows: Known<Vec<_>> = members.map(|(_, row)| *row).collect();
+        Ok(rows?.into_iter().flatten().reduce(|sum, row| sum + row))
+    };
+    let (before, mut touched) = (state.clone(), BTreeSet::new());
+    for (rows, input) in state.iter_mut().zip(inputs) {
+        let mut changes = input.changes.clone();
+        if meeting.is_new {
+            changes = sure(&input.all_rows);
+        }
+        for (key, change) in changes {
+            apply(rows, key, change);
+            touched.insert(if op == Op::Join { key } else { group_of(key) });
+        }
+    }
+    let changes = touched.into_iter().map(|key| {
+        let (old, row) = (result(&before, key), result(state, key));
+        let is_sure = old.is_ok() && row.is_ok() && old != row;
+        (key, Change { row, is_sure })
+    });
+    // Rows that have passed an older join are not given again.
+    let all_rows = match op == Op::Join && !meeting.is_new {
+        true => open_rows(),
+        false => (0..KEYS).map(|key| (key, result(state, key))).collect(),
+    };
+    Flow::table(changes.collect(), all_rows)
+}
