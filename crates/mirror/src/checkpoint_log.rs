@@ -17,13 +17,13 @@ use crate::offset_map::Anchor;
 use crate::repack::find_record;
 use crate::{Cluster, Error, Partition, Result, Topic};
 
-/// The target offset for a source offset.
-#[derive(Clone, Copy)]
-pub(crate) enum Found {
-    /// A checkpoint describes it.
-    Within(u64),
-    /// None does, and the next one begins here.
-    Before(u64),
+/// The last copy before some offset.
+pub(crate) struct LastCopy {
+    /// Its offsets.
+    pub(crate) at: Anchor,
+    /// The first offsets behind it at which another record may be.
+    pub(crate) next: Anchor,
+    pub(crate) round: u32,
 }
 
 pub(crate) struct CheckpointLog<'a> {
@@ -171,23 +171,67 @@ impl CheckpointLog<'_> {
         self.cluster.has(self.partition, offset).await
     }
 
-    /// The target offset of the first record at or after `source`.
-    pub(crate) async fn translate(&self, last: &Checkpoint, source: u64) -> Result<Found> {
-        let (before, after) = self.search(last, |first| first.source <= source).await?;
-        let limit = after.map_or(u64::MAX, |next| next.target);
-        Ok(match before.filter(|before| !before.is_final) {
-            Some(before) => Found::Within(before.map.to_target(source).min(limit)),
-            None => Found::Before(limit),
-        })
+    /// The last copy of a record before the offset `source`. The copies end at the offset `end`.
+    pub(crate) async fn before_source(
+        &self,
+        last: &Checkpoint,
+        source: u64,
+        end: u64,
+    ) -> Result<Option<LastCopy>> {
+        let (Some(found), after) = self.search(last, |first| first.source < source).await? else {
+            return Ok(None);
+        };
+        let target = found.map.to_target(source).min(end);
+        self.last_copy(found, target, after).await
     }
 
-    /// The source offset of the first copied record at or after `target`, or else where the copy
-    /// was finished.
-    pub(crate) async fn translate_back(&self, last: &Checkpoint, target: u64) -> Result<u64> {
-        let (before, after) = self.search(last, |first| first.target <= target).await?;
-        let limit = after.unwrap_or(last.map.first()).source;
-        let before = before.filter(|before| !before.is_final);
-        Ok(before.map_or(limit, |before| before.map.to_source(target).min(limit)))
+    /// The last copy before the offset `target`.
+    pub(crate) async fn before_target(
+        &self,
+        last: &Checkpoint,
+        target: u64,
+    ) -> Result<Option<LastCopy>> {
+        match self.search(last, |first| first.target < target).await? {
+            (Some(found), after) => self.last_copy(found, target, after).await,
+            (None, _) => Ok(None),
+        }
+    }
+
+    /// The last copy before the offset `target` that `found` or an earlier checkpoint describes, of
+    /// whichever round. The checkpoint behind `found` begins at `after`.
+    async fn last_copy(
+        &self,
+        mut found: Checkpoint,
+        target: u64,
+        after: Option<Anchor>,
+    ) -> Result<Option<LastCopy>> {
+        let first = found.map.first();
+        let target = after.map_or(target, |it| it.target.min(target));
+        let mut next = match found.is_final || target < first.target {
+            true => first,
+            false => Anchor {
+                source: (found.map.to_source(target)).min(after.map_or(u64::MAX, |it| it.source)),
+                target,
+            },
+        };
+        while found.is_final || found.map.first().target >= next.target {
+            let earlier = (self.offsets().await?.start..found.offset).rev();
+            let earlier = self.find(earlier).await?;
+            let Some(earlier) = earlier.filter(|it| it.has_topics_of(&found)) else {
+                return Ok(None);
+            };
+            if earlier.round != found.round {
+                next = earlier.map.first();
+            }
+            found = earlier;
+        }
+        let target = next.target - 1;
+        let source = found.map.to_source(target);
+        Ok(Some(LastCopy {
+            at: Anchor { source, target },
+            next,
+            round: found.round,
+        }))
     }
 
     /// Deletes the checkpoints that describe only records before the target offset `start`.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use highwater_proto::batch::set_producer;
 
 use crate::checkpoint::Checkpoint;
-use crate::checkpoint_log::{CheckpointLog, Found};
+use crate::checkpoint_log::CheckpointLog;
 use crate::context::Context;
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::repack::{Batch, repack};
@@ -37,8 +37,6 @@ pub(crate) struct PartitionCopy<'a> {
     position: RefCell<Option<Position>>,
     /// Whether the records have contradicted the checkpoints, so that the position means nothing.
     has_diverged: Cell<bool>,
-    /// On the way back: where the copies of the source's own records begin, once it was looked up.
-    turn: Cell<Option<Found>>,
     /// The source's last stable offset, as last seen.
     source_end: Cell<u64>,
     pub(crate) copied_records: Cell<u64>,
@@ -97,7 +95,6 @@ impl<'a> PartitionCopy<'a> {
             max_message_bytes: route.max_message_bytes.into(),
             position: RefCell::default(),
             has_diverged: Cell::default(),
-            turn: Cell::default(),
             source_end: Cell::default(),
             copied_records: Cell::default(),
             complete_at: Cell::default(),
@@ -121,61 +118,39 @@ impl<'a> PartitionCopy<'a> {
         let Some(position) = self.known_position() else {
             return Ok(None);
         };
-        let Some(mut target) = self.place(&position, source).await? else {
-            return Ok(None);
-        };
-        // Records that stayed behind at an earlier turn may follow the last one that it has read.
-        if let Some(origin) = &position.origin
-            && origin.is_way_back()
-            && (1..=origin.start()).contains(&source)
-            && let Some(read) = self.place(&position, source - 1).await?
-        {
-            target = target.min(read.saturating_add(1));
-        }
-        Ok(Some(Translation {
-            target: target.min(position.next.target),
-            is_final: source <= position.next.source && !position.must_skip(),
-        }))
-    }
-
-    /// The target offset of the first record at or after `source`, if the checkpoints tell it.
-    async fn place(&self, position: &Position, source: u64) -> Result<Option<u64>> {
         let next = position.next;
-        let found = match &position.checkpoint {
-            Some(_) if source < next.source && !self.has_checkpoints => Found::Before(next.target),
-            Some(last) if source < next.source => self.log().translate(last, source).await?,
-            _ => Found::Within(next.target),
-        };
-        let is_way_back = position.checkpoint.as_ref().is_some_and(|it| it.round > 0);
-        let is_at_turn = self.is_at_turn(position, source, found).await?;
-        Ok(Some(match (&position.origin, found) {
-            // A group that has read all copies and nothing else also gets what was never copied.
-            (Some(origin), _) if is_at_turn => {
-                origin.translate(&self.context, origin.start()).await?
-            }
-            (Some(origin), Found::Before(_)) if source < origin.start() => {
-                origin.translate(&self.context, source).await?
-            }
-            (None, Found::Before(_)) if is_way_back => return Ok(None),
-            (_, Found::Within(target) | Found::Before(target)) => target,
+        Ok(Some(Translation {
+            target: self.place(&position, source).await?.min(next.target),
+            is_final: source <= next.source && !position.must_skip(),
         }))
     }
 
-    /// Whether, on the way back, the offset `source` lies between the source's last copy and its
-    /// first own record. Gaps can lie there too. `found` is its place among the checkpoints.
-    async fn is_at_turn(&self, position: &Position, source: u64, found: Found) -> Result<bool> {
-        let (Some(origin), Some(last)) = (&position.origin, &position.checkpoint) else {
-            return Ok(false);
-        };
-        if source <= origin.start() || position.keeps_offsets {
-            return Ok(source == origin.start());
+    /// The target offset behind the last record that both sides have before the offset `source`,
+    /// whichever side wrote it. So a group passes over what only the target has only if it has read
+    /// something that follows there.
+    async fn place(&self, position: &Position, source: u64) -> Result<u64> {
+        let mut place = None;
+        if let Some(last) = position
+            .checkpoint
+            .as_ref()
+            .filter(|_| self.has_checkpoints)
+            && let Some(copy) =
+                (self.log().before_source(last, source, position.next.target)).await?
+        {
+            if copy.round == last.round {
+                return Ok(copy.next.target);
+            }
+            place = Some(copy.next.target);
         }
-        let turn = match self.turn.get() {
-            Some(turn) => turn,
-            None => self.log().translate(last, origin.start()).await?,
+        if let Some(origin) = &position.origin {
+            place = place.max(origin.place(&self.context, source).await?);
+        }
+        // A consumer before the start may go to the end.
+        let start = match self.has_target {
+            true => self.context.target.bounds(&self.target).await?.start,
+            false => 0,
         };
-        self.turn.set(Some(turn));
-        Ok(matches!((found, turn), (Found::Within(at), Found::Within(turn)) if at == turn))
+        Ok(place.unwrap_or(start).max(start))
     }
 
     /// Whether the copy was finished after this run began.

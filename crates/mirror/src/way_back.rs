@@ -95,11 +95,6 @@ impl Origin {
         self.last.map.first().target
     }
 
-    /// Whether that copy had changed the direction too.
-    pub(crate) fn is_way_back(&self) -> bool {
-        self.last.round > 0
-    }
-
     /// Checks that no own record of the `source` lies before [`start`](Self::start).
     pub(crate) async fn check_start(
         &self,
@@ -154,16 +149,17 @@ impl Origin {
             return Err(conflict(&target.topic, problem));
         }
         let stranded = context.target.rest(target, left_at).await?;
+        // A group in a gap that is copied would pass over what stayed behind.
+        let may_keep = context.keeps_offsets.get() && stranded.is_empty();
         // The last copies may be followed by a gap, such as that of an aborted transaction.
-        if context.keeps_offsets.get()
-            && (start..=context.source.rest(source, start).await?.start).contains(&end)
-        {
+        if may_keep && (start..=context.source.rest(source, start).await?.start).contains(&end) {
             start = end;
         }
-        if context.keeps_offsets.get() && start != end {
+        let keeps_offsets = may_keep && start == end;
+        if context.keeps_offsets.get() && !keeps_offsets {
             let problem = format!(
                 "the new records cannot keep their offsets: they begin at {start}, and the target \
-                 ends at {end}"
+                 has offsets of its own up to {end}"
             );
             if context.options.keep_offsets {
                 return Err(Error::permanent(problem).remedy("leave out --keep-offsets"));
@@ -183,7 +179,7 @@ impl Origin {
             false => context.target.new_producer().await?,
         };
         Ok(Checkpoint {
-            keeps_offsets: context.keeps_offsets.get() && start == end,
+            keeps_offsets,
             is_final: false,
             round: self.last.round.saturating_add(1),
             offset,
@@ -198,11 +194,12 @@ impl Origin {
         })
     }
 
-    /// The target offset from which the source's record at `offset` once came.
-    pub(crate) async fn translate(&self, context: &Context<'_>, offset: u64) -> Result<u64> {
+    /// The target offset behind the last record that the source got from there before `offset`.
+    pub(crate) async fn place(&self, context: &Context<'_>, offset: u64) -> Result<Option<u64>> {
         let (cluster, partition) = (context.source, &self.checkpoints);
         let log = CheckpointLog { cluster, partition };
-        log.translate_back(&self.last, offset).await
+        let copy = log.before_target(&self.last, offset).await?;
+        Ok(copy.map(|copy| copy.next.source))
     }
 }
 

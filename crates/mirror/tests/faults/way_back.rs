@@ -436,3 +436,23 @@ async fn a_group_that_rests_through_two_failovers_passes_over_nothing() {
     }
     assert_eq!(unread(&source, "idle"), [40, 41, 50, 51, 52]);
 }
+
+#[tokio::test]
+async fn a_group_at_the_start_or_behind_a_gap_passes_over_nothing_either() {
+    for copies in [&[][..], &[0, 1]] {
+        let Pair { source, target } = Pair::default();
+        produce(&source, copies);
+        assert_eq!(copy(&source, &target, options()).await, "");
+        produce(&source, &[40]);
+        finish(None, &target).await;
+        target.log(TOPIC).end += copies.len() as u64;
+        let end = target.log(TOPIC).end;
+        produce(&target, &[50]);
+        commit(&target, "idle", end);
+        for [from, to] in [[&target, &source], [&source, &target], [&target, &source]] {
+            assert!(!copy(from, to, options()).await.contains("error"));
+            finish(Some(from), to).await;
+        }
+        assert_eq!(unread(&source, "idle"), [40, 50]);
+    }
+}
