@@ -1,5 +1,6 @@
 //! Copies the records of one partition.
 
+mod checks;
 mod resuming;
 
 use std::cell::{Cell, RefCell};

@@ -456,3 +456,16 @@ async fn a_group_at_the_start_or_behind_a_gap_passes_over_nothing_either() {
         assert_eq!(unread(&source, "idle"), [40, 50]);
     }
 }
+
+#[tokio::test]
+async fn a_source_that_was_restored_to_before_the_way_back_is_refused() {
+    let Pair { source, target } = failed_over().await;
+    assert!(!copy(&target, &source, options()).await.contains("error"));
+    finish(Some(&target), &source).await;
+    assert_eq!(copy(&source, &target, options()).await, "");
+    source.logs.borrow_mut().remove(crate::CHECKPOINTS);
+    source.log(TOPIC).end = END + 2;
+    produce(&source, &[60, 61, 62, 63]);
+    let said = copy(&source, &target, options()).await;
+    assert!(said.contains("the source has lost records"), "{said}");
+}
