@@ -251,6 +251,11 @@ impl<'a> Mirror<'a> {
             None => Err(Error::permanent("the source has no such topic")),
         };
         let mut route = context.retry.run(prepare).await?;
+        if route.round.is_new && !context.options.dry_run {
+            PartitionCopy::new(Rc::clone(&self.context), &route, 0)
+                .begin_round()
+                .await?;
+        }
         let mut configs = None;
         if context.options.follow {
             let look = async || {

@@ -30,6 +30,10 @@ pub(crate) struct PartitionCopy<'a> {
     pub(crate) target: Partition,
     checkpoints: Partition,
     origins: Option<Partition>,
+    /// Whether the source has checkpoints of the topic, in whichever partitions.
+    has_origins: bool,
+    /// That of the topic, when this run began.
+    round: u32,
     /// False in a dry run that would have created these partitions in the target.
     has_target: bool,
     has_checkpoints: bool,
@@ -91,6 +95,8 @@ impl<'a> PartitionCopy<'a> {
             origins: (route.origins.as_ref())
                 .filter(|origins| index < origins.partitions)
                 .map(|origins| origins.partition(index)),
+            has_origins: route.origins.is_some(),
+            round: route.round.number,
             has_target: index < route.target.partitions,
             has_checkpoints: index < route.checkpoints.partitions,
             max_message_bytes: route.max_message_bytes.into(),
@@ -168,6 +174,12 @@ impl<'a> PartitionCopy<'a> {
     pub(crate) async fn update_limit(&self) -> Result<bool> {
         let limit = batch_limit(self.context.target, &self.target.topic).await?;
         Ok(self.max_message_bytes.replace(limit) != limit)
+    }
+
+    /// Writes the checkpoint that changes the direction, and copies nothing.
+    pub(crate) async fn begin_round(&self) -> Result<()> {
+        let resume = async || self.resume().await.map(drop);
+        self.context.retry.run(resume).await
     }
 
     /// Copies up to the source's current end or, when following, until an error.
@@ -357,7 +369,7 @@ impl<'a> PartitionCopy<'a> {
         let checkpoint = Rc::new(Checkpoint {
             keeps_offsets: position.keeps_offsets,
             is_final: false,
-            round: last.map_or(0, |last| last.round),
+            round: last.map_or(self.round, |last| last.round),
             offset: position.next_checkpoint_offset,
             source_topic: self.source.topic_id,
             target_topic: self.target.topic_id,

@@ -6,7 +6,7 @@ use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
 use crate::context::Context;
 use crate::likeness::Likeness;
-use crate::way_back::{Origin, finished, unless_refused};
+use crate::way_back::{Round, finished, unless_refused};
 use crate::{Cluster, Config, Error, ErrorKind, NewTopic, Partition, Result, Topic};
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -59,6 +59,7 @@ pub(crate) struct Route {
     /// The source's own checkpoints, if it is a copy too.
     pub(crate) origins: Option<Topic>,
     pub(crate) max_message_bytes: usize,
+    pub(crate) round: Round,
 }
 
 /// Whether a topic belongs to the brokers or to a mirror, and so means nothing in another cluster.
@@ -101,10 +102,15 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
         0 => LARGEST_MESSAGE_BYTES,
         _ => batch_limit(cluster, &copy.name).await?,
     };
+    let checkpoints = ensure(cluster, &companion).await?;
+    let own = CheckpointLog::any_last(cluster, &checkpoints).await?;
+    let own = own.filter(|own| own.target_topic == target.id);
+    let round = Round::find(context, origins.as_ref(), [source, &target], own.as_ref()).await?;
     Ok(Route {
         source: source.clone(),
         target,
-        checkpoints: ensure(cluster, &companion).await?,
+        checkpoints,
+        round,
         origins,
         max_message_bytes,
     })
@@ -189,26 +195,22 @@ pub(crate) async fn standing(context: &Context<'_>, source: &Topic) -> Result<St
         None => None,
     };
     let own = own.filter(|own| own.target_topic == target.id);
-    let [from, to] = [source, target].map(|topic| topic.partition(0));
-    let origins = origins_of(context, source).await?.map(|it| it.partition(0));
-    let turns = match Origin::find(context, origins.as_ref(), [&from, &to], own.as_ref()).await? {
-        Some(origin) => origin.is_after(own.as_ref())?,
-        None => false,
-    };
+    let origins = origins_of(context, source).await?;
+    let round = Round::find(context, origins.as_ref(), [source, target], own.as_ref()).await?;
+    let turns = round.is_new;
     let mut is_copy = turns;
     if let Some((own, checkpoints)) = own.as_ref().zip(checkpoints.as_ref()).filter(|_| !turns) {
         match own.is_final {
             true if !context.options.resume => return Err(finished()),
             _ if !own.is_from(source.id) => return Err(conflict(name, OF_ANOTHER_TOPIC)),
-            true => check_untouched(cluster, target, checkpoints).await?,
+            true => check_untouched(cluster, target, checkpoints, round.number).await?,
             false => {}
         }
         is_copy =
             !own.source_topic.0.is_nil() || is_alike(context, source, target, checkpoints).await?;
     }
     // On the way back, the target may have grown while the source did not follow it.
-    let is_way_back = turns || own.as_ref().is_some_and(|own| own.round > 0);
-    if target.partitions > source.partitions && !is_way_back {
+    if target.partitions > source.partitions && round.number == 0 {
         let problem = format!(
             "the target has {} partitions and the source {}, so keys would be in the wrong ones",
             target.partitions, source.partitions
@@ -270,11 +272,18 @@ async fn is_alike(
     }
 }
 
-/// Checks that no partition of a finished copy has got records of its own.
-async fn check_untouched(cluster: &dyn Cluster, target: &Topic, checkpoints: &Topic) -> Result<()> {
+/// Checks that no partition of a finished copy has got records of its own since it began
+/// this `round`.
+async fn check_untouched(
+    cluster: &dyn Cluster,
+    target: &Topic,
+    checkpoints: &Topic,
+    round: u32,
+) -> Result<()> {
     for index in 0..target.partitions.min(checkpoints.partitions) {
         let partition = &checkpoints.partition(index);
-        let Some(last) = CheckpointLog { cluster, partition }.last().await?.0 else {
+        let last = CheckpointLog { cluster, partition }.last().await?.0;
+        let Some(last) = last.filter(|last| last.round >= round) else {
             continue;
         };
         let records = &target.partition(index);

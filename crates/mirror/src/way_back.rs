@@ -11,7 +11,112 @@ use crate::context::Context;
 use crate::likeness::Likeness;
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::topic::conflict;
-use crate::{Error, ErrorKind, Partition, Result};
+use crate::{Error, ErrorKind, Partition, Producer, Result, Topic};
+
+/// How often the direction of a topic's copy has changed. Partition 0 tells it: it begins each
+/// round before the others, which join it as soon as they can.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Round {
+    pub(crate) number: u32,
+    /// Whether partition 0 has yet to begin it.
+    pub(crate) is_new: bool,
+}
+
+impl Round {
+    /// `origins` are the source's checkpoints, and `own` is the target's last one.
+    ///
+    /// # Errors
+    /// The copy in the other direction may still run.
+    pub(crate) async fn find(
+        context: &Context<'_>,
+        origins: Option<&Topic>,
+        [source, target]: [&Topic; 2],
+        own: Option<&Checkpoint>,
+    ) -> Result<Self> {
+        let origins = origins.filter(|_| target.partitions > 0);
+        let origins = origins.map(|it| it.partition(0));
+        let sides = [&source.partition(0), &target.partition(0)];
+        Ok(
+            match Origin::find(context, origins.as_ref(), sides, own).await? {
+                Some(origin) if origin.is_after(own)? => Self {
+                    number: origin.last.round.saturating_add(1),
+                    is_new: true,
+                },
+                _ => Self {
+                    number: own.map_or(0, |own| own.round),
+                    is_new: false,
+                },
+            },
+        )
+    }
+}
+
+/// Where the own records of each side begin, as a partition joins a round.
+#[derive(Clone, Copy)]
+pub(crate) struct Fork {
+    pub(crate) at: Anchor,
+    pub(crate) round: u32,
+}
+
+impl Fork {
+    /// The checkpoint at `offset` that begins the round, at the `end` of the `target`.
+    pub(crate) async fn opening(
+        self,
+        context: &Context<'_>,
+        [source, target]: [&Partition; 2],
+        end: u64,
+        offset: u64,
+    ) -> Result<Checkpoint> {
+        let (mut start, left_at) = (self.at.source, self.at.target);
+        let stranded = context.target.rest(target, left_at).await?;
+        // A group in a gap that is copied would pass over what stayed behind.
+        let may_keep = context.keeps_offsets.get() && stranded.is_empty();
+        // The last copies may be followed by a gap, such as that of an aborted transaction.
+        if may_keep && (start..=context.source.rest(source, start).await?.start).contains(&end) {
+            start = end;
+        }
+        let keeps_offsets = may_keep && start == end;
+        if context.keeps_offsets.get() && !keeps_offsets {
+            let problem = format!(
+                "the new records cannot keep their offsets: they begin at {start}, and the target \
+                 has offsets of its own up to {end}"
+            );
+            if context.options.keep_offsets {
+                return Err(Error::permanent(problem).remedy("leave out --keep-offsets"));
+            }
+            context.note(format!("{target}: {problem}"));
+        }
+        if !stranded.is_empty() {
+            context.note(format!(
+                "{target}: the source never got the target's offsets {} to {}. They stay, but a \
+                 group that has read newer records in the source continues behind them",
+                stranded.start,
+                stranded.end - 1
+            ));
+        }
+        let producer = match context.options.dry_run {
+            true => Producer {
+                id: 0.into(),
+                epoch: 0.into(),
+            },
+            false => context.target.new_producer().await?,
+        };
+        Ok(Checkpoint {
+            keeps_offsets,
+            is_final: false,
+            round: self.round,
+            offset,
+            source_topic: source.topic_id,
+            target_topic: target.topic_id,
+            producer,
+            producer_start: end,
+            map: OffsetMap::new(Anchor {
+                source: start,
+                target: end,
+            }),
+        })
+    }
+}
 
 /// The copy in the opposite direction that filled a partition of the source.
 pub(crate) struct Origin {
@@ -131,15 +236,20 @@ impl Origin {
         Ok(is_after)
     }
 
-    /// The checkpoint at `offset` that begins the way back, at the `end` of the `target`.
-    pub(crate) async fn opening(
+    /// Whether that copy was finished.
+    pub(crate) fn is_final(&self) -> bool {
+        self.last.is_final
+    }
+
+    /// Where that copy has ended, for a `target` that ends at `end` and joins at least `round`.
+    pub(crate) async fn fork(
         &self,
         context: &Context<'_>,
         [source, target]: [&Partition; 2],
         end: u64,
-        offset: u64,
-    ) -> Result<Checkpoint> {
-        let (left_at, mut start) = (self.last.map.first().source, self.start());
+        round: u32,
+    ) -> Result<Fork> {
+        let left_at = self.last.map.first().source;
         // The target may have given the offsets of lost records to others.
         let (cluster, partition) = (context.source, &self.checkpoints);
         let log = CheckpointLog { cluster, partition };
@@ -148,49 +258,12 @@ impl Origin {
             let problem = "the target has lost records that the source has from it";
             return Err(conflict(&target.topic, problem));
         }
-        let stranded = context.target.rest(target, left_at).await?;
-        // A group in a gap that is copied would pass over what stayed behind.
-        let may_keep = context.keeps_offsets.get() && stranded.is_empty();
-        // The last copies may be followed by a gap, such as that of an aborted transaction.
-        if may_keep && (start..=context.source.rest(source, start).await?.start).contains(&end) {
-            start = end;
-        }
-        let keeps_offsets = may_keep && start == end;
-        if context.keeps_offsets.get() && !keeps_offsets {
-            let problem = format!(
-                "the new records cannot keep their offsets: they begin at {start}, and the target \
-                 has offsets of its own up to {end}"
-            );
-            if context.options.keep_offsets {
-                return Err(Error::permanent(problem).remedy("leave out --keep-offsets"));
-            }
-            context.note(format!("{target}: {problem}"));
-        }
-        if !stranded.is_empty() {
-            context.note(format!(
-                "{target}: the source never got the target's offsets {} to {}. They stay, but a \
-                 group that has read newer records in the source continues behind them",
-                stranded.start,
-                stranded.end - 1
-            ));
-        }
-        let producer = match context.options.dry_run {
-            true => self.last.producer,
-            false => context.target.new_producer().await?,
-        };
-        Ok(Checkpoint {
-            keeps_offsets,
-            is_final: false,
-            round: self.last.round.saturating_add(1),
-            offset,
-            source_topic: self.last.target_topic,
-            target_topic: target.topic_id,
-            producer,
-            producer_start: end,
-            map: OffsetMap::new(Anchor {
-                source: start,
-                target: end,
-            }),
+        Ok(Fork {
+            at: Anchor {
+                source: self.start(),
+                target: left_at,
+            },
+            round: round.max(self.last.round.saturating_add(1)),
         })
     }
 

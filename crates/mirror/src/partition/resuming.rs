@@ -7,7 +7,7 @@ use super::{PartitionCopy, Position};
 use crate::checkpoint::Checkpoint;
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::topic::{foreign_records, open_transaction};
-use crate::way_back::{Origin, finished};
+use crate::way_back::{Fork, Origin, finished, lost_copies};
 use crate::{Bounds, Error, Result};
 
 impl PartitionCopy<'_> {
@@ -120,14 +120,12 @@ impl PartitionCopy<'_> {
         offset: u64,
     ) -> Result<Option<Checkpoint>> {
         let end = target.end;
-        if let Some(origin) = origin
-            && origin.is_after(last)?
-        {
+        if let Some(fork) = self.fork(last, origin, target).await? {
             // Its marker would take an offset among the copies.
             if target.stable_end < end {
                 return Err(open_transaction(&self.target));
             }
-            let opening = origin.opening(&self.context, [&self.source, &self.target], end, offset);
+            let opening = fork.opening(&self.context, [&self.source, &self.target], end, offset);
             return opening.await.map(Some);
         }
         let Some(last) = last.filter(|last| last.is_final) else {
@@ -144,6 +142,41 @@ impl PartitionCopy<'_> {
             source_topic: self.source.topic_id,
             ..last.clone()
         }))
+    }
+
+    /// Where the two sides have parted, if this partition has yet to join the topic's round.
+    async fn fork(
+        &self,
+        last: Option<&Checkpoint>,
+        origin: Option<&Origin>,
+        target: Bounds,
+    ) -> Result<Option<Fork>> {
+        let round = self.round;
+        let Some(origin) = origin else {
+            // Each side has added this partition by itself.
+            let is_apart = round > 0 && self.has_origins && last.is_none();
+            let at = Anchor::same(0);
+            return Ok((is_apart && target.start < target.end).then_some(Fork { at, round }));
+        };
+        if !origin.is_after(last)? {
+            let behind = last.filter(|it| it.is_final && it.round < round && origin.is_final());
+            let Some(last) = behind else {
+                return Ok(None);
+            };
+            let at = last.map.first();
+            // The other direction was finished before this partition had joined it.
+            if at.source > 0 {
+                if self.log().has_lost_copies(last, &self.target).await? {
+                    return Err(lost_copies("the target", at.target));
+                }
+                self.verify(last, at.target).await?;
+                self.check_source_reaches(at.source).await?;
+                return Ok(Some(Fork { at, round }));
+            }
+        }
+        let sides = [&self.source, &self.target];
+        let fork = origin.fork(&self.context, sides, target.end, round);
+        fork.await.map(Some)
     }
 
     /// The last checkpoint, the offset for the next one, and the target's bounds, as of one moment.
