@@ -145,7 +145,18 @@ impl CheckpointLog<'_> {
         last: &Checkpoint,
         target: &Partition,
     ) -> Result<bool> {
-        let (end, bounds) = (last.map.first().target, self.cluster.bounds(target).await?);
+        self.has_lost_before(last, target, last.map.first().target)
+            .await
+    }
+
+    /// The same for the copies before the offset `end`, as of the `last` checkpoint.
+    pub(crate) async fn has_lost_before(
+        &self,
+        last: &Checkpoint,
+        target: &Partition,
+        end: u64,
+    ) -> Result<bool> {
+        let bounds = self.cluster.bounds(target).await?;
         if bounds.end < end {
             return Ok(true);
         }

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use highwater_proto::TopicPartition;
@@ -12,11 +12,14 @@ use highwater_proto::TopicPartition;
 use crate::context::Context;
 use crate::offset_map::Anchor;
 use crate::partition::PartitionCopy;
-use crate::{Commit, Commits, Error, ErrorKind, Groups, Partition, Result};
+use crate::{Commit, Commits, Error, ErrorKind, Groups, Result};
 
 /// When following, a group that fails for this long is left to the next round, so that it does not
 /// hold up the others.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long a look at a partition holds for further groups. A restore takes longer.
+const LOOK_LIFE: Duration = Duration::from_secs(1);
 
 /// The partitions being copied, by their names in the source.
 pub(crate) type Partitions<'a> = BTreeMap<TopicPartition, Rc<PartitionCopy<'a>>>;
@@ -28,29 +31,36 @@ pub(crate) struct GroupCopies {
 
 #[derive(Clone, Default)]
 struct Group {
-    /// Final translations, by source partition. They save a search while the group is idle.
-    translated: BTreeMap<TopicPartition, Anchor>,
+    /// Final translations, by source partition. They save a search while the group is idle, until
+    /// the partition has had another number of resumptions.
+    translated: BTreeMap<TopicPartition, (Anchor, u64)>,
     /// Offsets in the target that are known to be copies, by source partition.
     copied: BTreeMap<TopicPartition, u64>,
     /// What was last reported about the group, so that it is not repeated in each round.
     reported: Option<String>,
 }
 
-/// The source topics that a round has looked at, and whether each is still the one that is copied.
-/// Commits name a topic without its id, so they may belong to its successor.
+/// What a round has found out about partitions, and when.
 #[derive(Default)]
-struct Identities(RefCell<BTreeMap<Arc<str>, bool>>);
+struct Looks(RefCell<BTreeMap<TopicPartition, (bool, Instant)>>);
 
-impl Identities {
-    async fn is_same(&self, context: &Context<'_>, source: &Partition) -> Result<bool> {
-        let name = &source.topic;
-        if let Some(is_same) = self.0.borrow().get(name) {
+impl Looks {
+    /// Whether offsets still mean what the checkpoints say. Commits name a topic without its id, so
+    /// they may belong to its successor, or to records that took the place of lost ones.
+    async fn is_same(&self, context: &Context<'_>, copy: &PartitionCopy<'_>) -> Result<bool> {
+        let (source, name) = (&copy.source, &copy.source.topic);
+        if let Some((is_same, at)) = self.0.borrow().get(&source.name())
+            && at.elapsed() < LOOK_LIFE
+        {
             return Ok(*is_same);
         }
         // A broker that has just started may not know it yet.
         let unknown = || Error::transient(format!("the source has no topic \"{name}\""));
-        let is_same = context.source.topic(name).await?.ok_or_else(unknown)?.id == source.topic_id;
-        self.0.borrow_mut().insert(Arc::clone(name), is_same);
+        let topic = context.source.topic(name).await?.ok_or_else(unknown)?;
+        let is_same = topic.id == source.topic_id && copy.is_as_known().await?;
+        self.0
+            .borrow_mut()
+            .insert(source.name(), (is_same, Instant::now()));
         Ok(is_same)
     }
 }
@@ -79,10 +89,10 @@ impl GroupCopies {
             Err(error) => return context.fail("the consumer groups".into(), error),
         };
         self.groups.borrow_mut().retain(|id, _| ids.contains(id));
-        let identities = Identities::default();
+        let looks = Looks::default();
         let syncs = ids.into_iter().map(async |id| {
             let mut group = self.groups.borrow().get(&id).cloned().unwrap_or_default();
-            let sync = async || group.sync(&id, context, partitions, &identities).await;
+            let sync = async || group.sync(&id, context, partitions, &looks).await;
             let outcome = match context.options.follow {
                 false => context.retry.run(sync).await,
                 true => match context.retry.run_within(Some(ROUND_TIMEOUT), sync).await {
@@ -104,7 +114,7 @@ impl Group {
         id: &str,
         context: &Context<'_>,
         partitions: &Partitions<'_>,
-        identities: &Identities,
+        looks: &Looks,
     ) -> Result<Option<&'static str>> {
         let mut originals = context.source.commits(id).await?;
         originals.retain(|name, _| partitions.contains_key(name));
@@ -128,7 +138,8 @@ impl Group {
                 continue;
             }
             if current != Some(&wanted) {
-                if !identities.is_same(context, &partition.source).await? {
+                if !looks.is_same(context, partition).await? {
+                    remark = Some("is not moved in partitions that have changed under the copy");
                     continue;
                 }
                 changes.insert(partition.target.name(), wanted);
@@ -152,8 +163,9 @@ impl Group {
 
     async fn translate(&mut self, copy: &PartitionCopy<'_>, source: u64) -> Result<Option<u64>> {
         let name = copy.source.name();
-        if let Some(known) = self.translated.get(&name)
-            && known.source == source
+        let resumptions = copy.resumptions.get();
+        if let Some((known, then)) = self.translated.get(&name)
+            && (known.source, *then) == (source, resumptions)
         {
             return Ok(Some(known.target));
         }
@@ -162,7 +174,8 @@ impl Group {
         };
         let target = translation.target;
         if translation.is_final {
-            self.translated.insert(name, Anchor { source, target });
+            self.translated
+                .insert(name, (Anchor { source, target }, resumptions));
         }
         Ok(Some(target))
     }

@@ -42,6 +42,8 @@ pub(crate) struct PartitionCopy<'a> {
     position: RefCell<Option<Position>>,
     /// Whether the records have contradicted the checkpoints, so that the position means nothing.
     has_diverged: Cell<bool>,
+    /// How often the position was found anew. Offsets may be translated differently each time.
+    pub(crate) resumptions: Cell<u64>,
     /// The source's last stable offset, as last seen.
     source_end: Cell<u64>,
     pub(crate) copied_records: Cell<u64>,
@@ -102,6 +104,7 @@ impl<'a> PartitionCopy<'a> {
             max_message_bytes: route.max_message_bytes.into(),
             position: RefCell::default(),
             has_diverged: Cell::default(),
+            resumptions: Cell::default(),
             source_end: Cell::default(),
             copied_records: Cell::default(),
             complete_at: Cell::default(),

@@ -49,6 +49,27 @@ impl PartitionCopy<'_> {
         Ok(())
     }
 
+    /// Whether both sides still hold what the position says. The copy itself notices a change only
+    /// with its next records.
+    pub(crate) async fn is_as_known(&self) -> Result<bool> {
+        let Some(position) = self.known_position() else {
+            return Ok(false);
+        };
+        let Some(last) = position.checkpoint.filter(|_| self.has_checkpoints) else {
+            return Ok(true);
+        };
+        let (log, end) = (self.log(), position.next.target);
+        if let Some(open) = log.describing(&last, end).await? {
+            let Context { source, target, .. } = *self.context;
+            let likeness = compare((source, &self.source), (target, &self.target), &open, end);
+            if matches!(likeness.await?, Likeness::Differs(_) | Likeness::Shorter) {
+                return Ok(false);
+            }
+        }
+        Ok(!log.has_lost_before(&last, &self.target, end).await?
+            && self.passed_record(&last, end).await?.is_none())
+    }
+
     /// Checks that the target's records before `end` are those that `checkpoint` says, as far as
     /// both sides still hold them.
     pub(super) async fn verify(&self, checkpoint: &Checkpoint, end: u64) -> Result<()> {

@@ -73,6 +73,7 @@ impl PartitionCopy<'_> {
             let map = OffsetMap::new(Anchor::same(target.end));
             self.write_checkpoint(&mut position, &map, false).await?;
         }
+        self.resumptions.update(|count| count + 1);
         self.publish(&position, asked_at);
         Ok((position, source))
     }

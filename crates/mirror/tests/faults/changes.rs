@@ -346,3 +346,26 @@ async fn a_topic_that_was_empty_in_the_first_run_keeps_its_offsets() {
     assert_eq!(pair.run().await, "");
     assert_eq!(pair.target.log(TOPIC).end, 3);
 }
+
+#[tokio::test]
+async fn no_group_is_moved_by_a_follower_that_has_yet_to_notice_reused_offsets() {
+    let pair = Pair::default();
+    produce(&pair.source, &[0, 1, 2]);
+    let following = Options {
+        follow: true,
+        ..quick()
+    };
+    let has_remarked = std::cell::Cell::new(false);
+    let report = |event| has_remarked.set(matches!(event, Event::Note(_)));
+    let mirror = Mirror::new(&pair.source, &pair.target, following, &report);
+    let has_group = || pair.target.groups.borrow().contains_key("new");
+    let restoring = pin!(async {
+        until(|| mirror.status().iter().any(|it| it.lag == Some(0))).await;
+        pair.source.log(TOPIC).end = 1;
+        produce(&pair.source, &[40, 41]);
+        commit(&pair.source, "new", 3);
+        until(|| has_remarked.get() || has_group()).await;
+    });
+    select(mirror.run(&[TOPIC.into()]), restoring).await;
+    assert!(!has_group());
+}
