@@ -107,9 +107,7 @@ impl<'a> Mirror<'a> {
             loop {
                 let copying = async {
                     copies.by_ref().collect::<()>().await;
-                    if !self.has_finished.get() {
-                        std::future::pending().await
-                    }
+                    self.wait_for_any_finish(&known).await;
                 };
                 let new = tokio::select! {
                     new = self.wait_for_new_topics(&known, is_wanted) => new,
@@ -130,6 +128,19 @@ impl<'a> Mirror<'a> {
             () = follow_groups, if options.follow => {}
         }
         self.copy_groups().await;
+    }
+
+    /// Returns when one of these topics is finished. None of them is being copied any more.
+    async fn wait_for_any_finish(&self, topics: &BTreeSet<String>) {
+        while !self.has_finished.get() {
+            sleep(self.context.options.interval).await;
+            for name in topics {
+                let last = topic::last_checkpoint(&self.context, name).await;
+                if last.is_ok_and(|last| last.is_some_and(|last| last.is_final)) {
+                    self.has_finished.set(true);
+                }
+            }
+        }
     }
 
     /// If a topic has kept its offsets so far, so does what this run begins beside it. Returns

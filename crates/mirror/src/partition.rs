@@ -165,12 +165,21 @@ impl<'a> PartitionCopy<'a> {
 
     /// Whether the copy was finished after this run began.
     pub(crate) async fn was_finished(&self) -> Result<bool> {
-        let position = self.position.borrow().clone();
-        let (Some(position), log) = (position, self.log()) else {
-            return Ok(false);
+        let next = self
+            .position
+            .borrow()
+            .as_ref()
+            .map(|it| it.next_checkpoint_offset);
+        let (log, options) = (self.log(), &self.context.options);
+        let is_news = match next {
+            Some(next) => log.has(next).await?,
+            // It has failed before it found its position. Partition 0 has joined the round by then.
+            None => self.source.index == 0 && !options.dry_run && !options.resume,
         };
-        Ok(log.has(position.next_checkpoint_offset).await?
-            && log.last().await?.0.is_some_and(|last| last.is_final))
+        let is_finish = |last: Checkpoint| {
+            last.is_final && last.round >= self.round && last.target_topic == self.target.topic_id
+        };
+        Ok(is_news && log.last().await?.0.is_some_and(is_finish))
     }
 
     /// Reads the target's limit for batches again. Returns whether it has changed.

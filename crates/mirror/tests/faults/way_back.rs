@@ -469,3 +469,22 @@ async fn a_source_that_was_restored_to_before_the_way_back_is_refused() {
     let said = copy(&source, &target, options()).await;
     assert!(said.contains("the source has lost records"), "{said}");
 }
+
+#[tokio::test]
+async fn a_follower_whose_partitions_have_all_failed_stops_at_a_finish() {
+    let pair = Pair::copied().await;
+    produce(&pair.target, &[50]);
+    let following = Options {
+        follow: true,
+        ..quick()
+    };
+    let has_failed = tokio::sync::Notify::new();
+    let report = |_| has_failed.notify_one();
+    let mirror = highwater_mirror::Mirror::new(&pair.source, &pair.target, following, &report);
+    let finishing = async {
+        has_failed.notified().await;
+        finish(None, &pair.target).await;
+    };
+    let (topics, is_wanted) = ([TOPIC.into()], |_: &str| false);
+    tokio::join!(mirror.run_matching(&topics, &is_wanted), finishing);
+}
