@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use highwater_proto::TopicPartition;
+use highwater_streams_plan::progress::Metadata;
 
 use crate::context::Context;
 use crate::offset_map::Anchor;
@@ -129,7 +130,10 @@ impl Group {
             let Some(offset) = self.translate(partition, original.offset).await? else {
                 continue;
             };
-            let wanted = Commit { offset, ..original };
+            let Some(metadata) = translate_metadata(partition, original.metadata).await? else {
+                continue;
+            };
+            let wanted = Commit { offset, metadata };
             let current = current.get(&partition.target.name());
             // Progress that consumers made in the target is never undone.
             let is_copy = |commit: &Commit| self.copied.get(&name) == Some(&commit.offset);
@@ -195,4 +199,20 @@ impl Group {
             Err(error) => context.fail(format!("the offsets of group \"{id}\""), error),
         }
     }
+}
+
+/// A streams app that reads a partition once more commits the offset that it has reached beside the
+/// other. `None` unless the position of the `copy` is known.
+async fn translate_metadata(copy: &PartitionCopy<'_>, text: String) -> Result<Option<String>> {
+    let Some(mut metadata) = Metadata::parse(&text) else {
+        return Ok(Some(text));
+    };
+    let Some(place) = &mut metadata.fill else {
+        return Ok(Some(text));
+    };
+    let Some(translation) = copy.translate(place.offset).await? else {
+        return Ok(None);
+    };
+    place.offset = translation.target;
+    Ok(Some(metadata.to_string()))
 }

@@ -117,6 +117,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-client",
             "highwater-kafka",
             "highwater-proto",
+            "highwater-streams-plan",
         ],
     ),
     (

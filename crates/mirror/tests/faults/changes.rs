@@ -369,3 +369,23 @@ async fn no_group_is_moved_by_a_follower_that_has_yet_to_notice_reused_offsets()
     select(mirror.run(&[TOPIC.into()]), restoring).await;
     assert!(!has_group());
 }
+
+#[tokio::test]
+async fn a_streams_app_goes_on_filling_at_the_same_record() {
+    let pair = Pair::new();
+    let set =
+        |commit: &mut highwater_mirror::Commit| commit.metadata = "w1 1 2 false f14,2,7".into();
+    pair.source
+        .groups
+        .borrow_mut()
+        .get_mut("22")
+        .unwrap()
+        .values_mut()
+        .for_each(set);
+    assert_eq!(pair.run().await, "");
+    let commit = &pair.target.groups.borrow()["22"][&crate::partition()];
+    assert_eq!(
+        (commit.offset, &*commit.metadata),
+        (11, "w1 1 2 false f6,2,7")
+    );
+}
