@@ -389,3 +389,15 @@ async fn a_streams_app_goes_on_filling_at_the_same_record() {
         (11, "w1 1 2 false f6,2,7")
     );
 }
+
+#[tokio::test]
+async fn a_source_that_ends_before_its_copy_does_not_pass_for_complete() {
+    let (pair, options) = (Pair::copied().await, quick());
+    let finish = highwater_mirror::Finish::new(Some(&pair.source), &pair.target, &options, &drop);
+    finish.topic(TOPIC).await.unwrap();
+    pair.source.log(TOPIC).batches.clear();
+    pair.source.log(TOPIC).end = 3;
+    produce(&pair.source, &[40]);
+    let error = finish.topic(TOPIC).await.unwrap_err();
+    assert!(error.message.contains("ends before its copy"), "{error}");
+}
