@@ -23,7 +23,8 @@ pub(crate) struct LastCopy {
     pub(crate) at: Anchor,
     /// The first offsets behind it at which another record may be.
     pub(crate) next: Anchor,
-    pub(crate) round: u32,
+    /// The checkpoint that describes it.
+    pub(crate) checkpoint: Checkpoint,
 }
 
 pub(crate) struct CheckpointLog<'a> {
@@ -241,7 +242,7 @@ impl CheckpointLog<'_> {
         Ok(Some(LastCopy {
             at: Anchor { source, target },
             next,
-            round: found.round,
+            checkpoint: found,
         }))
     }
 

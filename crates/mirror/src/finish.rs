@@ -10,11 +10,12 @@ use highwater_proto::TopicId;
 
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
+use crate::common::Common;
 use crate::likeness::{Likeness, Side};
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::retry::Retry;
 use crate::topic::{OF_ANOTHER_TOPIC, checkpoint_topic, conflict, copied_topics};
-use crate::way_back::{lost_copies, unless_refused};
+use crate::way_back::lost_copies;
 use crate::{Bounds, Cluster, Error, Event, Options, Partition, Result, Topic};
 
 /// How long batches that were on their way may take to arrive.
@@ -264,7 +265,7 @@ impl<'a> Finish<'a> {
         if let Some((source, topic)) = self.original(copied).await? {
             let original = &topic.partition(index);
             let from = match &closing {
-                Some(closing) => common_end(&log, closing, (source, original), target).await?,
+                Some(closing) => missing_from(&log, closing, (source, original), target).await?,
                 None => at.source,
             };
             let rest = source.rest(original, from).await?;
@@ -282,9 +283,8 @@ impl<'a> Finish<'a> {
     }
 }
 
-/// The source offset behind the last record that both sides have, as of the `closing` checkpoint.
-/// That one may be further ahead, at offsets which the source has since given to other records.
-async fn common_end(
+/// The source offset from which records are missing, as of the `closing` checkpoint.
+async fn missing_from(
     log: &CheckpointLog<'_>,
     closing: &Checkpoint,
     (source, original): Side<'_>,
@@ -304,25 +304,8 @@ async fn common_end(
         Likeness::Shorter => return Err(uncounted(format!("{original} ends before its copy"))),
         Likeness::Same | Likeness::Unknown => {}
     }
-    let at = closing.map.first();
-    let from = match log.before_source(closing, u64::MAX, at.target).await? {
-        Some(copy) if copy.round == closing.round => return Ok(copy.at.source.saturating_add(1)),
-        Some(copy) => copy.at.source.saturating_add(1),
-        None if log.offsets().await?.start > 0 => return Ok(at.source),
-        None => 0,
-    };
-    let origins = unless_refused(source.topic(&checkpoint_topic(&original.topic)).await)?;
-    let Some(origins) = origins.filter(|it| original.index < it.partitions) else {
-        return Ok(from);
-    };
-    let (cluster, partition) = (source, &origins.partition(original.index));
-    let origins = CheckpointLog { cluster, partition };
-    let origin = unless_refused(origins.last().await)?.0;
-    match origin.filter(|it| it.round < closing.round && it.target_topic == original.topic_id) {
-        Some(origin) if origins.has_lost_copies(&origin, original).await? => {
-            Err(uncounted(format!("{original} lacks its last copies")))
-        }
-        Some(origin) => Ok(from.max(origin.map.first().target)),
-        None => Ok(from),
-    }
+    let end = closing.map.first().target;
+    let common = Common::find(log, closing, end, (source, original), target).await?;
+    let lost = || uncounted(format!("{original} differs from its copy"));
+    Ok(common.ok_or_else(lost)?.stayed.end)
 }

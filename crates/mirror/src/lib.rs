@@ -29,6 +29,7 @@ mod access;
 mod checkpoint;
 mod checkpoint_log;
 mod cluster;
+mod common;
 mod context;
 mod error;
 mod finish;

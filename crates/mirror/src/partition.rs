@@ -147,7 +147,7 @@ impl<'a> PartitionCopy<'a> {
             && let Some(copy) =
                 (self.log().before_source(last, source, position.next.target)).await?
         {
-            if copy.round == last.round {
+            if copy.checkpoint.round == last.round {
                 return Ok(copy.next.target);
             }
             place = Some(copy.next.target);
@@ -186,12 +186,6 @@ impl<'a> PartitionCopy<'a> {
     pub(crate) async fn update_limit(&self) -> Result<bool> {
         let limit = batch_limit(self.context.target, &self.target.topic).await?;
         Ok(self.max_message_bytes.replace(limit) != limit)
-    }
-
-    /// Writes the checkpoint that changes the direction, and copies nothing.
-    pub(crate) async fn begin_round(&self) -> Result<()> {
-        let resume = async || self.resume().await.map(drop);
-        self.context.retry.run(resume).await
     }
 
     /// Copies up to the source's current end or, when following, until an error.

@@ -38,10 +38,17 @@ impl Round {
         let sides = [&source.partition(0), &target.partition(0)];
         Ok(
             match Origin::find(context, origins.as_ref(), sides, own).await? {
-                Some(origin) if origin.is_after(own)? => Self {
-                    number: origin.last.round.saturating_add(1),
-                    is_new: true,
-                },
+                Some(origin) if origin.is_after(own)? => {
+                    let expected = own.map_or(0, |own| own.round.saturating_add(1));
+                    if origin.last.round > expected && !origin.is_successor {
+                        let problem = "the target has lost the checkpoints of its last copy";
+                        return Err(conflict(&target.name, problem));
+                    }
+                    Self {
+                        number: origin.last.round.saturating_add(1),
+                        is_new: true,
+                    }
+                }
                 _ => Self {
                     number: own.map_or(0, |own| own.round),
                     is_new: false,
@@ -236,9 +243,9 @@ impl Origin {
         Ok(is_after)
     }
 
-    /// Whether that copy was finished.
-    pub(crate) fn is_final(&self) -> bool {
-        self.last.is_final
+    /// The last checkpoint of that copy.
+    pub(crate) fn last(&self) -> &Checkpoint {
+        &self.last
     }
 
     /// Where that copy has ended, for a `target` that ends at `end` and joins at least `round`.

@@ -9,6 +9,7 @@ use highwater_proto::batch::{BatchHeader, Records};
 
 use super::{PartitionCopy, Position};
 use crate::checkpoint::Checkpoint;
+use crate::common::Common;
 use crate::context::Context;
 use crate::likeness::{Likeness, compare};
 use crate::repack::{MAX_DECOMPRESSED_BYTES, find_record, find_record_in};
@@ -67,7 +68,7 @@ impl PartitionCopy<'_> {
             }
         }
         Ok(!log.has_lost_before(&last, &self.target, end).await?
-            && self.passed_record(&last, end).await?.is_none())
+            && self.passed(&last, end).await?.is_some())
     }
 
     /// Checks that the target's records before `end` are those that `checkpoint` says, as far as
@@ -201,51 +202,51 @@ impl PartitionCopy<'_> {
         }
     }
 
-    /// Checks that the source has no record that a copy at the target offset `end` would pass over.
+    /// Checks that a copy at the target offset `end` passes over no record of the source, except
+    /// those that stayed behind. Nothing shows whether these have changed, so a note names them.
     pub(super) async fn check_nothing_is_passed(&self, last: &Checkpoint, end: u64) -> Result<()> {
-        match self.passed_record(last, end).await? {
-            Some(offset) => Err(self.conflict(&format!(
-                "the source has lost records or checkpoints: the copy is past offset {offset}, \
-                 where the source has a record that it did not take"
-            ))),
-            None => Ok(()),
+        let Some(stayed) = self.passed(last, end).await? else {
+            return Err(self.conflict(
+                "a side has lost records or checkpoints: the copy would pass over the source's",
+            ));
+        };
+        if let Some(first) = self.own_record_in(stayed.clone(), None).await? {
+            self.context.note(format!(
+                "{}: the source's offsets {first} to {} stayed behind at an earlier failover, and \
+                 are not copied",
+                self.source,
+                stayed.end - 1
+            ));
         }
+        Ok(())
     }
 
-    /// A record between the last one that both sides have and the next one to copy. A checkpoint
-    /// that is ahead of the copies only tells what the source held when it was written.
-    async fn passed_record(&self, last: &Checkpoint, end: u64) -> Result<Option<u64>> {
+    /// The source offsets that stayed behind, between the last record that both sides have and the
+    /// next one to copy. `None` if other records lie there too.
+    async fn passed(&self, last: &Checkpoint, end: u64) -> Result<Option<Range<u64>>> {
         if !self.has_checkpoints || end < last.map.first().target {
+            return Ok(Some(0..0));
+        }
+        let source = (self.context.source, &self.source);
+        let common = Common::find(&self.log(), last, end, source, &self.target).await?;
+        let Some(Common { stayed, origin }) = common else {
             return Ok(None);
-        }
-        let log = self.log();
-        let copy = log.before_source(last, u64::MAX, end).await?;
-        let mut from = copy.as_ref().map_or(0, |it| it.at.source.saturating_add(1));
-        let mut origin = None;
-        if copy.as_ref().is_none_or(|copy| copy.round != last.round) {
-            if copy.is_none() && log.offsets().await?.start > 0 {
-                return Ok(None);
-            }
-            let sides = [&self.source, &self.target];
-            origin = Origin::find(&self.context, self.origins.as_ref(), sides, Some(last)).await?;
-        }
-        if let Some(origin) = &origin {
-            origin.check_start(&self.context, &self.source).await?;
-            from = from.max(origin.start());
-        }
-        self.own_record_in(from..last.map.to_source(end), origin.as_ref())
-            .await
+        };
+        let passed = stayed.end..last.map.to_source(end);
+        let record = self.own_record_in(passed, origin.as_ref()).await?;
+        Ok(record.is_none().then_some(stayed))
     }
 
     /// The offset of a record among these `offsets` of the source that is no copy from the target.
     async fn own_record_in(
         &self,
         offsets: Range<u64>,
-        origin: Option<&Origin>,
+        origin: Option<&Checkpoint>,
     ) -> Result<Option<u64>> {
         let mut found = None;
         let look = |batch: Bytes| {
-            if !origin.is_some_and(|it| it.has_copied(&batch)) {
+            let header = BatchHeader::parse(&batch)?;
+            if !origin.is_some_and(|it| it.has_written(&header)) {
                 found = find_record_in(batch, offsets.clone())?.map(|it| it.offset.0);
             }
             Ok(found.is_none())
@@ -260,7 +261,7 @@ impl PartitionCopy<'_> {
         let (last, next) = (position.checkpoint.as_ref(), position.next);
         let passed = last.map_or(0, |last| last.map.to_source(next.target))..next.source;
         if self
-            .own_record_in(passed, position.origin.as_deref())
+            .own_record_in(passed, position.origin.as_deref().map(Origin::last))
             .await?
             .is_none()
         {

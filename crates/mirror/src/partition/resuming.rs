@@ -10,27 +10,28 @@ use crate::topic::{foreign_records, open_transaction};
 use crate::way_back::{Fork, Origin, finished, lost_copies};
 use crate::{Bounds, Error, Result};
 
+/// What the checkpoints say at the beginning of an attempt.
+struct Opened {
+    checkpoint: Option<Checkpoint>,
+    next_checkpoint_offset: u64,
+    target: Bounds,
+    origin: Option<Origin>,
+    was_finished: bool,
+}
+
 impl PartitionCopy<'_> {
     /// Finds the position from what the target holds. Also returns the source's bounds.
     pub(super) async fn resume(&self) -> Result<(Position, Bounds)> {
         let asked_at = Instant::now();
         let source = self.context.source.bounds(&self.source).await?;
         self.source_end.set(source.stable_end);
-        let (mut checkpoint, mut next_checkpoint_offset, target) = self.read_target().await?;
-        let (last, at) = (checkpoint.as_ref(), next_checkpoint_offset);
-        let was_finished = last.is_some_and(|last| last.is_final);
-        let origins = self.origins.as_ref().filter(|_| self.has_target);
-        let origin = Origin::find(&self.context, origins, [&self.source, &self.target], last);
-        let origin = origin.await?;
-        if let Some(origin) = &origin {
-            origin.check_start(&self.context, &self.source).await?;
-        }
-        if let Some(opening) = self.opening(last, origin.as_ref(), target, at).await? {
-            if !self.context.options.dry_run {
-                self.log().append(&opening).await?;
-            }
-            (checkpoint, next_checkpoint_offset) = (Some(opening), at + 1);
-        }
+        let Opened {
+            checkpoint,
+            next_checkpoint_offset,
+            target,
+            origin,
+            was_finished,
+        } = self.open().await?;
         let is_asked = self.context.options.keep_offsets;
         let if_new = self.context.keeps_offsets.get();
         let keeps_offsets = checkpoint.as_ref().map_or(if_new, |it| it.keeps_offsets);
@@ -76,6 +77,38 @@ impl PartitionCopy<'_> {
         self.resumptions.update(|count| count + 1);
         self.publish(&position, asked_at);
         Ok((position, source))
+    }
+
+    /// Writes the checkpoint that changes the direction, and copies nothing.
+    pub(crate) async fn begin_round(&self) -> Result<()> {
+        let open = async || self.open().await.map(drop);
+        self.context.retry.run(open).await
+    }
+
+    /// Reads the checkpoints of both sides, and writes the opening one if that is due.
+    async fn open(&self) -> Result<Opened> {
+        let (mut checkpoint, mut next_checkpoint_offset, target) = self.read_target().await?;
+        let (last, at) = (checkpoint.as_ref(), next_checkpoint_offset);
+        let was_finished = last.is_some_and(|last| last.is_final);
+        let origins = self.origins.as_ref().filter(|_| self.has_target);
+        let origin = Origin::find(&self.context, origins, [&self.source, &self.target], last);
+        let origin = origin.await?;
+        if let Some(origin) = &origin {
+            origin.check_start(&self.context, &self.source).await?;
+        }
+        if let Some(opening) = self.opening(last, origin.as_ref(), target, at).await? {
+            if !self.context.options.dry_run {
+                self.log().append(&opening).await?;
+            }
+            (checkpoint, next_checkpoint_offset) = (Some(opening), at + 1);
+        }
+        Ok(Opened {
+            checkpoint,
+            next_checkpoint_offset,
+            target,
+            origin,
+            was_finished,
+        })
     }
 
     /// Tells the user if a run begins behind records that the source still has, in a `target` that
@@ -160,7 +193,8 @@ impl PartitionCopy<'_> {
             return Ok((is_apart && target.start < target.end).then_some(Fork { at, round }));
         };
         if !origin.is_after(last)? {
-            let behind = last.filter(|it| it.is_final && it.round < round && origin.is_final());
+            let behind =
+                last.filter(|it| it.is_final && it.round < round && origin.last().is_final);
             let Some(last) = behind else {
                 return Ok(None);
             };

@@ -467,7 +467,7 @@ async fn a_source_that_was_restored_to_before_the_way_back_is_refused() {
     source.log(TOPIC).end = END + 2;
     produce(&source, &[60, 61, 62, 63]);
     let said = copy(&source, &target, options()).await;
-    assert!(said.contains("the source has lost records"), "{said}");
+    assert!(said.contains("would pass over"), "{said}");
 }
 
 #[tokio::test]
