@@ -168,12 +168,18 @@ impl Origin {
                 is_successor = last.map.first().source.max(start) >= ended.target;
             }
         }
+        // If each side was finished before anything was copied, either may follow the other.
+        let is_blank = |it: &Checkpoint| {
+            it.is_final && it.source_topic.0.is_nil() && it.round == 0 && it.map.first().source == 0
+        };
+        is_successor |= is_blank(&last) && own.is_some_and(is_blank);
         let origin = Self {
             checkpoints,
             last,
             is_successor,
         };
-        let is_it = is_named || origin.may_be(context, [source, target], own).await?;
+        let is_it =
+            is_named || is_successor || origin.may_be(context, [source, target], own).await?;
         Ok(is_it.then_some(origin))
     }
 

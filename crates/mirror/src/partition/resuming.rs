@@ -68,11 +68,20 @@ impl PartitionCopy<'_> {
             next_checkpoint_offset,
             origin: origin.map(Rc::new),
         };
-        // With nothing to copy, only a checkpoint tells later runs that offsets are kept.
-        let is_unwritten = position.checkpoint.is_none() && source.end == target.end;
-        if keeps_offsets && is_unwritten && !self.context.options.dry_run {
-            let map = OffsetMap::new(Anchor::same(target.end));
-            self.write_checkpoint(&mut position, &map, false).await?;
+        if position.checkpoint.is_none() && !self.context.options.dry_run {
+            // With nothing to copy, only a checkpoint names the source, or keeps the offsets.
+            let is_due = match keeps_offsets {
+                true => source.stable_end == target.end && source.start == target.end,
+                false if self.source.index > 0 => false,
+                false => {
+                    let rest = self.context.source.rest(&self.source, 0).await?;
+                    rest.start >= source.stable_end
+                }
+            };
+            if is_due {
+                let map = OffsetMap::new(position.next);
+                self.write_checkpoint(&mut position, &map, false).await?;
+            }
         }
         self.resumptions.update(|count| count + 1);
         self.publish(&position, asked_at);
