@@ -246,11 +246,13 @@ impl CheckpointLog<'_> {
         }))
     }
 
-    /// Deletes the checkpoints that describe only records before the target offset `start`.
+    /// Deletes the checkpoints that describe only records before the target offset `start`, except
+    /// that of the last one: a group may be right behind it.
     pub(crate) async fn trim(&self, last: &Checkpoint, start: u64) -> Result<()> {
-        match self.search(last, |first| first.target <= start).await? {
-            (Some(needed), _) if needed.offset > self.offsets().await?.start => {
-                self.cluster.trim(self.partition, needed.offset).await
+        let needed = self.before_target(last, start).await?;
+        match needed.map(|copy| copy.checkpoint.offset) {
+            Some(needed) if needed > self.offsets().await?.start => {
+                self.cluster.trim(self.partition, needed).await
             }
             _ => Ok(()),
         }
