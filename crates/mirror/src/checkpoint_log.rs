@@ -12,7 +12,7 @@ use std::time::SystemTime;
 use highwater_proto::batch::{BatchBuilder, Compression, NewRecord};
 
 use crate::checkpoint::Checkpoint;
-use crate::likeness::{COMPARED, Likeness, Side, compare};
+use crate::likeness::{COMPARED, Likeness, Side, compare, may_compact};
 use crate::offset_map::Anchor;
 use crate::repack::find_record;
 use crate::{Cluster, Error, Partition, Result, Topic};
@@ -175,7 +175,10 @@ impl CheckpointLog<'_> {
             }
             offset = batch.next_offset().0;
         }
-        Ok(false)
+        // Markers and aborted records can take the place of copies too. Kept offsets may end in a
+        // gap, but a finish is written before that.
+        let has_no_gap = !open.keeps_offsets || last.is_final && last.producer == open.producer;
+        Ok(offset < end && has_no_gap && !may_compact((self.cluster, target)).await?)
     }
 
     /// Whether anything was appended at `offset`.

@@ -87,18 +87,21 @@ async fn without_original((cluster, partition): Side<'_>, offset: u64) -> Result
     if !(bounds.start..bounds.stable_end).contains(&offset) {
         return Ok(None);
     }
-    let compacts = match is_compacted(cluster, &partition.topic).await {
-        // A user who may not read configs can still continue a copy.
-        Err(error) if error.kind != ErrorKind::Transient => true,
-        compacts => compacts?,
-    };
-    if compacts {
+    if may_compact((cluster, partition)).await? {
         return Ok(None);
     }
     // A new leader shows its last records a moment later, and retention may just have run.
     let again = digests((cluster, partition), offset..offset + 1, |_| true).await?;
     let is_gap = again.is_empty() && cluster.bounds(partition).await?.start <= offset;
     Ok(is_gap.then_some(Likeness::Differs(offset)))
+}
+
+/// Whether compaction may explain a gap. A user who may not read configs can still continue a copy.
+pub(crate) async fn may_compact((cluster, partition): Side<'_>) -> Result<bool> {
+    match is_compacted(cluster, &partition.topic).await {
+        Err(error) if error.kind != ErrorKind::Transient => Ok(true),
+        compacts => compacts,
+    }
 }
 
 /// The records at these offsets, as far as the partition holds them in batches that are wanted.
