@@ -202,6 +202,27 @@ impl PartitionCopy<'_> {
         }
     }
 
+    /// Checks that kept offsets between the `last`, final checkpoint and the target's `end` are a
+    /// gap of the source, and not the target's own aborted transaction.
+    pub(super) async fn check_gap_is_copy(&self, last: &Checkpoint, end: u64) -> Result<()> {
+        let gap = last.map.first().target..end;
+        if !last.keeps_offsets || gap.is_empty() {
+            return Ok(());
+        }
+        let source = self.context.source;
+        // A batch that arrived behind the finish is a copy.
+        let first = self
+            .context
+            .target
+            .rest(&self.target, gap.start)
+            .await?
+            .start;
+        match first >= end && source.rest(&self.source, gap.start).await?.start < end {
+            true => Err(foreign_records()),
+            false => Ok(()),
+        }
+    }
+
     /// Checks that a copy at the target offset `end` passes over no record of the source, except
     /// those that stayed behind. Nothing shows whether these have changed, so a note names them.
     pub(super) async fn check_nothing_is_passed(&self, last: &Checkpoint, end: u64) -> Result<()> {

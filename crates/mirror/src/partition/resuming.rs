@@ -178,6 +178,7 @@ impl PartitionCopy<'_> {
         if !self.context.options.resume || self.position.borrow().is_some() {
             return Err(finished());
         }
+        self.check_gap_is_copy(last, end).await?;
         self.verify(last, end).await?;
         Ok(Some(Checkpoint {
             is_final: false,
