@@ -186,6 +186,12 @@ impl CheckpointLog<'_> {
         self.cluster.has(self.partition, offset).await
     }
 
+    /// Where the oldest checkpoint up to `last` begins.
+    pub(crate) async fn first(&self, last: &Checkpoint) -> Result<Anchor> {
+        let (_, first) = self.search(last, |_| false).await?;
+        Ok(first.unwrap_or(last.map.first()))
+    }
+
     /// The last copy of a record before the offset `source`. The copies end at the offset `end`.
     pub(crate) async fn before_source(
         &self,

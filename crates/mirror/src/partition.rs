@@ -139,13 +139,13 @@ impl<'a> PartitionCopy<'a> {
     /// whichever side wrote it. So a group passes over what only the target has only if it has read
     /// something that follows there.
     async fn place(&self, position: &Position, source: u64) -> Result<u64> {
+        let (last, log) = (position.checkpoint.as_ref(), self.log());
+        let last = last.filter(|_| self.has_checkpoints);
         let mut place = None;
-        if let Some(last) = position
-            .checkpoint
-            .as_ref()
-            .filter(|_| self.has_checkpoints)
-            && let Some(copy) =
-                (self.log().before_source(last, source, position.next.target)).await?
+        if let Some(last) = last
+            && let Some(copy) = log
+                .before_source(last, source, position.next.target)
+                .await?
         {
             if copy.checkpoint.round == last.round {
                 return Ok(copy.next.target);
@@ -155,12 +155,21 @@ impl<'a> PartitionCopy<'a> {
         if let Some(origin) = &position.origin {
             place = place.max(origin.place(&self.context, source).await?);
         }
-        // A consumer before the start may go to the end.
-        let start = match self.has_target {
-            true => self.context.target.bounds(&self.target).await?.start,
-            false => 0,
+        if let Some(place) = place {
+            return Ok(place);
+        }
+        // It has read none of them. It begins at the target's start, unless that is past the first.
+        let mut first = match last {
+            Some(last) => log.first(last).await?.target,
+            None => position.next.target,
         };
-        Ok(place.unwrap_or(start).max(start))
+        if let Some(origin) = &position.origin {
+            first = first.min(origin.first(&self.context).await?);
+        }
+        if self.has_target {
+            first = first.min(self.context.target.bounds(&self.target).await?.start);
+        }
+        Ok(first)
     }
 
     /// Whether the copy was finished after this run began.

@@ -280,6 +280,13 @@ impl Origin {
         })
     }
 
+    /// The target offset at which that copy began, as far as its checkpoints reach.
+    pub(crate) async fn first(&self, context: &Context<'_>) -> Result<u64> {
+        let (cluster, partition) = (context.source, &self.checkpoints);
+        let log = CheckpointLog { cluster, partition };
+        Ok(log.first(&self.last).await?.source)
+    }
+
     /// The target offset behind the last record that the source got from there before `offset`.
     pub(crate) async fn place(&self, context: &Context<'_>, offset: u64) -> Result<Option<u64>> {
         let (cluster, partition) = (context.source, &self.checkpoints);
