@@ -25,6 +25,8 @@ pub(crate) struct LastCopy {
     pub(crate) next: Anchor,
     /// The checkpoint that describes it.
     pub(crate) checkpoint: Checkpoint,
+    /// The final checkpoint right behind it, if the search has met that.
+    pub(crate) closing: Option<Checkpoint>,
 }
 
 pub(crate) struct CheckpointLog<'a> {
@@ -235,6 +237,7 @@ impl CheckpointLog<'_> {
                 target,
             },
         };
+        let mut closing = None;
         while found.is_final || found.map.first().target >= next.target {
             let earlier = (self.offsets().await?.start..found.offset).rev();
             let earlier = self.find(earlier).await?;
@@ -244,7 +247,7 @@ impl CheckpointLog<'_> {
             if earlier.round != found.round {
                 next = earlier.map.first();
             }
-            found = earlier;
+            closing = Some(std::mem::replace(&mut found, earlier)).filter(|it| it.is_final);
         }
         let target = next.target - 1;
         let source = found.map.to_source(target);
@@ -252,6 +255,7 @@ impl CheckpointLog<'_> {
             at: Anchor { source, target },
             next,
             checkpoint: found,
+            closing,
         }))
     }
 

@@ -42,7 +42,7 @@ impl Common {
             _ => {}
         }
         let (mut common, target) = (at(from), (log.cluster, target));
-        let mut compared = copy.map(|copy| (source, target, copy));
+        let mut compared = copy.map(|copy| (source, target, log.partition.clone(), copy));
         if let Some((partition, origin)) = origin_of(last, source).await? {
             let (cluster, partition) = (source.0, &partition);
             let (origins, start) = (
@@ -51,19 +51,21 @@ impl Common {
             );
             let back = origins.before_target(&origin, start).await?;
             if let Some(back) = back.filter(|back| back.at.target >= from) {
-                let lost = origins.has_lost_before(&back.checkpoint, source.1, back.next.target);
-                if lost.await? {
-                    return Ok(None);
-                }
                 common.stayed.start = back.next.target;
-                compared = Some((target, source, back));
+                compared = Some((target, source, partition.clone(), back));
             }
             common.stayed.end = start.max(common.stayed.start);
             common.origin = Some(origin);
         }
-        if let Some((from, to, copy)) = compared {
-            let likeness = compare(from, to, &copy.checkpoint, copy.next.target).await?;
-            if matches!(likeness, Likeness::Differs(_) | Likeness::Shorter) {
+        if let Some((from, to, checkpoints, copy)) = compared {
+            let (cluster, partition, end) = (to.0, &checkpoints, copy.next.target);
+            let (log, newest) = (CheckpointLog { cluster, partition }, copy.closing.as_ref());
+            let likeness = compare(from, to, &copy.checkpoint, end).await?;
+            if matches!(likeness, Likeness::Differs(_) | Likeness::Shorter)
+                || log
+                    .has_lost_before(newest.unwrap_or(&copy.checkpoint), to.1, end)
+                    .await?
+            {
                 return Ok(None);
             }
         }
