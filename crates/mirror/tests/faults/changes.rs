@@ -401,3 +401,24 @@ async fn a_source_that_ends_before_its_copy_does_not_pass_for_complete() {
     let error = finish.topic(TOPIC).await.unwrap_err();
     assert!(error.message.contains("ends before its copy"), "{error}");
 }
+
+#[tokio::test]
+async fn a_follower_appends_nothing_behind_an_open_transaction_in_the_target() {
+    let pair = Pair::default();
+    produce(&pair.source, &[0]);
+    let following = Options {
+        follow: true,
+        timeout: Some(Duration::ZERO),
+        ..quick()
+    };
+    let mirror = Mirror::new(&pair.source, &pair.target, following, &drop);
+    let switching = async {
+        until(|| mirror.status().iter().any(|it| it.lag == Some(0))).await;
+        pair.target.log(TOPIC).open_from = Some(1);
+        produce(&pair.target, &[50]);
+        produce(&pair.source, &[1]);
+    };
+    let topics = [TOPIC.into()];
+    tokio::join!(mirror.run(&topics), switching);
+    assert_eq!(pair.target.log(TOPIC).values(), [0, 50]);
+}
