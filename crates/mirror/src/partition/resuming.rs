@@ -163,7 +163,8 @@ impl PartitionCopy<'_> {
         offset: u64,
     ) -> Result<Option<Checkpoint>> {
         let end = target.end;
-        if let Some(fork) = self.fork(last, origin, target).await? {
+        if let Some(mut fork) = self.fork(last, origin, target).await? {
+            fork.at.target = fork.at.target.min(self.common_end(last, origin).await?);
             // Its marker would take an offset among the copies.
             if target.stable_end < end {
                 return Err(open_transaction(&self.target));
@@ -222,6 +223,22 @@ impl PartitionCopy<'_> {
         let sides = [&self.source, &self.target];
         let fork = origin.fork(&self.context, sides, target.end, round);
         fork.await.map(Some)
+    }
+
+    /// The target offset behind the last record that both sides have, at the end of a round.
+    async fn common_end(&self, last: Option<&Checkpoint>, origin: Option<&Origin>) -> Result<u64> {
+        let mut end = None;
+        if let Some(last) = last {
+            let copy = self
+                .log()
+                .before_target(last, last.map.first().target)
+                .await?;
+            end = copy.map(|copy| copy.next.target);
+        }
+        if let Some(origin) = origin {
+            end = end.max(origin.place(&self.context, origin.start()).await?);
+        }
+        Ok(end.unwrap_or(0))
     }
 
     /// The last checkpoint, the offset for the next one, and the target's bounds, as of one moment.
