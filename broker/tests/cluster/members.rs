@@ -170,7 +170,7 @@ async fn a_broker_that_was_only_cut_off_is_replaceable_no_more_when_it_is_back()
         let brokers = first.metadata().await.brokers;
         (brokers.iter()).any(|it| it.broker_id == 3 && it.state() == state)
     };
-    network.isolate(3);
+    network.close(&[3]);
     let request = || v1::ReplaceBrokerRequest {
         broker_id: 3,
         validate_only: false,
@@ -180,7 +180,7 @@ async fn a_broker_that_was_only_cut_off_is_replaceable_no_more_when_it_is_back()
             && is(v1::BrokerState::Replaceable).await
     })
     .await;
-    network.heal();
+    network.close(&[]);
     until("the broker to be active", async || {
         is(v1::BrokerState::Active).await
     })
