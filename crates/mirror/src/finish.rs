@@ -10,7 +10,7 @@ use highwater_proto::TopicId;
 
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
-use crate::common::Common;
+use crate::common_record::Common;
 use crate::likeness::{Likeness, Side};
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::retry::Retry;

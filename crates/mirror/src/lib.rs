@@ -29,7 +29,7 @@ mod access;
 mod checkpoint;
 mod checkpoint_log;
 mod cluster;
-mod common;
+mod common_record;
 mod context;
 mod error;
 mod finish;

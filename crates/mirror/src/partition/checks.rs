@@ -9,7 +9,7 @@ use highwater_proto::batch::{BatchHeader, Records};
 
 use super::{PartitionCopy, Position};
 use crate::checkpoint::Checkpoint;
-use crate::common::Common;
+use crate::common_record::Common;
 use crate::context::Context;
 use crate::likeness::{Likeness, compare};
 use crate::repack::{MAX_DECOMPRESSED_BYTES, find_record, find_record_in};
