@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:http2";
 import { test } from "node:test";
-import { until } from "./cluster.js";
+import { Cluster, until } from "./cluster.js";
 import { startWithNetwork } from "./network.js";
 
 /** The status of a gRPC call, and its answer as text. `message` has fewer than 128 bytes. */
@@ -106,6 +106,20 @@ test("a controller that is cut off takes no change for made", async (t) => {
   const [old, unset] = [cluster.brokers.get(controller), field(1, "t") + field(4, "retention.ms")];
   const { status } = await call(t, old, "AdminService/AlterTopic", unset, { "grpc-timeout": "3S" });
   assert.notEqual(status, "0");
+});
+
+test("an app is not reset while the end of its dead topic is unknown", async (t) => {
+  const cluster = await Cluster.start();
+  t.after(() => cluster.stop());
+  for (const word of ["--feed", "--to-end"]) await once(cluster.example("iot", word), "exit");
+  await cluster.cli("topic create iot-dead -p 1 -r 1 -c owner=iot");
+  const [holder] = (await cluster.api("GET /topics/iot-dead")).partitions[0].replicas;
+  await cluster.kill(holder);
+  const reset = "app reset iot --to earliest";
+  const [status] = await once(cluster.begin(reset.split(" "), { stdio: "ignore" }), "exit");
+  assert.equal(status, 1);
+  await cluster.boot(holder);
+  await cluster.cli(reset);
 });
 
 /** A cluster in which only broker 2 has the topic `t`, and `ada` may do everything with it. */

@@ -189,7 +189,8 @@ impl Admin {
 
     /// Describes a topic: its configs and, for each partition, leader, replicas, offsets and size.
     /// Each partition is described by its leader, or by another broker if the leader does not
-    /// answer.
+    /// answer. So the offsets may be too low, and are 0 if that broker has no replica. To act on
+    /// one, use [`Admin::find_offset`].
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`.

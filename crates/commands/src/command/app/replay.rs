@@ -139,17 +139,19 @@ pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Fail
 
 impl Replay<'_> {
     async fn all(&mut self, dead: &TopicDescription) -> Result<(), Error> {
+        let end = self.app.dead_end(&self.client.admin()).await?;
         let mut next = Some(Compression::None);
         while let Some(codec) = next {
-            next = self.all_with(dead, codec).await?;
+            next = self.all_with(dead, end, codec).await?;
         }
         Ok(())
     }
 
-    /// Replays up to the end, or up to a record that needs another codec, and returns that.
+    /// Replays up to `end`, or up to a record that needs another codec, and returns that.
     async fn all_with(
         &mut self,
         dead: &TopicDescription,
+        end: u64,
         codec: Compression,
     ) -> Result<Option<Compression>, Error> {
         let Some(held) = dead.partitions.first() else {
@@ -168,9 +170,9 @@ impl Replay<'_> {
         );
         let mut reader = rows::reader(client, &place, start, Isolation::Committed).await?;
         let (mut batch, mut needed) = (Batch::default(), None);
-        // A running app may set the copies aside again, behind `held.end`.
+        // A running app may set the copies aside again, behind `end`.
         while let Some(record) = reader.next_until_end().await?
-            && record.offset < held.end.0
+            && record.offset < end
         {
             let offset = record.offset;
             if !progress.is_pending(offset) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_client::ConsumedRecord;
+use highwater_client::{Admin, ConsumedRecord, Error};
 use highwater_streams_plan::{PLAN_KEY, Plan, topics};
 use serde::{Deserialize, Serialize};
 
@@ -42,16 +42,18 @@ impl Rereading {
     }
 
     /// The list after a reset of an app with this plan.
-    pub(super) fn after_reset(
+    pub(super) async fn after_reset(
+        admin: &Admin,
         app: &StoredApp,
         plan: &Plan,
         inputs: BTreeMap<String, Reread>,
         has_events: bool,
-    ) -> Vec<Self> {
+    ) -> Result<Vec<Self>, Error> {
         let mut all = Self::all(app);
         let Some(dead) = app.topic(&topics::dead(&app.name)) else {
-            return all;
+            return Ok(all);
         };
+        let dead_end = app.dead_end(admin).await?;
         // Without a plan the app has not started since the last reset, which so had no effect.
         let undone = all.pop_if(|_| !app.records.contains_key(PLAN_KEY));
         // An input that was created anew does not have the dead records.
@@ -63,11 +65,11 @@ impl Rereading {
         let same = same.filter(|(topic, (id, _))| is_same(topic, id));
         all.push(Self {
             dead_id: dead.id.to_string(),
-            dead_end: dead.partitions.first().map_or(0, |held| held.end.0),
+            dead_end,
             starts: same.map(|(topic, (_, starts))| (topic, starts)).collect(),
             has_events,
         });
-        all
+        Ok(all)
     }
 
     pub(super) fn covers(&self, dead: &ConsumedRecord, origin: &Origin, is_moved: bool) -> bool {

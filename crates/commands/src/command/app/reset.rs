@@ -82,7 +82,9 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
              reads both a record and its copy again, it processes the record twice",
         );
     }
-    let rereadings = Rereading::after_reset(&app, &app.plan(&what)?, reread, has_events);
+    let plan = app.plan(&what)?;
+    let rereadings = Rereading::after_reset(&admin, &app, &plan, reread, has_events).await;
+    let rereadings = rereadings.map_err(|error| explain(&what, &error))?;
     let left = [
         (TABLES_KEY, json!(tables)),
         (REREADINGS_KEY, json!(rereadings)),

@@ -19,6 +19,8 @@ use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
+use crate::offset_spec::OffsetSpec;
+use crate::positions;
 
 /// Options of `highwater app restore`.
 #[derive(Debug, Args)]
@@ -142,12 +144,13 @@ async fn check_inputs(
             )));
         }
         let mut offsets = Vec::new();
-        for held in &topic.partitions {
+        for position in positions::find(admin, what, name, &[], OffsetSpec::Start).await? {
+            let (partition, held) = (position.partition, position.held);
             let mut saved = head.offsets.iter();
-            let saved = saved.find(|it| it.topic == *name && it.partition == held.partition);
-            let offset = saved.map_or(held.start.0, |saved| saved.offset);
-            if !(held.start.0..=held.end.0).contains(&offset) {
-                let place = format!("{name}/{}", held.partition);
+            let saved = saved.find(|it| it.topic == *name && it.partition == partition);
+            let offset = saved.map_or(held.start, |saved| saved.offset);
+            if !(held.start..=held.end).contains(&offset) {
+                let place = format!("{name}/{partition}");
                 return Err(refusal(format!("{place} no longer has offset {offset}")));
             }
             offsets.push(offset);
@@ -175,11 +178,14 @@ async fn clear(
     for topic in plans.into_iter().filter(|_| app.is_none()) {
         admin.create_topic(new_topic(topic)).await?;
     }
+    let rereadings = match &app {
+        Some(app) => Rereading::after_reset(&admin, app, &head.plan, inputs, true).await?,
+        None => Vec::new(),
+    };
     write_plan(producer, &head.app, &unfinished).await?;
     // This fails if a copy has started meanwhile.
     or_no_group(admin.delete_group(&head.app).await)?;
     if let Some(app) = app {
-        let rereadings = Rereading::after_reset(&app, &head.plan, inputs, true);
         let left = [
             (PLAN_KEY, json!(unfinished)),
             (REREADINGS_KEY, json!(rereadings)),

@@ -20,7 +20,7 @@ const MAX_EMBEDDED_BYTES: usize = 64 << 20;
 #[derive(Debug)]
 pub(super) struct StoredApp {
     pub(super) name: String,
-    /// The topics that it owns.
+    /// The topics that it owns. Their offsets are not confirmed, and may be too low.
     pub(super) topics: Vec<TopicDescription>,
     /// The member ids of its running copies.
     pub(super) copies: Vec<String>,
@@ -127,6 +127,14 @@ impl StoredApp {
     /// One of the topics that it owns.
     pub(super) fn topic(&self, name: &str) -> Option<&TopicDescription> {
         self.topics.iter().find(|topic| topic.name == name)
+    }
+
+    /// Where its dead topic ends, as confirmed by the leader; 0 if it has none.
+    pub(super) async fn dead_end(&self, admin: &Admin) -> Result<u64, Error> {
+        match self.topic(&topics::dead(&self.name)) {
+            Some(dead) => Ok(admin.high_watermark(&dead.name, 0).await?.0),
+            None => Ok(0),
+        }
     }
 
     /// The group whose offsets say which dead records were replayed.
