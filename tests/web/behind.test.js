@@ -53,6 +53,20 @@ test("a leader that is cut off does not say where its partition ends", async (t)
   for (const { text } of await Promise.all(specs.map(list))) assert.match(text, NOT_LEADER);
 });
 
+test("a leader that is cut off trims nothing by its old end", async (t) => {
+  const cluster = await startWithNetwork(t);
+  await cluster.create("t", 1);
+  await cluster.api("GET /topics/t/records");
+  const { leader } = (await cluster.api("GET /topics/t")).partitions[0];
+  cluster.network.isolate(leader);
+  const old = cluster.brokers.get(leader);
+  const trim = (before) =>
+    call(t, old, "AdminService/TrimPartitions", field(1, PARTITION + before));
+  // All records, and those before offset 5.
+  for (const { text } of await Promise.all(["", "\x10\x05"].map(trim)))
+    assert.match(text, NOT_LEADER);
+});
+
 test("a leader that has been replaced moves no cursor and no consumer back", async (t) => {
   const cluster = await startWithNetwork(t);
   await cluster.create("t", 1);

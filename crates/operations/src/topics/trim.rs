@@ -16,6 +16,7 @@ use crate::Ownership;
 use crate::confirmation::confirm_by;
 use crate::limits::within;
 use crate::named::{self, Named};
+use crate::position::check_not_replaced;
 
 /// Memory of a trim command, for the mailbox.
 const TRIM_BYTES: usize = 64;
@@ -71,6 +72,12 @@ impl Topics {
         ownership: Ownership,
     ) -> Result<Offset, ApiError> {
         self.check_owner(&partition.topic.name, ownership)?;
+        // A replaced leader would find nothing to delete, or refuse the offset, by its old end.
+        if partition.shared.role().is_serving() {
+            let confirming = check_not_replaced(partition, before.unwrap_or(Offset(u64::MAX)));
+            (Box::pin(confirming).await)
+                .map_err(|error| self.partitions.with_leader_of(partition, error))?;
+        }
         let to = before.map_or(TrimTo::HighWatermark, TrimTo::Offset);
         let by = Instant::now() + self.config.requests.timeout();
         let old_start = partition.shared.log_start();
