@@ -111,6 +111,22 @@ test("a cursor beyond the end moves back, and that is told", async (t) => {
   assert.deepEqual(await tail.next(), { event: "gap", id: end, data });
 });
 
+test("a coordinator that is cut off does not say that a group is gone", async (t) => {
+  const cluster = await startWithNetwork(t);
+  await cluster.create("t", 1);
+  await cluster.cli("group seek other --to start --topics t");
+  const remove = (id) =>
+    call(t, cluster.brokers.get(id), "GroupsService/DeleteGroup", field(1, "g"), {
+      "grpc-timeout": "3S",
+    });
+  const NOT_FOUND = "5";
+  const coordinator = await until("the coordinator", async () => {
+    for (const id of [1, 2, 3]) if ((await remove(id)).status === NOT_FOUND) return id;
+  });
+  cluster.network.isolate(coordinator);
+  assert.notEqual((await remove(coordinator)).status, NOT_FOUND);
+});
+
 test("a controller that is cut off takes no change for made", async (t) => {
   const cluster = await startWithNetwork(t);
   await cluster.create("t", 1);

@@ -19,8 +19,7 @@ impl Groups {
     /// What the coordinator refuses.
     pub async fn describe(&self, caller: &Caller, group: &str) -> Result<GroupView, ApiError> {
         let group = allowed(caller, group, Permission::Describe)?;
-        let place = self.coordinators.place_of(&group).await?;
-        self.coordinators.confirm_leadership(&place).await?;
+        let place = self.confirmed_place_of(&group).await?;
         let bytes = group.len();
         let (at, catalog) = (self.coordination.now(), self.coordination.catalog());
         let command = Command::Describe { group, at, catalog };
@@ -28,6 +27,14 @@ impl Groups {
             coordinator::Response::Group(group) => Ok(*group),
             _ => Err(unexpected()),
         }
+    }
+
+    /// A group's coordinator, once a majority has confirmed it. One that has been replaced would
+    /// miss the newest groups and members.
+    async fn confirmed_place_of(&self, group: &str) -> Result<LocalCoordinator, ApiError> {
+        let place = self.coordinators.place_of(group).await?;
+        self.coordinators.confirm_leadership(&place).await?;
+        Ok(place)
     }
 
     /// The groups that this broker coordinates, as far as the caller may describe them.
@@ -70,7 +77,7 @@ impl Groups {
     pub async fn delete(&self, caller: &Caller, group: &str) -> Result<(), ApiError> {
         let may = || allowed(caller, group, Permission::Delete);
         let group = confirm_by(&self.coordinators.controller, caller, may).await?;
-        let place = self.coordinators.place_of(&group).await?;
+        let place = self.confirmed_place_of(&group).await?;
         let bytes = group.len();
         let audit = caller.change("group_deleted", |event| event.with("group", &group));
         let command = Command::DeleteGroup { group };
@@ -94,7 +101,7 @@ impl Groups {
         intake::check_items(partitions.len(), &coordinators.config.groups)?;
         let may = || allowed(caller, asker.group, Permission::Delete);
         let group = confirm_by(&coordinators.controller, caller, may).await?;
-        let place = coordinators.place_of(&group).await?;
+        let place = self.confirmed_place_of(&group).await?;
         let identified = self.identities(caller, Permission::Read, partitions);
         let partitions = Vec::from_iter(identified.iter().flatten().copied());
         let audits = self.audit_deletion(caller, asker.group, partitions.iter());

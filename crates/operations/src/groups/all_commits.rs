@@ -32,6 +32,7 @@ impl Groups {
     ) -> Result<CommitSource<'_>, ApiError> {
         caller.may(permission, Resource::Topic(OFFSETS_TOPIC))?;
         if let Some(place) = self.coordinators.place_numbered(index).await
+            && self.coordinators.confirm_leadership(&place).await.is_ok()
             && let PartitionRole::Serving { term } = place.coordinator.partition.shared.role()
         {
             let (groups, term) = (self, term.0);
