@@ -152,6 +152,18 @@ test("an app is not reset while the end of its dead topic is unknown", async (t)
   await cluster.cli(reset);
 });
 
+test("a deletion tells of records that it cannot count", async (t) => {
+  const cluster = await Cluster.start();
+  t.after(() => cluster.stop());
+  await cluster.create("t", 1, { replicas: 1 });
+  const [holder] = (await cluster.api("GET /topics/t")).partitions[0].replicas;
+  await cluster.kill(holder);
+  await until("a warning", async () => {
+    const { notes } = await cluster.ask("DELETE /topics/t?dry_run=true", { at: (holder % 3) + 1 });
+    return notes.some((note) => note.includes("may hold more records"));
+  });
+});
+
 /** A cluster in which only broker 2 has the topic `t`, and `ada` may do everything with it. */
 async function startWithUser(t, settings) {
   const cluster = await startWithNetwork(t, { logins: true, settings });

@@ -81,6 +81,12 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 async fn look_up(admin: &Admin, names: &[String], context: &CommandContext) -> Vec<Deleted> {
     let look_up = async |name: &String| {
         let topic = admin.topic(name).await?;
+        if topic.partitions.iter().any(|it| it.error.is_some()) {
+            context.note(&format!(
+                "warning: topic \"{name}\" may hold more records than are counted here: a partition \
+                 has no leader or has failed"
+            ));
+        }
         Ok(Deleted {
             topic: name.clone(),
             topic_id: topic.id.to_string(),
