@@ -77,14 +77,17 @@ pub struct BalancePlan {
     pub moves: Vec<PartitionMove>,
     /// `None` if the cluster is balanced, or nearly so.
     pub cause: Option<Cause>,
-    /// The brokers that were down when it was made.
-    down: BTreeSet<BrokerId>,
+    /// The brokers that were missing when it was made.
+    absence: Absence,
 }
 
 impl BalancePlan {
     /// The command that begins as many moves as may be under way, and the number of the others.
     pub fn begin(mut self, image: &ClusterImage) -> (Command, usize) {
-        let room = MOVES_UNDER_WAY.saturating_sub(image.moves_in_progress(&self.down));
+        let room = MOVES_UNDER_WAY.saturating_sub(match self.cause {
+            Some(Cause::DeadBroker) => image.replacements_in_progress(&self.absence),
+            _ => image.moves_in_progress(&self.absence.down),
+        });
         let postponed = self.moves.len().saturating_sub(room);
         self.moves.truncate(room);
         let command = Command::MoveReplicas(MoveReplicas {
@@ -143,7 +146,7 @@ impl ClusterImage {
         BalancePlan {
             moves: moves.into_iter().map(|(_, planned)| planned).collect(),
             cause,
-            down: absence.down.clone(),
+            absence: absence.clone(),
         }
     }
 }

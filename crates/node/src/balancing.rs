@@ -59,7 +59,9 @@ async fn look(
         Some(Cause::Counts) | None => "replicas or preferred leaders are uneven",
     };
     let (command, postponed) = plan.begin(&image);
-    if let Response::Moves(moves) = controller.execute_here(command).await?.response {
+    if let Response::Moves(moves) = controller.execute_here(command).await?.response
+        && !moves.is_empty()
+    {
         info!(
             cause,
             moves = moves.len(),

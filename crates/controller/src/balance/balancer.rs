@@ -66,8 +66,9 @@ impl Balancer {
             (false, true) => calm.min(WHILE_DEAD),
             (false, false) => calm,
         };
-        (self.is_calm || has_dead)
-            && image.moves_in_progress(&absence.down) <= MOVES_UNDER_WAY / 2
+        let are_few = |moves: usize| moves <= MOVES_UNDER_WAY / 2;
+        (self.is_calm && are_few(image.moves_in_progress(&absence.down))
+            || has_dead && are_few(image.replacements_in_progress(absence)))
             && self.planned_at.is_none_or(|at| now >= at + pause)
     }
 

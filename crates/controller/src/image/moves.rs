@@ -8,6 +8,7 @@ use highwater_proto::{BrokerId, PartitionIndex, TopicId};
 use uuid::Uuid;
 
 use super::{Broker, BrokerState, ClusterImage, Topic, no_topic};
+use crate::balance::Absence;
 use crate::partition::{Partition, Reassignment, RemovedReplica, ReplicaAssignment};
 
 impl ClusterImage {
@@ -24,14 +25,35 @@ impl ClusterImage {
     /// The number of moves that can go on while these brokers are down. Only those count towards
     /// [`MOVES_UNDER_WAY`](crate::MOVES_UNDER_WAY): the others may wait for ever.
     pub fn moves_in_progress(&self, down: &BTreeSet<BrokerId>) -> usize {
-        let goes_on = |(.., partition): &(_, _, &Partition)| {
+        self.going_on(down).count()
+    }
+
+    /// How many of them take a replica off a dead broker.
+    pub(crate) fn replacements_in_progress(&self, absence: &Absence) -> usize {
+        let replaces =
+            |it: &&Partition| it.removing().any(|old| absence.dead.contains(&old.broker));
+        self.going_on(&absence.down).filter(replaces).count()
+    }
+
+    /// How many of them empty a draining broker or rebuild a lost replica.
+    pub(crate) fn due_moves_in_progress(&self, down: &BTreeSet<BrokerId>) -> usize {
+        let draining = self.draining();
+        let is_due = |it: &&Partition| {
+            (it.removing()).any(|old| draining.contains(&old.broker) || it.lost.contains(&old.id))
+        };
+        self.going_on(down).filter(is_due).count()
+    }
+
+    fn going_on(&self, down: &BTreeSet<BrokerId>) -> impl Iterator<Item = &Partition> {
+        let goes_on = move |partition: &&Partition| {
             // The voters may be the target already, also if the move is cancelled.
             let mut moving = partition.reassignment.iter();
             partition.keeps_majority(&partition.replicas, down)
                 && moving.all(|moving| partition.keeps_majority(&moving.target, down))
                 && partition.leads_to(down).next().is_none()
         };
-        self.reassigned().filter(goes_on).count()
+        let moving = self.reassigned().map(|(.., partition)| partition);
+        moving.filter(goes_on)
     }
 
     /// Replicas that are members of no group any more and that their brokers may still hold, by id.

@@ -25,8 +25,9 @@ use crate::image::{ClusterImage, Topic, is_to_begin_anew};
 use crate::partition::{Partition, ReplicaAssignment};
 use crate::placement::Placement;
 
-/// Maximum concurrent reassignments for draining brokers, lost replicas and balancing. More start
-/// as these finish, based on which brokers are up then.
+/// Maximum concurrent reassignments. More start as these finish, based on which brokers are up
+/// then. Balancing counts all moves. Replacements of dead brokers count only their own kind, and so
+/// do the moves for draining brokers and lost replicas: other moves may wait long, as for a disk.
 pub const MOVES_UNDER_WAY: usize = 256;
 
 /// Gives ids to new replicas.
@@ -185,7 +186,7 @@ impl ControllerMachine {
     pub(super) fn continue_moves(&self, absence: &Absence, disks: &Disks) -> Decision<Response> {
         let (view, avoid) = (self.view(), &absence.down);
         let gone = &(&view.draining() & avoid) | &absence.dead;
-        let room = MOVES_UNDER_WAY.saturating_sub(view.moves_in_progress(avoid));
+        let room = MOVES_UNDER_WAY.saturating_sub(view.due_moves_in_progress(avoid));
         let mut ids = NewIds::of(view);
         let mut events = Vec::new();
         let mut planned = Vec::new();

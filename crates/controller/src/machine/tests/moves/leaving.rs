@@ -444,3 +444,25 @@ fn a_lost_replica_is_no_part_of_the_majority_that_a_lowering_needs() {
         assert_eq!(Balancer::must_undo(controller.image(), &absence), is_undone);
     }
 }
+
+#[test]
+fn other_moves_hold_up_no_replacement_and_no_drain() {
+    let mut controller = with_racks("abcde", &[&[4][..]; MANY as usize]);
+    controller.done(placed("b", 2, &[&[1, 2, 3][..]; MANY as usize]));
+    for partition in 0..MANY {
+        controller.done(move_to("a", partition, &[5]));
+    }
+    let absence = absent(&[], &[1]);
+    let is_due = |image: &ClusterImage| {
+        Balancer::default().is_due(image, &absence, Duration::ZERO, Duration::ZERO)
+    };
+    assert!(is_due(controller.image()));
+    let plan = controller.image().plan_balance(&absence, &Disks::default());
+    let (command, postponed) = plan.begin(controller.image());
+    assert_eq!(postponed, MANY as usize - MOVES_UNDER_WAY);
+    controller.done(command);
+    assert!(!is_due(controller.image()), "replacements have a limit");
+
+    controller.done(decommission(2));
+    assert_eq!(controller.go_on(&absence, &[]).len(), postponed);
+}
