@@ -23,12 +23,15 @@
 //! others can elect a leader, and its request for a vote tells such a voter what is committed. A
 //! damaged voter is rebuilt only after the change, so each would wait for the other.
 
+mod progress;
+
 use std::collections::BTreeSet;
 
 use highwater_consensus::{FollowerStatus, MemberChange, Members, ReplicaId, ReplicaStatus};
 use highwater_proto::BrokerId;
 use highwater_storage::RaftIndex;
 
+pub use self::progress::Progress;
 use crate::partition::Partition;
 
 /// Maximum lag behind the commit index for promoting a learner, so that it catches up quickly.

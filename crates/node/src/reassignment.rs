@@ -19,12 +19,13 @@ use highwater_cluster::peer::Peers;
 use highwater_cluster::{ControllerClient, is_verified_whole};
 use highwater_consensus::machine::Role;
 use highwater_consensus::{GroupId, MemberChange, ReplicaStatus, ShardOperation, Shards};
-use highwater_controller::reassignment::{Next, Step, may_remove_voters, steps};
+use highwater_controller::reassignment::{Next, Progress, Step, may_remove_voters, steps};
 use highwater_controller::{ClusterView, Command, MembersReport, Partition};
 use highwater_machines::{GroupMachine, Hosted, HostedPartition};
 use highwater_partition as partition;
 use highwater_proto::{BrokerId, PartitionIndex, TopicId};
 use highwater_storage::Term;
+use tokio::time::Instant;
 use tonic::Code;
 use tracing::{debug, info, warn};
 
@@ -59,19 +60,25 @@ impl Reassigner {
     pub(super) async fn run(self) {
         let mut images = self.cluster.watch();
         let mut held = BTreeSet::new();
+        let (mut progress, began) = (Progress::default(), Instant::now());
         while images
             .wait_for(|image| image.reassigned().len() > 0)
             .await
             .is_ok()
         {
-            held = self.look(&held).await;
+            held = self.look(&held, &mut progress, began.elapsed()).await;
             tokio::time::sleep(INTERVAL).await;
         }
     }
 
     /// Takes the next step for each partition that is led here. Returns the groups that wait for a
     /// whole replica; `held` are those that did so last time.
-    async fn look(&self, held: &BTreeSet<GroupId>) -> BTreeSet<GroupId> {
+    async fn look(
+        &self,
+        held: &BTreeSet<GroupId>,
+        progress: &mut Progress,
+        now: Duration,
+    ) -> BTreeSet<GroupId> {
         let led = self.led();
         if led.is_empty() {
             return BTreeSet::new();
@@ -91,10 +98,18 @@ impl Reassigner {
                 moving.push((led, partition, status));
             }
         }
-        // Moves to a full disk are counted apart: they may wait for the room that others make.
-        let (blocked, free) = moving.into_iter().partition::<Vec<_>, _>(|(_, at, _)| {
-            at.adding().any(|new| self.peers.is_full(new.broker))
-        });
+        progress.observe(
+            moving.iter().flat_map(|(.., status)| &status.followers),
+            now,
+        );
+        // Moves that stand still are counted apart, and so are those to a full disk: they may wait
+        // for the room that others make.
+        let (blocked, free) = moving
+            .into_iter()
+            .partition::<Vec<_>, _>(|(_, at, status)| {
+                progress.stands_still(&status.followers, now)
+                    || at.adding().any(|new| self.peers.is_full(new.broker))
+            });
         let at_once = self.controller.config().cluster.moves_at_once;
         let (away, mut making) = (self.controller.brokers_away(), Vec::new());
         for moving in [blocked, free] {
