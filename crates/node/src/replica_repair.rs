@@ -91,8 +91,9 @@ impl ReplicaRepair {
         let image = self.cluster.image();
         self.stop_damaged(&image);
         let mut findings = self.being_rebuilt(&image);
-        // Lost replicas take no room until they are rebuilt: without a majority that is never.
-        let mut room = AT_ONCE.saturating_sub(findings.len());
+        // What cannot be rebuilt now takes no room: without a majority it may wait for ever.
+        let down = self.controller.absence().down;
+        let mut room = AT_ONCE.saturating_sub(image.rebuilds_in_progress(self.me, &down));
         findings.extend(self.lost(&image));
         findings.extend(self.damaged_alone(&image));
         for patient in self.patients(&image).await {

@@ -44,6 +44,13 @@ impl ClusterImage {
         self.going_on(down).filter(is_due).count()
     }
 
+    /// How many of them replace a replica on `broker` with a new one there.
+    pub fn rebuilds_in_progress(&self, broker: BrokerId, down: &BTreeSet<BrokerId>) -> usize {
+        let is_there = |at: &ReplicaAssignment| at.broker == broker;
+        let rebuilds = |it: &&Partition| it.removing().any(is_there) && it.adding().any(is_there);
+        self.going_on(down).filter(rebuilds).count()
+    }
+
     fn going_on(&self, down: &BTreeSet<BrokerId>) -> impl Iterator<Item = &Partition> {
         let goes_on = move |partition: &&Partition| {
             // The voters may be the target already, also if the move is cancelled.

@@ -466,3 +466,17 @@ fn other_moves_hold_up_no_replacement_and_no_drain() {
     controller.done(decommission(2));
     assert_eq!(controller.go_on(&absence, &[]).len(), postponed);
 }
+
+#[test]
+fn only_a_rebuild_that_has_begun_and_can_go_on_is_in_progress() {
+    let mut controller = with_racks("abcd", &[&[3], &[3]]);
+    controller.done(placed("b", 2, &[&[1, 2, 3], &[1, 4, 3]]));
+    controller.wipe(3);
+    let rebuilds = |controller: &Controller, down: &[u32]| {
+        (controller.image()).rebuilds_in_progress(BrokerId(3), &absent(down, &[]).down)
+    };
+    assert_eq!(rebuilds(&controller, &[]), 0);
+    controller.go_on(&absent(&[], &[]), &[]);
+    assert_eq!(rebuilds(&controller, &[]), 2, "sole replicas stay lost");
+    assert_eq!(rebuilds(&controller, &[2]), 1, "one has no majority");
+}
