@@ -7,6 +7,7 @@ use highwater_kit::embedded::Cluster;
 use highwater_kit::{in_time, until};
 use highwater_proto::{Reason, v1};
 use highwater_storage::fs::{Fault, FsOperation, SimFs};
+use tonic::transport::Endpoint;
 
 use crate::cluster::brokers::{Client, Clients as _};
 use crate::cluster::members::{decommission, until_gone};
@@ -90,6 +91,12 @@ async fn a_broker_whose_data_directory_failed_is_replaced_although_it_runs() {
     // Every broker writes a new topic into its replica of the controller.
     first.create("u", 1, 3).await.unwrap();
     until("the replacement", async || held_by(&first, 4).await == 0).await;
+
+    let address = format!("http://{}", failing.address());
+    let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
+    let refused = Client { channel }.create("v", 1, 3).await.unwrap_err();
+    assert!(refused.is_retriable() && refused.is_definite());
+    assert!(refused.message.contains("ask another broker"), "{refused}");
     in_time(failing.shutdown()).await;
     cluster.stop_all(&[1, 2, 3]).await;
 }

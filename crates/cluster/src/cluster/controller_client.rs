@@ -248,6 +248,12 @@ impl ControllerClient {
                 () = pause => {}
                 changed = role.changed() => drop(changed),
             }
+            // Waiting would use up the time in which the client can ask another broker.
+            if *role.borrow() == Some(Role::Quarantined) {
+                return Err(not_controller(
+                    "this broker's replica of the controller has failed: ask another broker",
+                ));
+            }
         }
     }
 
