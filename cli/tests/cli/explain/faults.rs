@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_broker::Broker;
 use highwater_broker::fs::{CrashMode, Fault, FsOperation, SimFs};
-use highwater_client::{Client, FindingReason, NewTopic, Offset};
+use highwater_client::{Client, FindingReason, Moves, NewTopic, Offset};
 use highwater_proto::v1;
 use tonic::transport::Endpoint;
 use v1::fetch_service_client::FetchServiceClient;
@@ -253,4 +253,26 @@ async fn programs_and_all_commands_agree_that_a_partition_on_a_stopped_broker_ha
     let top = run(&address, &["top", "-n", "1", "-i", "500ms"]).await;
     assert_eq!(top["topics"][0]["leaderless"], 1, "{top}");
     of_topic(&address, lost as u64, "no_quorum").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sole_replica_on_a_failed_directory_is_described_by_its_broker() {
+    let (mut cluster, disk) = (Cluster::new(4, 3, |_, _| ()), SimFs::new(1));
+    cluster.start_all(&[1, 2, 3]).await;
+    let builder = cluster.builder(4).file_system(Arc::new(disk.clone()));
+    let builder = builder.configure(|config| config.storage.min_free_bytes = 0);
+    let _failing = builder.start().await.unwrap();
+    let admin = Client::connect(&cluster.addresses()).await.unwrap().admin();
+    let topic = |name: &str| NewTopic::new(name).partitions(1).replication_factor(1);
+    seek(async || admin.ensure_topic(topic("t")).await.ok()).await;
+    let moves = || Moves::new().partition("t", 0, &[4]);
+    seek(async || admin.reassign(moves()).await.ok()).await;
+    seek(async || admin.reassignments(None).await.ok().filter(Vec::is_empty)).await;
+
+    disk.inject(Fault::new(FsOperation::SyncData, "journal").lasting());
+    // Every broker writes a new topic into its replica of the controller.
+    seek(async || admin.ensure_topic(topic("u")).await.ok()).await;
+    seek(async || (!admin.topology(&[]).await.ok()?.is_up(4)).then_some(())).await;
+    let described = admin.topic("t").await.unwrap();
+    assert_eq!(described.partitions[0].leader, Some(4));
 }

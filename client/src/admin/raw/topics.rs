@@ -44,7 +44,11 @@ impl RawAdmin<'_> {
         let down = metadata.down.clone();
         // The metadata is not held while waiting: each update meanwhile would copy all topics.
         let asked = leaders.into_iter().map(move |leader| {
-            let request = request.clone();
+            // One that counts as down may still serve reads, but gets no metadata any more.
+            let request = v1::DescribeTopicRequest {
+                as_known_here: metadata.down.contains(&BrokerId(leader)),
+                ..request.clone()
+            };
             let address = metadata.address(BrokerId(leader));
             let channel = address.and_then(|address| self.cluster.channel(address).ok());
             async move {
