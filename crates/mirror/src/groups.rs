@@ -4,8 +4,9 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::join_all;
 use highwater_proto::TopicPartition;
 use highwater_streams_plan::progress::Metadata;
@@ -19,11 +20,11 @@ use crate::{Commit, Commits, Error, ErrorKind, Groups, Result};
 /// hold up the others.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long a look at a partition holds for further groups. A restore takes longer.
-const LOOK_LIFE: Duration = Duration::from_secs(1);
-
 /// The partitions being copied, by their names in the source.
 pub(crate) type Partitions<'a> = BTreeMap<TopicPartition, Rc<PartitionCopy<'a>>>;
+
+/// What a group is to have in the target, by source partition. `None` where that is unknown.
+type Wanted = BTreeMap<TopicPartition, Option<Commit>>;
 
 #[derive(Default)]
 pub(crate) struct GroupCopies {
@@ -41,27 +42,41 @@ struct Group {
     reported: Option<String>,
 }
 
-/// What a round has found out about partitions, and when.
+/// What was found out about partitions. It holds for the commits that were read before.
 #[derive(Default)]
-struct Looks(RefCell<BTreeMap<TopicPartition, (bool, Instant)>>);
+struct Looks(RefCell<BTreeMap<TopicPartition, bool>>);
 
 impl Looks {
+    /// Looks at these partitions side by side, and leaves half of the permits to the records.
+    async fn at(
+        context: &Context<'_>,
+        partitions: &Partitions<'_>,
+        names: BTreeSet<TopicPartition>,
+    ) -> Self {
+        let looks = Self::default();
+        let all = names.iter().map(async |name| {
+            let look = async || looks.is_same(context, &partitions[name]).await;
+            // A group that needs it tries again, and reports what is wrong.
+            drop(context.retry.run_within(Some(Duration::ZERO), look).await);
+        });
+        let parallel = context.options.parallel.div_ceil(2);
+        let all = futures::stream::iter(all).buffer_unordered(parallel);
+        all.collect::<()>().await;
+        looks
+    }
+
     /// Whether offsets still mean what the checkpoints say. Commits name a topic without its id, so
     /// they may belong to its successor, or to records that took the place of lost ones.
     async fn is_same(&self, context: &Context<'_>, copy: &PartitionCopy<'_>) -> Result<bool> {
         let (source, name) = (&copy.source, &copy.source.topic);
-        if let Some((is_same, at)) = self.0.borrow().get(&source.name())
-            && at.elapsed() < LOOK_LIFE
-        {
+        if let Some(is_same) = self.0.borrow().get(&source.name()) {
             return Ok(*is_same);
         }
         // A broker that has just started may not know it yet.
         let unknown = || Error::transient(format!("the source has no topic \"{name}\""));
         let topic = context.source.topic(name).await?.ok_or_else(unknown)?;
         let is_same = topic.id == source.topic_id && copy.is_as_known().await?;
-        self.0
-            .borrow_mut()
-            .insert(source.name(), (is_same, Instant::now()));
+        self.0.borrow_mut().insert(source.name(), is_same);
         Ok(is_same)
     }
 }
@@ -90,10 +105,33 @@ impl GroupCopies {
             Err(error) => return context.fail("the consumer groups".into(), error),
         };
         self.groups.borrow_mut().retain(|id, _| ids.contains(id));
-        let looks = Looks::default();
-        let syncs = ids.into_iter().map(async |id| {
+        // All commits are read first, so that one look at a partition serves all of its groups.
+        let reads = ids.into_iter().map(async |id| {
             let mut group = self.groups.borrow().get(&id).cloned().unwrap_or_default();
-            let sync = async || group.sync(&id, context, partitions, &looks).await;
+            let read = async || group.wanted(&id, context, partitions).await;
+            let wanted = context.retry.run_within(Some(Duration::ZERO), read).await;
+            (id, group, wanted.ok())
+        });
+        let groups = join_all(reads).await;
+        let mut moved = BTreeSet::new();
+        for (_, group, wanted) in &groups {
+            for (name, commit) in wanted.iter().flatten() {
+                if commit.as_ref().map(|it| &it.offset) != group.copied.get(name) {
+                    moved.insert(name.clone());
+                }
+            }
+        }
+        let looks = Looks::at(context, partitions, moved).await;
+        let syncs = groups.into_iter().map(async |(id, mut group, mut known)| {
+            let sync = async || {
+                if let Some(wanted) = known.take() {
+                    return group.set(&id, wanted, context, partitions, &looks).await;
+                }
+                // After a failure, either side may have changed.
+                let wanted = group.wanted(&id, context, partitions).await?;
+                let looks = Looks::default();
+                group.set(&id, wanted, context, partitions, &looks).await
+            };
             let outcome = match context.options.follow {
                 false => context.retry.run(sync).await,
                 true => match context.retry.run_within(Some(ROUND_TIMEOUT), sync).await {
@@ -109,31 +147,49 @@ impl GroupCopies {
 }
 
 impl Group {
-    /// Returns a remark for the user, if there is one.
-    async fn sync(
+    /// Reads and translates its commits in the source.
+    async fn wanted(
         &mut self,
         id: &str,
         context: &Context<'_>,
         partitions: &Partitions<'_>,
+    ) -> Result<Wanted> {
+        let mut wanted = Wanted::new();
+        for (name, original) in context.source.commits(id).await? {
+            let Some(partition) = partitions.get(&name) else {
+                continue;
+            };
+            let offset = self.translate(partition, original.offset).await?;
+            let metadata = translate_metadata(partition, original.metadata).await?;
+            let both = offset.zip(metadata);
+            wanted.insert(
+                name,
+                both.map(|(offset, metadata)| Commit { offset, metadata }),
+            );
+        }
+        Ok(wanted)
+    }
+
+    /// Commits what has changed in the target. Returns a remark for the user, if there is one.
+    async fn set(
+        &mut self,
+        id: &str,
+        wanted: Wanted,
+        context: &Context<'_>,
+        partitions: &Partitions<'_>,
         looks: &Looks,
     ) -> Result<Option<&'static str>> {
-        let mut originals = context.source.commits(id).await?;
-        originals.retain(|name, _| partitions.contains_key(name));
-        if originals.is_empty() {
+        if wanted.is_empty() {
             let is_named = matches!(context.options.groups, Groups::Named(_));
             return Ok(is_named.then_some("has no offsets in these topics"));
         }
         let current = context.target.commits(id).await?;
         let (mut changes, mut copied, mut remark) = (Commits::new(), BTreeMap::new(), None);
-        for (name, original) in originals {
-            let partition = &partitions[&name];
-            let Some(offset) = self.translate(partition, original.offset).await? else {
+        for (name, wanted) in wanted {
+            let Some(wanted) = wanted else {
                 continue;
             };
-            let Some(metadata) = translate_metadata(partition, original.metadata).await? else {
-                continue;
-            };
-            let wanted = Commit { offset, metadata };
+            let (partition, offset) = (&partitions[&name], wanted.offset);
             let current = current.get(&partition.target.name());
             // Progress that consumers made in the target is never undone.
             let is_copy = |commit: &Commit| self.copied.get(&name) == Some(&commit.offset);

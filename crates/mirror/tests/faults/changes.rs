@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::future::{Either, select};
-use highwater_mirror::{Event, Mirror, Options};
+use highwater_mirror::{Event, Groups, Mirror, Options};
 
 use crate::memory::{Log, Memory};
 use crate::way_back::{produce, quick};
@@ -421,4 +421,20 @@ async fn a_follower_appends_nothing_behind_an_open_transaction_in_the_target() {
     let topics = [TOPIC.into()];
     tokio::join!(mirror.run(&topics), switching);
     assert_eq!(pair.target.log(TOPIC).values(), [0, 50]);
+}
+
+#[tokio::test]
+async fn one_look_at_a_partition_serves_all_of_its_groups() {
+    async fn looks_for(groups: Groups) -> u32 {
+        let pair = Pair::new();
+        let options = Options {
+            groups,
+            parallel: 16,
+            ..options()
+        };
+        assert_eq!(copy(&pair.source, &pair.target, options).await, "");
+        pair.source.looks.get()
+    }
+    let one = Groups::Named(vec!["8".into()]);
+    assert_eq!(looks_for(Groups::All).await, looks_for(one).await);
 }

@@ -44,6 +44,8 @@ pub(crate) struct Memory {
     pub(crate) is_down: Cell<bool>,
     /// Looks for a topic that are still answered with "no such topic".
     pub(crate) denials: Cell<u32>,
+    /// Looks for a topic so far.
+    pub(crate) looks: Cell<u32>,
     producers: Cell<i64>,
 }
 
@@ -163,6 +165,7 @@ impl Cluster for Memory {
     }
 
     async fn topic(&self, name: &str) -> Result<Option<Topic>> {
+        self.looks.update(|count| count + 1);
         if let Some(left) = self.denials.get().checked_sub(1) {
             self.denials.set(left);
             return Ok(None);
