@@ -9,6 +9,7 @@ use bytes::Bytes;
 use highwater_proto::batch::BatchHeader;
 use highwater_proto::{ProducerEpoch, ProducerId, TopicId, TopicPartition};
 
+use crate::repack::find_record_in;
 use crate::{Access, Error, ErrorKind, Result};
 
 /// A cluster to copy from or to. Callers repeat what fails with a
@@ -83,18 +84,28 @@ impl dyn Cluster + '_ {
         }
     }
 
-    /// The header of the first batch that has committed records at or after `offset`.
+    /// The header of the first batch with committed records that reaches `offset` or follows it.
     pub(crate) async fn header_from(
         &self,
         partition: &Partition,
-        mut offset: u64,
+        offset: u64,
     ) -> Result<Option<BatchHeader>> {
+        let found = self.batch_from(partition, offset).await?;
+        Ok(found.map(|(header, _)| header))
+    }
+
+    /// The same with the batch.
+    async fn batch_from(
+        &self,
+        partition: &Partition,
+        mut offset: u64,
+    ) -> Result<Option<(BatchHeader, Bytes)>> {
         loop {
             let fetched = self.fetch_some(partition, offset, 1).await?;
             for batch in &fetched.batches {
                 let header = BatchHeader::parse(batch)?;
                 if !header.control && header.record_count > 0 && header.next_offset().0 > offset {
-                    return Ok(Some(header));
+                    return Ok(Some((header, batch.clone())));
                 }
             }
             if fetched.next_offset >= fetched.stable_end {
@@ -105,12 +116,19 @@ impl dyn Cluster + '_ {
     }
 
     /// The offsets from the first record at or after `offset` to the partition's end. Empty if only
-    /// markers and aborted records follow.
+    /// markers, aborted records and gaps follow.
     pub(crate) async fn rest(&self, partition: &Partition, offset: u64) -> Result<Range<u64>> {
         let bounds = self.bounds(partition).await?;
-        let from = offset.max(bounds.start).min(bounds.stable_end);
-        let first = self.header_from(partition, from).await?;
-        let first = first.map_or(bounds.stable_end, |it| it.base_offset.0.max(from));
+        let mut from = offset.max(bounds.start).min(bounds.stable_end);
+        let mut first = bounds.stable_end;
+        while let Some((header, batch)) = self.batch_from(partition, from).await? {
+            if let Some(record) = find_record_in(batch, from..u64::MAX)? {
+                first = record.offset.0;
+                break;
+            }
+            // A batch keeps its offsets when compaction takes its last records.
+            from = header.next_offset().0;
+        }
         Ok(first..bounds.end.max(first))
     }
 

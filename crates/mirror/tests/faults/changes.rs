@@ -438,3 +438,24 @@ async fn one_look_at_a_partition_serves_all_of_its_groups() {
     let one = Groups::Named(vec!["8".into()]);
     assert_eq!(looks_for(Groups::All).await, looks_for(one).await);
 }
+
+#[tokio::test]
+async fn offsets_that_compaction_has_emptied_in_the_last_batch_are_not_missing() {
+    use highwater_proto::batch::{BatchHeader, HEADER_BYTES, set_producer};
+
+    let (pair, options) = (Pair::default(), quick());
+    produce(&pair.source, &[0]);
+    let batch = pair.source.log(TOPIC).batches.remove(&0).unwrap();
+    let header = BatchHeader {
+        offset_count: 3,
+        ..BatchHeader::parse(&batch).unwrap()
+    };
+    let mut batch = [&header.encode(), &batch[HEADER_BYTES..]].concat();
+    // This renews the checksum.
+    set_producer(&mut batch, None).unwrap();
+    pair.source.log(TOPIC).batches.insert(2, batch.into());
+    pair.source.log(TOPIC).end = 3;
+    assert_eq!(pair.run().await, "");
+    let finish = highwater_mirror::Finish::new(Some(&pair.source), &pair.target, &options, &drop);
+    assert_eq!(finish.topic(TOPIC).await.unwrap()[0].missing, Some(0));
+}
