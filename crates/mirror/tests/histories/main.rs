@@ -12,10 +12,13 @@ mod step;
 mod world;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use step::Step;
 use world::{Stage, World};
+
+/// Rare histories that are run beside the first 300. A change to [`step::history`] gives them other
+/// meanings.
+const RARE_SEEDS: [u64; 7] = [774, 902, 1208, 1334, 1406, 7448, 11_849];
 
 /// A broken promise, and how it came about.
 struct Breach {
@@ -56,10 +59,12 @@ async fn shrink(mut steps: Vec<Step>, mut breach: Breach) -> Breach {
     breach
 }
 
-fn seeds() -> Range<u64> {
-    let text = std::env::var("HIGHWATER_MIRROR_SEEDS").unwrap_or_else(|_| "300".into());
+fn seeds() -> Vec<u64> {
+    let Ok(text) = std::env::var("HIGHWATER_MIRROR_SEEDS") else {
+        return (0..300).chain(RARE_SEEDS).collect();
+    };
     let (first, end) = text.split_once("..").unwrap_or(("0", &text));
-    first.parse().unwrap()..end.parse().unwrap()
+    (first.parse::<u64>().unwrap()..end.parse().unwrap()).collect()
 }
 
 #[tokio::test]
