@@ -101,6 +101,9 @@ pub const MAX_WRITE_BYTES: usize = 8 << 20;
 /// The key of a list of the inputs that are tables. A reset writes it when it removes the plan.
 pub const TABLES_KEY: &str = "tables";
 
+/// The key of [`Plan::before_reset`] while there is no plan. A reset writes it.
+pub const INPUTS_KEY: &str = "inputs";
+
 /// The [`StepState::definition`] of the step that makes a table of a stream.
 pub const LATEST: &str = "latest";
 
@@ -145,6 +148,10 @@ pub struct Plan {
     /// their offsets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_inputs: Vec<Input>,
+    /// The inputs as the last reset has found them. No step has read them so, but their records
+    /// are still where they were.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub before_reset: Vec<Input>,
 }
 
 /// An upgrade after which tasks read old records once more, for the new steps alone.
@@ -173,10 +180,16 @@ impl Plan {
         self.input(topic).or_else(former)
     }
 
+    /// What is known of an input, also from before a reset.
+    pub fn known_input(&self, topic: &str) -> Option<&Input> {
+        let earlier = || self.before_reset.iter().find(|input| input.topic == topic);
+        self.input_ever(topic).or_else(earlier)
+    }
+
     /// Whether the app has read a topic, which has `partitions` now, when it had another number.
     /// Its older records are then not in the partitions of their keys.
     pub fn has_grown(&self, topic: &str, partitions: u32) -> bool {
-        self.input_ever(topic)
+        self.known_input(topic)
             .is_some_and(|input| input.has_grown || input.partitions != partitions)
     }
 

@@ -1,14 +1,14 @@
 //! Reads and writes the topic `<app>-plan`.
 
 use highwater_client::{BatchEvent, Producer, Record};
-use highwater_streams_plan::{PLAN_KEY, Plan, TaskReport, task_key, topics};
+use highwater_streams_plan::{INPUTS_KEY, PLAN_KEY, Plan, TaskReport, task_key, topics};
 use serde::Serialize;
 
 use super::Instance;
 use crate::error::{Error, Result};
 use crate::state::Store;
 
-/// The stored plan, which is empty if the topic has none.
+/// The stored plan, which has no stages if the topic has none.
 pub(super) async fn read(instance: &Instance) -> Result<Plan> {
     let topic = topics::plan(&instance.settings.name);
     let consumer =
@@ -21,11 +21,17 @@ pub(super) async fn read(instance: &Instance) -> Result<Plan> {
     while let BatchEvent::Batch { bytes, .. } = consumer.recv_batch().await? {
         records.restore(&topic, bytes)?;
     }
-    let Some(json) = records.get(PLAN_KEY.as_bytes())? else {
-        return Ok(Plan::default());
+    let unreadable = |error: serde_json::Error| {
+        Error::Incompatible(format!("the plan in {topic} is unreadable: {error}"))
     };
-    serde_json::from_slice(&json)
-        .map_err(|error| Error::Incompatible(format!("the plan in {topic} is unreadable: {error}")))
+    if let Some(json) = records.get(PLAN_KEY.as_bytes())? {
+        return serde_json::from_slice(&json).map_err(unreadable);
+    }
+    let mut plan = Plan::default();
+    if let Some(json) = records.get(INPUTS_KEY.as_bytes())? {
+        plan.before_reset = serde_json::from_slice(&json).map_err(unreadable)?;
+    }
+    Ok(plan)
 }
 
 pub(super) struct PlanWriter {

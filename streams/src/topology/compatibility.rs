@@ -45,6 +45,7 @@ impl Plan {
             everywhere: self.everywhere.clone(),
             fills: self.fills.clone(),
             former_inputs: self.former_inputs(old),
+            before_reset: old.before_reset.clone(),
         };
         new.state
             .values_mut()

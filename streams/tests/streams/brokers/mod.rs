@@ -11,6 +11,7 @@ mod generated;
 mod inputs;
 mod kills;
 mod network;
+mod past;
 mod processes;
 mod routes;
 mod stored_format;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use highwater_client::{Admin, Client, Error, Offset, Producer, Record, TopicSummary};
-use highwater_streams_plan::{PLAN_KEY, TABLES_KEY, UNFINISHED, topics};
+use highwater_streams_plan::{INPUTS_KEY, Input, PLAN_KEY, Plan, TABLES_KEY, UNFINISHED, topics};
 use highwater_terminal::Table;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -55,8 +55,10 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     app.require_stopped(&what)?;
     let (tables, mut starts) = (app.tables(&what)?, Vec::new());
     let (mut reread, mut has_events) = (BTreeMap::new(), false);
+    let (plan, mut kept) = (app.plan(&what)?, Vec::new());
     for input in inputs(&admin, &app, &what).await? {
         let (topic, is_table) = (&input.name, tables.contains(&input.name));
+        kept.push(kept_input(&plan, &input, is_table));
         let to = match is_table {
             true => OffsetSpec::Start,
             false => options.to,
@@ -82,10 +84,18 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
              reads both a record and its copy again, it processes the record twice",
         );
     }
-    let plan = app.plan(&what)?;
+    for input in kept.iter().filter(|input| input.has_grown) {
+        let warning = format!(
+            "warning: {} has grown, so the app may get the older records of a key after the newer \
+             ones. For a table, `versioned` lets the newest win",
+            input.topic
+        );
+        context.note(&warning);
+    }
     let rereadings = Rereading::after_reset(&admin, &app, &plan, reread, has_events).await;
     let rereadings = rereadings.map_err(|error| explain(&what, &error))?;
     let left = [
+        (INPUTS_KEY, json!(kept)),
         (TABLES_KEY, json!(tables)),
         (REREADINGS_KEY, json!(rereadings)),
     ];
@@ -99,6 +109,20 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         table.row([&start.topic, &start.partition, &start.offset]);
     }
     context.answer(|| table.to_string(), || &starts)
+}
+
+/// What the app must still know of an input after the reset.
+fn kept_input(plan: &Plan, topic: &TopicSummary, is_table: bool) -> Input {
+    let id = topic.id.to_string();
+    let is_same = plan.known_input(&topic.name).is_some_and(|it| it.id == id);
+    Input {
+        topic: topic.name.clone(),
+        id,
+        partitions: topic.partitions,
+        is_table,
+        has_grown: is_same && plan.has_grown(&topic.name, topic.partitions),
+        ..Input::default()
+    }
 }
 
 /// The inputs that still exist. After an earlier reset only the group's offsets name them.

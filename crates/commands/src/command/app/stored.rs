@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use highwater_client::{Admin, ApiError, Client, Error, Reason, StartOffset, TopicDescription};
 use highwater_streams_plan::{
-    PLAN_KEY, Plan, TABLES_KEY, TaskReport, UNFINISHED, task_of_key, topics,
+    INPUTS_KEY, PLAN_KEY, Plan, TABLES_KEY, TaskReport, UNFINISHED, task_of_key, topics,
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -24,7 +24,7 @@ pub(super) struct StoredApp {
     pub(super) topics: Vec<TopicDescription>,
     /// The member ids of its running copies.
     pub(super) copies: Vec<String>,
-    /// The content of its plan topic. A reset leaves only its tables and what it reads again.
+    /// The content of its plan topic. A reset leaves only its inputs and what it reads again.
     pub(super) records: HashMap<String, Value>,
 }
 
@@ -70,18 +70,23 @@ impl StoredApp {
         }))
     }
 
-    /// Its plan; an empty one after a reset.
+    /// Its plan; one without stages after a reset.
     pub(super) fn plan(&self, what: &str) -> Result<Plan, Failure> {
-        let plan = self.records.get(PLAN_KEY).map(Plan::deserialize);
-        plan.transpose()
-            .map(Option::unwrap_or_default)
-            .map_err(|error| {
-                Failure::new(
-                    what,
-                    format!("the plan of {} cannot be read: {error}", self.name),
-                )
-                .remedy("use a highwater that is as new as the app's library")
-            })
+        let plan = match (self.records.get(PLAN_KEY), self.records.get(INPUTS_KEY)) {
+            (Some(plan), _) => Plan::deserialize(plan),
+            (None, Some(inputs)) => Vec::deserialize(inputs).map(|before_reset| Plan {
+                before_reset,
+                ..Plan::default()
+            }),
+            (None, None) => Ok(Plan::default()),
+        };
+        plan.map_err(|error| {
+            Failure::new(
+                what,
+                format!("the plan of {} cannot be read: {error}", self.name),
+            )
+            .remedy("use a highwater that is as new as the app's library")
+        })
     }
 
     /// Whether a reset or a restore has begun and not ended.
@@ -100,11 +105,13 @@ impl StoredApp {
                 .unwrap_or_default());
         }
         let plan = self.plan(what)?;
-        let inputs = plan.stages.into_iter().flat_map(|stage| stage.inputs);
-        let inputs = inputs.chain(plan.former_inputs);
+        let inputs = plan.stages.iter().flat_map(|stage| &stage.inputs);
+        let earlier = plan.before_reset.iter();
+        let earlier = earlier.filter(|input| plan.input_ever(&input.topic).is_none());
+        let inputs = inputs.chain(&plan.former_inputs).chain(earlier);
         Ok(inputs
             .filter(|input| input.is_table)
-            .map(|input| input.topic)
+            .map(|input| input.topic.clone())
             .collect())
     }
 

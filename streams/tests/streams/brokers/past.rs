@@ -1,0 +1,88 @@
+//! What an app knows of the past of its inputs.
+
+use highwater_client::{Record, partition_of_key};
+use highwater_commands::embedded::{self, Parser};
+use highwater_streams::{App, Topic, at};
+
+use super::{Cluster, app};
+use crate::fixture::text;
+
+const KEYS: [&str; 4] = ["a", "b", "c", "d"];
+
+async fn reset(cluster: &Cluster, to: &str) {
+    let words = ["app", "reset", "app", "--to", to].map(String::from);
+    let command = Parser::default().parse(&words).unwrap();
+    let address = cluster.brokers[0].address().to_owned();
+    let outcome = embedded::run(command, cluster.client.clone(), address).await;
+    assert!(outcome.failures.is_empty(), "{:?}", outcome.failures);
+}
+
+/// Gives `in` four partitions, and sends each key once.
+async fn grow(cluster: &Cluster) {
+    let admin = cluster.client.admin();
+    admin.add_partitions("in", 4).await.unwrap();
+    for key in KEYS {
+        let partition = partition_of_key(key.as_bytes(), 4);
+        let record = Record::to("in").partition(partition).key(key).value(key);
+        cluster.producer.send(record).await.unwrap().await.unwrap();
+    }
+}
+
+fn counting(input: &Topic<String, String>) -> App {
+    let app = app();
+    app.stream(input).count().to(&Topic::json("out"));
+    app
+}
+
+/// Looks up the events of `in` in `rows`, if the step has a name.
+fn lookup(name: Option<&str>) -> App {
+    let app = app();
+    let events = app.stream(&text("in"));
+    events.to(&Topic::text("copy"));
+    if let Some(name) = name {
+        let found = events.with_table(&app.table(&text("rows")), |_, row| row.cloned());
+        found.named(name).to(&Topic::text(name));
+    }
+    app
+}
+
+async fn cluster_with_former_table() -> Cluster {
+    let cluster = Cluster::new(1).await;
+    cluster.create("rows", 1).await;
+    cluster.send_to("rows", "a", "row", at("09:00")).await;
+    cluster.run(lookup(Some("first"))).await;
+    cluster.run(lookup(None)).await;
+    cluster
+}
+
+#[tokio::test]
+async fn an_input_that_has_grown_is_moved_after_a_reset_too() {
+    for grows_first in [true, false] {
+        let cluster = Cluster::new(1).await;
+        cluster.send(&KEYS).await;
+        cluster.run(counting(&text("in"))).await;
+        if grows_first {
+            grow(&cluster).await;
+            cluster.run(counting(&text("in"))).await;
+            reset(&cluster, "latest").await;
+        }
+        reset(&cluster, "earliest").await;
+        if !grows_first {
+            grow(&cluster).await;
+        }
+        cluster.run(counting(&text("in"))).await;
+        assert_eq!(cluster.shown("out").await, "a=2 b=2 c=2 d=2");
+    }
+}
+
+#[tokio::test]
+async fn no_reset_skips_the_rows_of_a_former_table() {
+    let cluster = cluster_with_former_table().await;
+    for _ in 0..2 {
+        reset(&cluster, "latest").await;
+        cluster.run(lookup(None)).await;
+    }
+    cluster.send(&["a"]).await;
+    cluster.run(lookup(Some("second"))).await;
+    assert_eq!(cluster.shown("second").await, "a=row");
+}
