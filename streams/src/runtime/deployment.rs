@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_client::{Admin, NewTopic, StartOffset, TopicDescription, TopicId};
+use highwater_client::{Admin, GroupCommits, NewTopic, StartOffset, TopicDescription, TopicId};
 use highwater_streams_plan::{self as stored, topics};
 
 use super::plan_topic::{self, PlanWriter};
@@ -46,9 +46,13 @@ impl Deployment {
         let mut existing = catalog(&admin).await?;
         let mut old = stored::Plan::default();
         if existing.contains_key(&topics::plan(app)) {
+            // The offsets go first, so that none is of a plan that another copy stores meanwhile.
+            let commits = leftovers::commits(instance).await?;
             old = plan_topic::read(instance).await?;
             // Another copy may have created topics and stored its plan in the meantime.
             existing = catalog(&admin).await?;
+            let unlisted = unlisted_inputs(instance, &old, &commits, &existing);
+            old.former_inputs.extend(unlisted);
         }
         let sizes = existing
             .iter()
@@ -106,6 +110,31 @@ impl Deployment {
         Ok(known.all(|(name, known)| existing.get(name) == Some(known))
             && found_topics(instance, &self.plan, &existing) == self.found)
     }
+}
+
+/// The program's inputs that the app has read, and that only its offsets name. A plan of 0.1.1 has
+/// no former inputs, and a later one loses those that its user may not see.
+fn unlisted_inputs(
+    instance: &Instance,
+    old: &stored::Plan,
+    commits: &GroupCommits,
+    existing: &Catalog,
+) -> Vec<stored::Input> {
+    let graph = &instance.graph;
+    let inputs = graph.inputs();
+    let inputs = BTreeSet::from_iter(inputs.flat_map(|it| graph.matching(&it.name, existing)));
+    let is_unlisted = |topic: &&String| !old.stages.is_empty() && old.input_ever(topic).is_none();
+    let as_read = |topic: &String| {
+        let read = commits.offsets.iter().filter(|(at, commit)| {
+            *at.topic == **topic && stored::progress::filled_epoch(&commit.metadata).is_some()
+        });
+        Some(stored::Input {
+            topic: topic.clone(),
+            partitions: read.map(|(at, _)| at.partition + 1).max()?,
+            ..stored::Input::default()
+        })
+    };
+    Vec::from_iter(inputs.into_iter().filter(is_unlisted).filter_map(as_read))
 }
 
 /// The inputs, and the topics with their watermarks.

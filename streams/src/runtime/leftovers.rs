@@ -231,7 +231,7 @@ async fn has_state_without_offsets(
         && commits(instance).await?.count() == 0)
 }
 
-async fn commits(instance: &Instance) -> Result<GroupCommits> {
+pub(super) async fn commits(instance: &Instance) -> Result<GroupCommits> {
     match instance
         .client
         .admin()

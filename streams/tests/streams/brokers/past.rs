@@ -3,6 +3,7 @@
 use highwater_client::{Record, partition_of_key};
 use highwater_commands::embedded::{self, Parser};
 use highwater_streams::{App, Topic, at};
+use highwater_streams_plan::{PLAN_KEY, Plan};
 
 use super::{Cluster, app};
 use crate::fixture::text;
@@ -82,6 +83,22 @@ async fn no_reset_skips_the_rows_of_a_former_table() {
         reset(&cluster, "latest").await;
         cluster.run(lookup(None)).await;
     }
+    cluster.send(&["a"]).await;
+    cluster.run(lookup(Some("second"))).await;
+    assert_eq!(cluster.shown("second").await, "a=row");
+}
+
+#[tokio::test]
+async fn a_new_lookup_gets_the_rows_of_a_table_that_only_the_offsets_name() {
+    let cluster = cluster_with_former_table().await;
+    let stored = cluster.table("app-plan").await;
+    let mut plan: Plan = serde_json::from_str(&stored[PLAN_KEY]).unwrap();
+    // A plan of 0.1.1 has none.
+    plan.former_inputs.clear();
+    let json = serde_json::to_string(&plan).unwrap();
+    let producer = cluster.client.producer().override_owner().build().unwrap();
+    let record = Record::to("app-plan").key(PLAN_KEY).value(&json);
+    producer.send(record).await.unwrap().await.unwrap();
     cluster.send(&["a"]).await;
     cluster.run(lookup(Some("second"))).await;
     assert_eq!(cluster.shown("second").await, "a=row");
