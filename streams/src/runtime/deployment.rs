@@ -70,6 +70,7 @@ impl Deployment {
         stored.former_inputs.retain(exists);
         leftovers::check(instance, &plan, [&old, &stored], &existing).await?;
         for input in stored.stages.iter_mut().flat_map(|stage| &mut stage.inputs) {
+            keep_starts(input, &old, &existing);
             let is_newcomer = is_newcomer(instance, &input.topic, &old);
             pin_input(&admin, &plan, input, &existing, is_newcomer).await?;
         }
@@ -176,6 +177,18 @@ async fn catalog(admin: &Admin) -> Result<Catalog> {
     Ok(topics
         .map(|topic| (topic.name, (topic.id, topic.partitions)))
         .collect())
+}
+
+/// An input that comes back begins where it first did, so nothing is skipped in the partitions that
+/// it has gained.
+fn keep_starts(input: &mut stored::Input, old: &stored::Plan, existing: &Catalog) {
+    if let Some(known) = old.input_ever(&input.topic)
+        && let Some((id, _)) = existing.get(&input.topic)
+        && known.id == id.to_string()
+    {
+        input.id.clone_from(&known.id);
+        input.starts.clone_from(&known.starts);
+    }
 }
 
 /// Records which topic an input is and where the app begins in it, or checks what was recorded.

@@ -2,7 +2,7 @@
 
 use highwater_client::{Record, partition_of_key};
 use highwater_commands::embedded::{self, Parser};
-use highwater_streams::{App, Topic, at};
+use highwater_streams::{App, Start, Topic, at};
 use highwater_streams_plan::{PLAN_KEY, Plan};
 
 use super::{Cluster, app};
@@ -102,4 +102,15 @@ async fn a_new_lookup_gets_the_rows_of_a_table_that_only_the_offsets_name() {
     cluster.send(&["a"]).await;
     cluster.run(lookup(Some("second"))).await;
     assert_eq!(cluster.shown("second").await, "a=row");
+}
+
+#[tokio::test]
+async fn an_input_that_comes_back_is_read_from_the_start_of_its_new_partitions() {
+    let (cluster, latest) = (Cluster::new(1).await, text("in").from(Start::Latest));
+    cluster.create("other", 1).await;
+    cluster.run(counting(&latest)).await;
+    cluster.run(counting(&text("other"))).await;
+    grow(&cluster).await;
+    cluster.run(counting(&latest)).await;
+    assert_eq!(cluster.shown("out").await, "a=1 b=1 c=1 d=1");
 }
