@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use futures::future::join_all;
 use highwater_net::access::Caller;
-use highwater_operations::{ElectionWait, FoundOffset, Isolation, OffsetAt, Reader, within};
+use highwater_operations::{
+    ElectionWait, FoundOffset, Isolation, LOOKUPS_AT_ONCE, OffsetAt, Reader, within,
+};
 use highwater_proto::{ApiError, v1};
 use highwater_storage::Offset;
 use tonic::{Request, Response, Status};
@@ -58,11 +61,17 @@ impl OffsetsService for Offsets {
         let items = request.into_inner().items;
         let most = self.0.config.offsets.max_items;
         within(items.len(), "offsets", "offsets.max_items", most)?;
+        let (mut outcomes, wait) = (Vec::new(), ElectionWait::default());
+        for some in items.chunks(LOOKUPS_AT_ONCE) {
+            let mut round = Vec::new();
+            for item in some {
+                round.push(self.find(&caller, item, isolation, accepts_gaps, &wait));
+            }
+            outcomes.extend(join_all(round).await);
+        }
         let mut offsets = Vec::with_capacity(items.len());
-        let wait = ElectionWait::default();
-        for item in items {
-            let finding = self.find(&caller, &item, isolation, accepts_gaps, &wait);
-            let (found, error) = match finding.await {
+        for (item, outcome) in items.into_iter().zip(outcomes) {
+            let (found, error) = match outcome {
                 Ok(found) => (Some(found), None),
                 Err(error) => {
                     let error = item_error(&self.0.metrics, "ListOffsets", error);

@@ -10,8 +10,8 @@ use highwater_kafka::messages::{
     OffsetForLeaderTopicResult,
 };
 use highwater_operations::{
-    ElectionWait, FoundOffset, Groups, Isolation, OFFSETS_TOPIC, OffsetAt, PartitionName, Reader,
-    within,
+    ElectionWait, FoundOffset, Groups, Isolation, LOOKUPS_AT_ONCE, OFFSETS_TOPIC, OffsetAt,
+    PartitionName, Reader, within,
 };
 
 use super::call::Call;
@@ -21,8 +21,6 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
-/// Partitions that are searched at once. Each may have to elect its leader or read from disk.
-const AT_ONCE: usize = 64;
 
 /// A partition, the leader epoch that the client knows, and what it wants to know.
 type Query<'a> = (PartitionName<'a>, i32, OffsetAt, Isolation);
@@ -135,7 +133,7 @@ async fn find(
     }
     let mut found = Vec::with_capacity(queries.len());
     let (mut seen, wait) = (HashSet::new(), &ElectionWait::default());
-    for some in queries.chunks(AT_ONCE) {
+    for some in queries.chunks(LOOKUPS_AT_ONCE) {
         let mut round = Vec::new();
         for &query in some {
             let is_new = seen.insert((query.0.topic, query.0.partition));

@@ -70,7 +70,7 @@ pub use limits::within;
 pub use long_poll::{Leaderless, PollLimits, Polled};
 pub use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMetadata};
 pub use named::Named;
-pub use offsets::{ElectionWait, FoundOffset, OffsetAt};
+pub use offsets::{ElectionWait, FoundOffset, LOOKUPS_AT_ONCE, OffsetAt};
 pub use operations::Operations;
 pub use ownership::Ownership;
 pub use placement::{Balancing, CopyProgress, Election, Move, Placement};

@@ -58,6 +58,10 @@ pub struct ElectionWait {
     is_over: AtomicBool,
 }
 
+/// Partitions of one request that are searched at once. Each may have to elect or confirm its
+/// leader, or read from disk.
+pub const LOOKUPS_AT_ONCE: usize = 64;
+
 impl Reader {
     /// Finds an offset in a partition that is led here. Whatever depends on the partition's end
     /// takes all records into account that were acknowledged before the call.
