@@ -249,7 +249,7 @@ impl<'a> Walk<'a> {
             ..self.end
         };
         let mut position = start.position + ALIGNMENT as u64;
-        while position < self.end.position {
+        while position + HEADER_BYTES as u64 <= self.end.position {
             if let Err(error) = self.bytes(position..position + ALIGNMENT as u64) {
                 if !error.is_unreadable() {
                     return Err(error.into());
