@@ -14,18 +14,7 @@ impl Plan {
     /// Gives each stage the name that its state is stored under, and checks that the state fits.
     /// Inputs that are new have no id and no starts in the result.
     pub(crate) fn succeed(&mut self, old: &stored::Plan) -> Result<stored::Plan> {
-        if old.version == stored::UNFINISHED {
-            return Err(Error::Incompatible(
-                "`highwater app reset` or `app restore` has not finished. Wait for it, or run it \
-                 again"
-                    .into(),
-            ));
-        }
-        if old.version > stored::VERSION {
-            return Err(Error::Incompatible(
-                "a newer version of highwater-streams wrote it".into(),
-            ));
-        }
+        check_version(old)?;
         for stage in &mut self.stages {
             let mut keyed = stage.steps.iter().filter(|step| step.node.is_keyed);
             if let Some(state) = keyed.find_map(|step| old.state.get(&step.node.name)) {
@@ -158,6 +147,17 @@ impl Plan {
                 })
             })
     }
+}
+
+fn check_version(old: &stored::Plan) -> Result<()> {
+    let problem = match old.version {
+        stored::UNFINISHED => {
+            "`highwater app reset` or `app restore` has not finished. Wait for it, or run it again"
+        }
+        version if version > stored::VERSION => "a newer version of highwater-streams wrote it",
+        _ => return Ok(()),
+    };
+    Err(Error::Incompatible(problem.into()))
 }
 
 /// In any order: moved topics are planned earlier once they exist.
