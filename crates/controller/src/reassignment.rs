@@ -11,8 +11,9 @@
 //! a change that adds none waits: for a scrub of a replica that stays, and if that finds damage,
 //! for a repair, an accepted loss, or its cancellation.
 //!
-//! Nor do they leave before a majority of the target has answered that its replicas run. Being in
-//! sync proves too little: a leader assumes it for a while after an election or a broker's return.
+//! Nor do they leave before a majority of the target is known to run. A new replica shows that by
+//! catching up, and an old one by an answer. Being in sync proves too little for it: a leader
+//! assumes that for a while after an election or a broker's return.
 //!
 //! A change whose target is out of reach because replicas are lost is undone like a cancelled one.
 //! The controller then starts it again with new replicas.
@@ -25,14 +26,14 @@
 
 mod progress;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_consensus::{FollowerStatus, MemberChange, Members, ReplicaId, ReplicaStatus};
 use highwater_proto::BrokerId;
 use highwater_storage::RaftIndex;
 
 pub use self::progress::Progress;
-use crate::partition::Partition;
+use crate::partition::{Partition, ReplicaAssignment};
 
 /// Maximum lag behind the commit index for promoting a learner, so that it catches up quickly.
 const CLOSE_ENTRIES: u64 = 1_000;
@@ -46,10 +47,15 @@ pub struct Next {
     pub heirs: Option<Vec<BrokerId>>,
 }
 
-/// Whether the voters of `partition` may leave. Each answer is that of a replica of its target
-/// which runs, and says whether that is whole.
-pub fn may_remove_voters(partition: &Partition, answers: &[bool]) -> bool {
-    answers.contains(&true) && 2 * answers.len() > partition.coming().len()
+/// Whether the voters of `partition` may leave, once its new replicas have caught up. Each answer
+/// is from a broker of its target whose replica runs, and says whether that is whole.
+pub fn may_remove_voters(partition: &Partition, answers: &BTreeMap<BrokerId, bool>) -> bool {
+    let runs = |at: &&ReplicaAssignment| {
+        answers.contains_key(&at.broker) || !partition.replicas.contains(at)
+    };
+    let target = partition.coming();
+    answers.values().any(|is_whole| *is_whole)
+        && 2 * target.iter().filter(runs).count() > target.len()
 }
 
 /// The next step for each of the partitions that one broker leads. At most `at_once` of them copy

@@ -9,7 +9,7 @@
 //!   it saw before that. So its report of a cancelled change stays true: the next leader has seen
 //!   the cancellation, or the loss.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -195,12 +195,13 @@ impl Reassigner {
             return false;
         };
         let mut answers = FuturesUnordered::new();
-        for broker in brokers {
-            answers.push(self.is_whole(&here, *broker));
+        for &broker in brokers {
+            let asking = self.is_whole(&here, broker);
+            answers.push(async move { Some((broker, asking.await?)) });
         }
-        let mut running = Vec::new();
-        while let Some(is_whole) = answers.next().await {
-            running.extend(is_whole);
+        let mut running = BTreeMap::new();
+        while let Some(answer) = answers.next().await {
+            running.extend(answer);
             if may_remove_voters(partition, &running) {
                 return true;
             }

@@ -295,14 +295,16 @@ proptest! {
 #[test]
 fn voters_leave_when_most_of_the_target_runs_and_one_of_it_is_whole() {
     for (target, answers, may) in [
-        (&[1, 2][..], &[true][..], false),
-        (&[1, 2], &[true, false], true),
-        (&[1, 2], &[false, false], false),
-        (&[1], &[true], true),
-        (&[1, 2, 4], &[true, true], true),
+        (&[1, 2][..], &[(1, true)][..], false),
+        (&[1, 2], &[(1, true), (2, false)], true),
+        (&[1, 2], &[(1, false), (2, false)], false),
+        (&[1], &[(1, true)], true),
+        (&[1, 2, 4], &[(1, true)], true),
+        (&[1, 2, 4], &[(4, true)], false),
     ] {
         let partition = moving(&[1, 2, 3], target, false);
-        let found = may_remove_voters(&partition, answers);
+        let by_broker = answers.iter().map(|(id, it)| (BrokerId(*id), *it));
+        let found = may_remove_voters(&partition, &by_broker.collect());
         assert_eq!(found, may, "{target:?} {answers:?}");
     }
 }
