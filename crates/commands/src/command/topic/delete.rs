@@ -83,8 +83,8 @@ async fn look_up(admin: &Admin, names: &[String], context: &CommandContext) -> V
         let topic = admin.topic(name).await?;
         if topic.partitions.iter().any(|it| it.error.is_some()) {
             context.note(&format!(
-                "warning: topic \"{name}\" may hold more records than are counted here: a partition \
-                 has no leader or has failed"
+                "warning: topic \"{name}\" may hold more records than are counted here: a \
+                 partition has no leader or has failed"
             ));
         }
         Ok(Deleted {
