@@ -121,3 +121,18 @@ async fn record() {
     }
     std::io::Write::write_all(&mut file, lines.as_bytes()).unwrap();
 }
+
+#[test]
+fn what_a_plan_knows_of_earlier_inputs_is_read_as_it_was_stored() {
+    let input = serde_json::json!({
+        "topic": "rows", "id": "", "partitions": 4, "moved_format": null, "starts": [7],
+        "is_table": true, "has_grown": true, "joined_after": 2,
+    });
+    let stored = serde_json::json!({
+        "version": 1, "stages": [], "state": {},
+        "former_inputs": [input], "before_reset": [input],
+    });
+    let plan: highwater_streams_plan::Plan = serde_json::from_value(stored.clone()).unwrap();
+    assert_eq!(serde_json::to_value(plan).unwrap(), stored);
+    assert_eq!(highwater_streams_plan::INPUTS_KEY, "inputs");
+}
