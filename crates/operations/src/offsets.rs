@@ -82,9 +82,7 @@ impl Reader {
             named::partition(&self.partitions, caller, Permission::Describe, partition)?;
         let mut leader_epoch = self.leader_epoch(&partition, known_epoch, wait).await?;
         if !matches!(at, OffsetAt::Earliest | OffsetAt::EpochOf(_)) {
-            let confirming = position::check_not_replaced(&partition, Offset(u64::MAX));
-            (Box::pin(confirming).await)
-                .map_err(|error| self.partitions.with_leader_of(&partition, error))?;
+            position::check_not_replaced(&self.partitions, &partition, None).await?;
         }
         let shared = &partition.shared;
         let end = isolation.end(Marks::of(&position::View::of(shared)));

@@ -1,6 +1,6 @@
 //! Validates a read position against the state that the partition's shard publishes.
 
-use highwater_cluster::high_watermark;
+use highwater_cluster::{Partitions, high_watermark};
 use highwater_machines::HostedPartition;
 use highwater_partition::{PartitionRole, PartitionShared};
 use highwater_proto::{ApiError, Reason};
@@ -110,37 +110,47 @@ pub(super) struct ReadPosition {
 /// What a reader may do at its offset, given a snapshot of the partition.
 ///
 /// # Errors
-/// As [`leader_term`], [`check_end_is_known`] and [`check_not_replaced`]; `OFFSET_OUT_OF_RANGE`
-/// below the log start or above the log end.
+/// As [`leader_term`], with a leader hint, [`check_end_is_known`] and [`check_not_replaced`];
+/// `OFFSET_OUT_OF_RANGE` below the log start or above the log end.
 pub(super) async fn position(
+    partitions: &Partitions,
     partition: &HostedPartition,
     view: &View,
     place: &ReadPosition,
 ) -> Result<Position, ApiError> {
-    match local_position(partition, view, place) {
+    let local = || {
+        local_position(partition, view, place)
+            .map_err(|error| partitions.with_leader_of(partition, error))
+    };
+    match local() {
         Err(error) if error.reason == Reason::OffsetOutOfRange => {}
         found => return found,
     }
-    Box::pin(check_not_replaced(partition, place.offset)).await?;
+    check_not_replaced(partitions, partition, Some(place.offset)).await?;
     // The log may have grown meanwhile.
-    local_position(partition, view, place)
+    local()
 }
 
-/// Checks that no other leader has committed records up to `offset`, if this one has not. A leader
-/// that is cut off learns late of its successor, and would send that one's readers back.
+/// Checks that no other leader has committed records that this one lacks: those below `before`, or
+/// any. A leader that is cut off learns late of its successor, and would send that one's readers
+/// back.
 ///
 /// # Errors
-/// `NOT_LEADER_OR_FOLLOWER` if no majority confirms this leader.
+/// `NOT_LEADER_OR_FOLLOWER`, with a leader hint, if no majority confirms this leader.
 pub(super) async fn check_not_replaced(
+    partitions: &Partitions,
     partition: &HostedPartition,
-    offset: Offset,
+    before: Option<Offset>,
 ) -> Result<(), ApiError> {
-    if partition.is_sole_replica || high_watermark(partition, offset).await.is_some() {
+    let before = before.unwrap_or(Offset(u64::MAX));
+    // Boxed, so that the future of each read does not carry it.
+    if partition.is_sole_replica || Box::pin(high_watermark(partition, before)).await.is_some() {
         return Ok(());
     }
     let message = "no majority confirms that this broker still leads the partition, so it may \
                    lack the newest records: refresh the metadata and ask its leader";
-    Err(ApiError::new(Reason::NotLeaderOrFollower, message))
+    let error = ApiError::new(Reason::NotLeaderOrFollower, message);
+    Err(partitions.with_leader_of(partition, error))
 }
 
 fn local_position(

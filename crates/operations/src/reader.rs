@@ -251,8 +251,7 @@ impl Reader {
             partition, place, ..
         } = from;
         let view = View::of(&partition.shared);
-        let position = (position::position(partition, &view, place).await)
-            .map_err(|error| self.partitions.with_leader_of(partition, error))?;
+        let position = position::position(&self.partitions, partition, &view, place).await?;
         let nothing = |found| Read {
             marks: Marks::of(&view),
             found,

@@ -74,9 +74,7 @@ impl Topics {
         self.check_owner(&partition.topic.name, ownership)?;
         // A replaced leader would find nothing to delete, or refuse the offset, by its old end.
         if partition.shared.role().is_serving() {
-            let confirming = check_not_replaced(partition, before.unwrap_or(Offset(u64::MAX)));
-            (Box::pin(confirming).await)
-                .map_err(|error| self.partitions.with_leader_of(partition, error))?;
+            check_not_replaced(&self.partitions, partition, before).await?;
         }
         let to = before.map_or(TrimTo::HighWatermark, TrimTo::Offset);
         let by = Instant::now() + self.config.requests.timeout();
