@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use futures::future::join_all;
 use highwater_cluster::{api_error, unexpected};
 use highwater_machines::HostedPartition;
 use highwater_net::access::{Caller, Permission};
@@ -12,11 +13,11 @@ use highwater_storage::Offset;
 use tokio::time::Instant;
 
 use super::Topics;
-use crate::Ownership;
 use crate::confirmation::confirm_by;
 use crate::limits::within;
 use crate::named::{self, Named};
 use crate::position::check_not_replaced;
+use crate::{LOOKUPS_AT_ONCE, Ownership};
 
 /// Memory of a trim command, for the mailbox.
 const TRIM_BYTES: usize = 64;
@@ -55,11 +56,15 @@ impl Topics {
             found.push((partition, *before));
         }
         let mut outcomes = Vec::with_capacity(found.len());
-        for (partition, before) in found {
-            outcomes.push(match partition {
-                Ok(partition) => self.trim_one(caller, &partition, before, ownership).await,
-                Err(error) => Err(error),
-            });
+        for some in found.chunks(LOOKUPS_AT_ONCE) {
+            let mut round = Vec::new();
+            for (partition, before) in some {
+                round.push(async move {
+                    let partition = partition.as_ref().map_err(ApiError::clone)?;
+                    self.trim_one(caller, partition, *before, ownership).await
+                });
+            }
+            outcomes.extend(join_all(round).await);
         }
         Ok(outcomes)
     }
