@@ -9,7 +9,8 @@ use highwater_proto::batch::{BadBatch, Records};
 use highwater_storage::Offset;
 
 use super::batch_intake::max_decompressed_bytes;
-use super::reader::{Reader, StoredBatches, stored_header};
+use super::reader::Reader;
+use super::stored_batches::{StoredBatches, stored_header};
 
 impl Reader {
     /// Reads from `offset` until it has found a batch or reached `end`. One read of the log can

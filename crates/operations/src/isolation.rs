@@ -4,7 +4,8 @@ use highwater_partition::{AbortedIndex, AbortedTransaction};
 use highwater_proto::batch::BatchHeader;
 use highwater_storage::Offset;
 
-use super::reader::{Marks, StoredBatches, stored_header};
+use super::reader::Marks;
+use super::stored_batches::{StoredBatches, stored_header};
 
 /// Which records of transactions a reader wants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

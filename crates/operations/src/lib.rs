@@ -39,6 +39,7 @@ mod screening;
 mod scrub;
 #[cfg(target_os = "linux")]
 mod sendfile;
+mod stored_batches;
 mod timestamps;
 mod topics;
 mod transactions;

@@ -6,7 +6,8 @@ use highwater_proto::batch::{self, BadBatch};
 use highwater_proto::{ApiError, Reason};
 use highwater_storage::Offset;
 
-use super::reader::{Reader, StoredBatches};
+use super::reader::Reader;
+use super::stored_batches::StoredBatches;
 
 /// Bytes of memory that a decoded record takes beside its key, value and headers, rounded up.
 const RECORD_BYTES: u64 = 160;
