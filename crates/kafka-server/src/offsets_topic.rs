@@ -14,7 +14,7 @@ use std::time::Duration;
 use highwater_kafka::RecordBatches;
 use highwater_kafka::messages::FetchResponsePartition;
 use highwater_net::access::{Permission, QuotaKind};
-use highwater_operations::{Cluster, Groups, OFFSETS_TOPIC, OffsetAt, TopicMetadata};
+use highwater_operations::{Cluster, CommitSource, Groups, OFFSETS_TOPIC, OffsetAt, TopicMetadata};
 use highwater_proto::{ApiError, PartitionIndex, Reason};
 use highwater_storage::mutex::lock;
 use tokio::sync::OwnedMutexGuard;
@@ -77,12 +77,12 @@ pub(super) async fn find_offset(
     index: i32,
     at: OffsetAt,
 ) -> Result<i64, ApiError> {
-    let partition = refreshed(groups, call, Permission::Describe, index).await?;
-    Ok(if at == OffsetAt::Latest {
-        partition.view.end()
-    } else {
-        0
-    })
+    let source = source(groups, call, Permission::Describe, index).await?;
+    if at != OffsetAt::Latest {
+        return Ok(0);
+    }
+    source.check_not_replaced().await?;
+    Ok(refreshed(groups, call, &source, index).await?.view.end())
 }
 
 /// The answer to Fetch, which takes from `room`, and how long the response may wait.
@@ -99,16 +99,7 @@ pub(super) async fn read(
         high_watermark: -1,
         ..Default::default()
     };
-    let found = refreshed(groups, call, Permission::Read, wanted.partition).await;
-    let found = found.and_then(|partition| {
-        match (0..=partition.view.end()).contains(&wanted.fetch_offset) {
-            true => Ok(partition),
-            false => Err(ApiError::new(
-                Reason::OffsetOutOfRange,
-                "no commit has that offset",
-            )),
-        }
-    });
+    let found = holding(groups, call, wanted.partition, wanted.fetch_offset).await;
     let view = match &found {
         Ok(partition) => &partition.view,
         Err(error) => {
@@ -133,16 +124,40 @@ pub(super) async fn read(
     )
 }
 
-async fn refreshed(
+/// A partition, if it reaches to `offset`.
+async fn holding(
     groups: &Groups,
+    call: &Call,
+    index: i32,
+    offset: i64,
+) -> Result<OwnedMutexGuard<Partition>, ApiError> {
+    let source = source(groups, call, Permission::Read, index).await?;
+    let partition = refreshed(groups, call, &source, index).await?;
+    if (0..=partition.view.end()).contains(&offset) {
+        return Ok(partition);
+    }
+    drop(partition);
+    source.check_not_replaced().await?;
+    let message = "no commit has that offset";
+    Err(ApiError::new(Reason::OffsetOutOfRange, message))
+}
+
+async fn source<'a>(
+    groups: &'a Groups,
     call: &Call,
     permission: Permission,
     index: i32,
-) -> Result<OwnedMutexGuard<Partition>, ApiError> {
+) -> Result<CommitSource<'a>, ApiError> {
     let number = PartitionIndex(index.cast_unsigned());
-    let source = groups
-        .commit_source(&call.caller, permission, number)
-        .await?;
+    groups.commit_source(&call.caller, permission, number).await
+}
+
+async fn refreshed(
+    groups: &Groups,
+    call: &Call,
+    source: &CommitSource<'_>,
+    index: i32,
+) -> Result<OwnedMutexGuard<Partition>, ApiError> {
     let shared = Arc::clone(lock(&call.port.offsets_topic.0).entry(index).or_default());
     let mut partition = shared.lock_owned().await;
     let is_fresh = partition

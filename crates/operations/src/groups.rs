@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use all_commits::CommitSource;
 use connections::MemberConnections;
 use highwater_cluster::api_error;
 use highwater_cluster::{Coordination, MemberOwners};

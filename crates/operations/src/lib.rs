@@ -52,8 +52,8 @@ pub use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
 pub use findings::partition_findings;
 pub(crate) use findings::{crash_loop, disk_stalled};
 pub use groups::{
-    Asker, FetchedOffsets, Groups, Heartbeat, OFFSETS_TOPIC, OffsetChange, OffsetToCommit,
-    Stability, Stage, TaskReport, client_host, is_about_regex,
+    Asker, CommitSource, FetchedOffsets, Groups, Heartbeat, OFFSETS_TOPIC, OffsetChange,
+    OffsetToCommit, Stability, Stage, TaskReport, client_host, is_about_regex,
 };
 pub use highwater_controller::{
     AddPartitions, AlterTopic, BrokerState, DeleteTopic, PartitionMove, PlannedMove,

@@ -32,7 +32,6 @@ impl Groups {
     ) -> Result<CommitSource<'_>, ApiError> {
         caller.may(permission, Resource::Topic(OFFSETS_TOPIC))?;
         if let Some(place) = self.coordinators.place_numbered(index).await
-            && self.coordinators.confirm_leadership(&place).await.is_ok()
             && let PartitionRole::Serving { term } = place.coordinator.partition.shared.role()
         {
             let (groups, term) = (self, term.0);
@@ -42,12 +41,20 @@ impl Groups {
                 term,
             });
         }
-        let message = "this broker does not lead that coordinator: refresh the metadata";
-        Err(ApiError::new(Reason::NotLeaderOrFollower, message))
+        Err(not_leader())
     }
 }
 
 impl CommitSource<'_> {
+    /// Checks that no other broker has become the coordinator, and knows later commits.
+    ///
+    /// # Errors
+    /// `NOT_LEADER_OR_FOLLOWER` if no majority confirms this leader.
+    pub async fn check_not_replaced(&self) -> Result<(), ApiError> {
+        let confirming = self.groups.coordinators.confirm_leadership(&self.place);
+        confirming.await.map_err(|_| not_leader())
+    }
+
     /// The last commit of each group in each partition.
     ///
     /// # Errors
@@ -64,4 +71,9 @@ impl CommitSource<'_> {
             _ => Err(unexpected()),
         }
     }
+}
+
+fn not_leader() -> ApiError {
+    let message = "this broker does not lead that coordinator: refresh the metadata";
+    ApiError::new(Reason::NotLeaderOrFollower, message)
 }
