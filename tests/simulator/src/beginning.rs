@@ -121,6 +121,9 @@ impl World {
         world.begin_transactions();
         world.begin_group();
         world.begin_schemas();
+        if options.asks_for_ends {
+            world.begin_asking_for_ends();
+        }
         if options.administered {
             world.begin_administration();
         }

@@ -108,4 +108,6 @@ bugs! {
     SchemaAppendedAnywhere,
     /// A broker reads the registry from its own replica, without asking the leader.
     SchemasFromOwnReplica,
+    /// A broker that believes that it leads names a partition's end without asking a majority.
+    EndNotConfirmed,
 }

@@ -32,6 +32,7 @@ counters! {
     Leaders: "leaders elected",
     Retractions: "times that a leader's proposals were taken back",
     OverruledProposals: "times that a leader proposed and followed its successor in one turn",
+    ReplacedLeadersAsked: "questions for a partition's end that met a replaced leader",
     InstalledSnapshots: "snapshots that a replica took from another",
     ComparedStates: "states compared with another of the same index",
     LostCachedBatches: "acknowledged batches that went with a page cache",

@@ -389,6 +389,11 @@ impl Ledger {
         self.sent[&number].batch.clone()
     }
 
+    /// The offset after the last record of a group that was acknowledged.
+    pub(super) fn acked_end(&self, group: GroupId) -> Offset {
+        Offset(self.groups.get(&group).map_or(0, |places| places.acked_end))
+    }
+
     /// Batches that were acknowledged.
     pub(super) fn acked(&self) -> u64 {
         self.acked

@@ -20,7 +20,8 @@
 //! [`Options::clones`] processes on copies of the disks of running brokers (`clones`). With
 //! [`Options::managed`], the real controller places and moves the replicas (`managed`); such a run
 //! may also change rights and feature levels, or recover partitions. [`Options::schemas`] adds the
-//! schema registry (`schemas`). Those clients use brokers through a `session`.
+//! schema registry (`schemas`), and [`Options::asks_for_ends`] clients that ask where partitions
+//! end (`ends`). Those clients use brokers through a `session`.
 //!
 //! `beginning` builds the `world`, which is the loop; `turn`, `link`,
 //! `traffic`, `perils`, `backlog`, `damage` (with `harm` and `filling`), `membership`,
@@ -49,6 +50,7 @@ mod damage;
 mod disk;
 mod durable;
 mod ending;
+mod ends;
 mod filling;
 mod groups;
 mod harm;

@@ -6,7 +6,8 @@ use highwater_simulator::{self as sim, Bug, Counter, Counts, Options, Time};
 
 const USAGE: &str = "\
 usage: sim --seed N | --seeds A..B [--plain] [--cached] [--cloned] [--managed] [--administered]
-           [--recovered] [--schemas] [--bug NAME] [--verbose] [--shrink] [--perils N,N...|none]
+           [--recovered] [--schemas] [--ends] [--bug NAME] [--verbose] [--shrink]
+           [--perils N,N...|none]
        sim --large | --costs";
 
 /// What the command line asks for.
@@ -111,6 +112,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Wanted> {
             "--administered" => options.administered = true,
             "--recovered" => options.recovered = true,
             "--schemas" => options.schemas = true,
+            "--ends" => options.asks_for_ends = true,
             "--bug" => {
                 let name = words.next()?;
                 let named = |bug: &Bug| format!("{bug:?}") == name;

@@ -26,6 +26,8 @@ pub struct Options {
     pub recovered: bool,
     /// Adds the schema registry, in place of the coordinator and all partitions but one.
     pub schemas: bool,
+    /// Adds clients that ask where partitions end, which wakes idle ones.
+    pub asks_for_ends: bool,
     /// The numbers of the seed's perils that happen; `None`: all.
     pub only_perils: Option<Vec<u32>>,
 }
@@ -49,6 +51,7 @@ impl Options {
             Some(Bug::SchemaAppendedAnywhere | Bug::SchemasFromOwnReplica) => {
                 options.schemas = true
             }
+            Some(Bug::EndNotConfirmed) => options.asks_for_ends = true,
             _ => {}
         }
         options.managed |= options.administered || options.recovered;
@@ -66,6 +69,7 @@ impl fmt::Display for Options {
             (self.administered, " --administered"),
             (self.recovered, " --recovered"),
             (self.schemas, " --schemas"),
+            (self.asks_for_ends, " --ends"),
         ];
         for (_, flag) in flags.into_iter().filter(|(is_set, _)| *is_set) {
             f.write_str(flag)?;

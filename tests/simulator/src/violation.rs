@@ -20,6 +20,8 @@ pub enum Check {
     ReplicasAgree,
     /// What leaders show of high watermark and log start never goes back.
     MarksOnlyGrow,
+    /// The end that a leader names covers all that was acknowledged before it was asked.
+    EndIsCurrent,
     /// What is read below a high watermark stays.
     NoUncommittedRead,
     /// A group has one leader per term.
@@ -95,6 +97,7 @@ impl fmt::Display for Check {
             Self::OneVotePerTerm => "one vote per term",
             Self::ReplicasAgree => "replicas agree",
             Self::MarksOnlyGrow => "high watermark and log start never go back",
+            Self::EndIsCurrent => "a partition's end covers what is acknowledged",
             Self::NoUncommittedRead => "no uncommitted read",
             Self::OneLeaderPerTerm => "one leader per term",
             Self::OneProcessPerBroker => "a broker is the process at its address",

@@ -75,6 +75,8 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
     counts += clean(seeds(1, 10).chain([RARE_RECOVERED]), &recovered);
     let schemas = with(|it| it.schemas = true);
     counts += clean(seeds(1, 16).chain([KEPT_SCHEMAS]), &schemas);
+    let ends = with(|it| it.asks_for_ends = true);
+    counts += clean(seeds(1, 4), &ends);
     // Few seeds get there, and which ones changes with the simulator.
     for (counter, options) in [
         (Counter::RepairedWhileFilling, &usual),
@@ -84,6 +86,7 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
         (Counter::RefusedFeatures, &administered),
         (Counter::AbandonedBatches, &recovered),
         (Counter::RereadRegistries, &schemas),
+        (Counter::ReplacedLeadersAsked, &ends),
     ] {
         for seed in 100..500 {
             if counts[counter] > 0 {
