@@ -36,7 +36,8 @@ impl Leaders {
 
     /// The leader of a partition and its term. A leader that is down does not count. A sole replica
     /// is reported even before its election, which the first request that needs it triggers, unless
-    /// a move adds others whose votes it may need.
+    /// a move adds others whose votes it may need. It is always reported while its broker counts
+    /// as down: one that cannot write still serves reads.
     pub fn of(
         &self,
         partition: &Partition,
@@ -60,7 +61,9 @@ impl Leaders {
             announced.map_or((None, Term(0)), |leader| (on(leader.replica), leader.term));
         let (leader, term) = newer(seen_here, self.not_over(announced, seen_here));
         let sole = match &partition.replicas[..] {
-            [sole] if partition.adding().next().is_none() => Some(sole.broker),
+            [sole] if partition.adding().next().is_none() || !self.is_up(sole.broker) => {
+                Some(sole.broker)
+            }
             _ => None,
         };
         let has_failed = |leader| leader == self.me && role == Some(PartitionRole::Quarantined);
@@ -127,7 +130,7 @@ fn newer(one: KnownLeader, other: KnownLeader) -> KnownLeader {
 #[cfg(test)]
 mod tests {
     use highwater_consensus::{GroupId, Leadership};
-    use highwater_controller::ReplicaAssignment;
+    use highwater_controller::{Reassignment, ReplicaAssignment};
 
     use super::*;
 
@@ -201,6 +204,21 @@ mod tests {
     fn the_only_replica_leads_before_it_is_elected() {
         let sole = partition(&[(30, 3)]);
         assert_eq!(leaders(&[]).of(&sole, None), (Some(BrokerId(3)), Term(0)));
+    }
+
+    #[test]
+    fn a_move_does_not_hide_the_only_replica_on_a_broker_that_is_down() {
+        let leader = |from, announced| {
+            let mut moving = partition(&[from]);
+            moving.reassignment = Some(Reassignment {
+                target: partition(&[(10, 1)]).replicas,
+                is_cancelled: false,
+            });
+            leaders(announced).of(&moving, None).0
+        };
+        assert_eq!(leader((20, 2), &[]), None, "it is up, and gets elected");
+        assert_eq!(leader((30, 3), &[]), Some(BrokerId(3)));
+        assert_eq!(leader((30, 3), &[(4, 10)]), Some(BrokerId(1)));
     }
 
     #[test]
