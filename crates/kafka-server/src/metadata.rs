@@ -44,17 +44,13 @@ pub(super) async fn describe(
     let listed = listed(&metadata.brokers, metadata.controller, |id| {
         cluster.silence(id)
     });
-    let readable = readable(&metadata.brokers, |id| cluster.is_stalled(id));
-    metadata.brokers.retain(is_reachable);
+    metadata.brokers.retain(|broker| answers(cluster, broker));
     let brokers = &metadata.brokers;
     let describe = |topic: TopicMetadata| MetadataResponseTopic {
         topic_id: topic.id.0,
         partitions: (0..)
             .zip(&topic.partitions)
-            .map(|(index, one)| match one.replicas.len() {
-                1 => partition(&readable, index, one),
-                _ => partition(brokers, index, one),
-            })
+            .map(|(index, one)| partition(brokers, index, one))
             .collect(),
         topic_authorized_operations: call.authorized_operations(
             request.include_topic_authorized_operations,
@@ -111,34 +107,31 @@ pub(super) fn is_reachable(broker: &BrokerMetadata) -> bool {
     broker.is_up && broker.port != 0
 }
 
-/// The brokers that clients are sent to for a partition with one replica. One that is down only
-/// because it cannot write still serves reads, and no other can take over.
-fn readable(
-    brokers: &[BrokerMetadata],
-    is_stalled: impl Fn(BrokerId) -> bool,
-) -> Vec<BrokerMetadata> {
-    let answers = |it: &&BrokerMetadata| is_reachable(it) || it.port != 0 && is_stalled(it.id);
-    brokers.iter().filter(answers).cloned().collect()
+/// Whether a broker answers Kafka's clients. One that is down because it cannot write still does.
+pub(super) fn answers(cluster: &Cluster, broker: &BrokerMetadata) -> bool {
+    broker.port != 0 && (broker.is_up || cluster.is_stalled(broker.id))
 }
 
-/// The broker that administrators are sent to. Any will do: each passes changes to the controller.
-pub(super) fn controller_id(reachable: &[BrokerMetadata], controller: Option<BrokerId>) -> i32 {
-    let leader = reachable
-        .iter()
-        .find(|broker| Some(broker.id) == controller);
+/// The broker that administrators are sent to. Any that is reachable will do: each passes changes
+/// to the controller.
+pub(super) fn controller_id(brokers: &[BrokerMetadata], controller: Option<BrokerId>) -> i32 {
+    let reachable = || brokers.iter().filter(|broker| is_reachable(broker));
+    let leader = reachable().find(|broker| Some(broker.id) == controller);
     leader
-        .or(reachable.first())
+        .or_else(|| reachable().next())
         .map_or(-1, |broker| ids::node_id(broker.id))
 }
 
-/// A partition, in which replicas count only on brokers that are `reachable`.
+/// A partition, given the brokers that answer. Its leader counts on any of them, and its other
+/// replicas on those that are up.
 pub(super) fn partition(
-    reachable: &[BrokerMetadata],
+    answering: &[BrokerMetadata],
     partition_index: i32,
     partition: &PartitionMetadata,
 ) -> MetadataResponsePartition {
-    let is_online = |id: &BrokerId| reachable.iter().any(|broker| broker.id == *id);
-    let leader = partition.leader.filter(is_online);
+    let find = |id: BrokerId| answering.iter().find(|broker| broker.id == id);
+    let leader = partition.leader.filter(|id| find(*id).is_some());
+    let is_online = |id: &BrokerId| leader == Some(*id) || find(*id).is_some_and(|it| it.is_up);
     let is_in_sync = |id: &BrokerId| leader == Some(*id) || partition.in_sync.contains(id);
     let replicas = || partition.replicas.iter().chain(&partition.adding).copied();
     MetadataResponsePartition {
@@ -300,19 +293,24 @@ mod tests {
     }
 
     #[test]
-    fn a_sole_replica_is_read_from_a_broker_that_cannot_write() {
-        let readable = readable(&brokers(), |id| id == BrokerId(2));
-        let leaders = [1, 2, 3].map(|id| {
-            let sole = PartitionMetadata {
-                leader: Some(BrokerId(id)),
+    fn a_broker_that_cannot_write_is_named_only_as_a_leader() {
+        let [up, stalled, _silent] = brokers();
+        let answering = [stalled, up];
+        let described = |replicas: &[u32]| {
+            let placed = PartitionMetadata {
+                leader: Some(BrokerId(replicas[0])),
                 leader_epoch: 1,
-                replicas: vec![BrokerId(id)],
+                replicas: replicas.iter().copied().map(BrokerId).collect(),
                 adding: Vec::new(),
                 in_sync: Vec::new(),
             };
-            partition(&readable, 0, &sole).leader_id
-        });
-        assert_eq!(leaders, [1, 2, -1]);
+            let described = partition(&answering, 0, &placed);
+            (described.leader_id, described.offline_replicas)
+        };
+        assert_eq!(described(&[2]), (2, vec![]));
+        assert_eq!(described(&[3]), (-1, vec![3]));
+        assert_eq!(described(&[1, 2, 3]), (1, vec![2, 3]));
+        assert_eq!(controller_id(&answering, None), 1);
     }
 
     #[test]

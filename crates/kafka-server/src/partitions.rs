@@ -38,7 +38,7 @@ pub(super) async fn describe(
         );
     }
     let mut brokers = cluster.overview(&call.caller).brokers;
-    brokers.retain(metadata::is_reachable);
+    brokers.retain(|broker| metadata::answers(cluster, broker));
     let cursor = request.cursor.unwrap_or_default();
     let mut room = request.response_partition_limit.clamp(1, PAGE_PARTITIONS);
     let mut response = DescribeTopicPartitionsResponse::default();
