@@ -4,9 +4,9 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use highwater_kafka::messages::AbortedTransaction;
-use highwater_proto::batch::{self, split_first};
+use highwater_proto::batch::{self, BatchHeader, LENGTH_PREFIX_BYTES, normalize, split_first};
 
 use crate::Result;
 
@@ -19,7 +19,7 @@ pub(super) fn committed_batches(
     let mut aborting = HashSet::new();
     let (mut batches, mut next_offset) = (Vec::new(), None);
     loop {
-        let (header, batch) = match split_first(&mut records) {
+        let (header, batch) = match split_stored(&mut records) {
             Ok(Some(first)) => first,
             Ok(None) => break,
             // The size limit may cut off any batch but the first.
@@ -42,11 +42,30 @@ pub(super) fn committed_batches(
     Ok((batches, next_offset))
 }
 
+/// Takes the first batch. Kafka stores the epoch and sequence that some clients send without a
+/// producer id, so these are cleared.
+fn split_stored(
+    records: &mut Bytes,
+) -> std::result::Result<Option<(BatchHeader, Bytes)>, batch::Error> {
+    let error = match split_first(records) {
+        Err(error @ batch::Error::Producer { .. }) => error,
+        first => return first,
+    };
+    // The header is whole, and its length follows the base offset.
+    let length = (&records[size_of::<u64>()..]).get_u32();
+    let needed = LENGTH_PREFIX_BYTES as usize + length as usize;
+    let batch = records.get(..needed).ok_or(batch::Error::Cut {
+        needed: needed as u64,
+        found: records.len() as u64,
+    })?;
+    let mut normal = normalize(batch, &error).ok_or(error)?;
+    records.advance(needed);
+    split_first(&mut normal)
+}
+
 #[cfg(test)]
 mod tests {
-    use highwater_proto::batch::{
-        BatchBuilder, BatchHeader, Compression, NewRecord, ProducerStamp,
-    };
+    use highwater_proto::batch::{BatchBuilder, Compression, NewRecord, ProducerStamp};
 
     use super::*;
 
@@ -91,5 +110,22 @@ mod tests {
         assert_eq!((batches.len(), next), (1, Some(1)));
         let error = committed_batches(log.slice(..30), vec![]).unwrap_err();
         assert!(error.message.contains("batch"), "{error}");
+    }
+
+    #[test]
+    fn a_sequence_without_a_producer_id_is_ignored() {
+        let mut builder = BatchBuilder::new();
+        builder.append(&NewRecord::default()).unwrap();
+        let plain = builder.finish(Compression::None, None).unwrap();
+        // Sarama and kafkajs send sequence 0.
+        let mut sent = plain.to_vec();
+        sent[53..57].fill(0);
+        let checksum = crc_fast::crc32_iscsi(&sent[21..]);
+        sent[17..21].copy_from_slice(&checksum.to_be_bytes());
+        let log = Bytes::from(sent.repeat(3));
+        let (batches, _) = committed_batches(log.slice(..log.len() - 1), vec![]).unwrap();
+        assert_eq!(batches, [plain.clone(), plain]);
+        *sent.last_mut().unwrap() ^= 1;
+        assert!(committed_batches(sent.into(), vec![]).is_err());
     }
 }
