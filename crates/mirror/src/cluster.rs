@@ -140,7 +140,7 @@ impl dyn Cluster + '_ {
         max_bytes: u32,
     ) -> Result<Fetched> {
         let fetched = self.fetch(partition, offset, max_bytes).await?;
-        if fetched.next_offset <= offset && offset < fetched.stable_end {
+        if fetched.is_withheld(offset) {
             let problem = format!("{partition} returns nothing at offset {offset}");
             return Err(Error::transient(problem));
         }
@@ -240,6 +240,13 @@ pub struct Fetched {
     pub next_offset: u64,
     /// The partition's last stable offset.
     pub stable_end: u64,
+}
+
+impl Fetched {
+    /// Whether the fetch at `offset` has returned nothing although the partition goes on.
+    pub(crate) fn is_withheld(&self, offset: u64) -> bool {
+        self.next_offset <= offset && offset < self.stable_end
+    }
 }
 
 /// The identity of an idempotent producer.

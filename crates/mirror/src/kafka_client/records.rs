@@ -69,6 +69,21 @@ pub(super) async fn fetch(
     offset: u64,
     max_bytes: u32,
 ) -> Result<Fetched> {
+    let fetched = fetch_within(brokers, partition, offset, max_bytes, 0).await?;
+    // Kafka before 3.8 gives a read from tiered storage only the time that the request allows.
+    match fetched.is_withheld(offset) {
+        true => fetch_within(brokers, partition, offset, max_bytes, BROKER_TIMEOUT_MS).await,
+        false => Ok(fetched),
+    }
+}
+
+async fn fetch_within(
+    brokers: &Brokers,
+    partition: &Partition,
+    offset: u64,
+    max_bytes: u32,
+    max_wait_ms: i32,
+) -> Result<Fetched> {
     let call = async |leader: &mut Connection| {
         let mut topic = FetchTopic {
             partitions: vec![FetchPartition {
@@ -87,6 +102,7 @@ pub(super) async fn fetch(
             version = version.min(FETCH_BY_ID - 1);
         }
         let request = FetchRequest {
+            max_wait_ms,
             max_bytes: max_bytes.cast_signed(),
             isolation_level: READ_COMMITTED,
             topics: vec![topic],
@@ -158,4 +174,94 @@ pub(super) async fn trim(brokers: &Brokers, partition: &Partition, before: u64) 
         check(only(only(response.topics)?.partitions)?.error_code, None)
     };
     brokers.at_leader(partition, call).await
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_kafka::messages::{
+        ApiVersion, ApiVersionsResponse, FetchResponse, FetchResponsePartition,
+        FetchableTopicResponse, MetadataResponse, MetadataResponseBroker,
+        MetadataResponsePartition, MetadataResponseTopic,
+    };
+    use highwater_kafka::{RecordBatches, RequestHeader};
+    use highwater_proto::{Offset, TopicId, batch};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::KafkaConfig;
+
+    fn metadata(port: u16) -> MetadataResponse {
+        MetadataResponse {
+            brokers: vec![MetadataResponseBroker {
+                host: "127.0.0.1".into(),
+                port: port.into(),
+                ..Default::default()
+            }],
+            topics: vec![MetadataResponseTopic {
+                name: Some("orders".into()),
+                partitions: vec![MetadataResponsePartition::default()],
+                ..Default::default()
+            }],
+            ..Default::default()
+        }
+    }
+
+    /// A partition with one offset, which is read only if the request allows time for that.
+    fn tiered(request: &FetchRequest) -> FetchResponse {
+        let read = (request.max_wait_ms > 0).then(|| batch::empty(Offset(0), 1, 0));
+        FetchResponse {
+            responses: vec![FetchableTopicResponse {
+                partitions: vec![FetchResponsePartition {
+                    last_stable_offset: 1,
+                    records: RecordBatches(Vec::from_iter(read)),
+                    ..Default::default()
+                }],
+                ..Default::default()
+            }],
+            ..Default::default()
+        }
+    }
+
+    /// Answers one connection until it is closed.
+    async fn serve(listener: TcpListener) {
+        let port = listener.local_addr().unwrap().port();
+        let (mut stream, _) = listener.accept().await.unwrap();
+        while let Ok(size) = stream.read_u32().await {
+            let mut frame = vec![0; size as usize];
+            stream.read_exact(&mut frame).await.unwrap();
+            let (header, body) = RequestHeader::decode(frame.into()).unwrap();
+            let response = match header.api {
+                ApiKey::Fetch => header.response(&tiered(&header.request(body, 1 << 16).unwrap())),
+                ApiKey::Metadata => header.response(&metadata(port)),
+                _ => header.response(&ApiVersionsResponse {
+                    api_keys: ApiVersion::advertised([ApiKey::Metadata, ApiKey::Fetch]),
+                    ..Default::default()
+                }),
+            };
+            stream.write_all(&response.unwrap().concat()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_fetch_before_the_end_waits_for_tiered_storage() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let config = KafkaConfig {
+            bootstrap: vec![listener.local_addr().unwrap().to_string()],
+            ..KafkaConfig::default()
+        };
+        let partition = Partition {
+            topic: "orders".into(),
+            topic_id: TopicId::default(),
+            index: 0,
+        };
+        let read = async {
+            let brokers = Brokers::new(config);
+            for (offset, batches) in [(0, 1), (1, 0)] {
+                let fetched = fetch(&brokers, &partition, offset, 1).await.unwrap();
+                assert_eq!(fetched.batches.len(), batches);
+            }
+        };
+        tokio::join!(serve(listener), read);
+    }
 }
