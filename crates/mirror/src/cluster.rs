@@ -37,6 +37,11 @@ pub trait Cluster {
     /// Where a partition starts and ends.
     async fn bounds(&self, partition: &Partition) -> Result<Bounds>;
 
+    /// The `end` of its [`bounds`](Self::bounds), for clusters that tell it with fewer requests.
+    async fn end(&self, partition: &Partition) -> Result<u64> {
+        Ok(self.bounds(partition).await?.end)
+    }
+
     /// Reads about `max_bytes` from `offset` on, at least one batch if there is any. Does not wait.
     async fn fetch(&self, partition: &Partition, offset: u64, max_bytes: u32) -> Result<Fetched>;
 

@@ -135,13 +135,18 @@ impl Cluster for HighwaterCluster {
         let find = |start| self.admin.find_offset(topic, *index, start);
         let start = find(StartOffset::Earliest).await?.offset.0;
         // In this order, records that arrive in between do not look like an open transaction.
-        let end = self.admin.high_watermark(topic, *index).await?.0;
+        let end = self.end(partition).await?;
         let stable_end = find(StartOffset::Latest).await?.offset.0.min(end);
         Ok(Bounds {
             start,
             stable_end,
             end,
         })
+    }
+
+    async fn end(&self, partition: &Partition) -> Result<u64> {
+        let Partition { topic, index, .. } = partition;
+        Ok(self.admin.high_watermark(topic, *index).await?.0)
     }
 
     async fn fetch(&self, partition: &Partition, offset: u64, max_bytes: u32) -> Result<Fetched> {

@@ -318,12 +318,12 @@ impl<'a> PartitionCopy<'a> {
     /// While the source was silent, the copy may have been finished, or clients switched over.
     async fn check_unchanged(&self, position: &Position) -> Result<()> {
         let target = self.context.target;
-        let (is_finished, bounds) = futures::try_join!(
+        let (is_finished, end) = futures::try_join!(
             target.has(&self.checkpoints, position.next_checkpoint_offset),
             // A fetch does not show an open transaction.
-            target.bounds(&self.target),
+            target.end(&self.target),
         )?;
-        match is_finished || bounds.end != position.next.target {
+        match is_finished || end != position.next.target {
             true => Err(self.log().changed()),
             false => Ok(()),
         }

@@ -89,6 +89,10 @@ impl Cluster for KafkaCluster {
         records::bounds(&self.brokers, partition).await
     }
 
+    async fn end(&self, partition: &Partition) -> Result<u64> {
+        records::end(&self.brokers, partition).await
+    }
+
     async fn fetch(&self, partition: &Partition, offset: u64, max_bytes: u32) -> Result<Fetched> {
         records::fetch(&self.brokers, partition, offset, max_bytes).await
     }

@@ -38,6 +38,13 @@ pub(super) async fn bounds(brokers: &Brokers, partition: &Partition) -> Result<B
     brokers.at_leader(partition, call).await
 }
 
+pub(super) async fn end(brokers: &Brokers, partition: &Partition) -> Result<u64> {
+    let call = async |leader: &mut Connection| {
+        list_offset(leader, partition, LATEST, READ_UNCOMMITTED).await
+    };
+    brokers.at_leader(partition, call).await
+}
+
 async fn list_offset(
     leader: &mut Connection,
     partition: &Partition,

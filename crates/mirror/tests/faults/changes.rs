@@ -459,3 +459,12 @@ async fn offsets_that_compaction_has_emptied_in_the_last_batch_are_not_missing()
     let finish = highwater_mirror::Finish::new(Some(&pair.source), &pair.target, &options, &drop);
     assert_eq!(finish.topic(TOPIC).await.unwrap()[0].missing, Some(0));
 }
+
+#[tokio::test]
+async fn the_targets_bounds_are_not_asked_for_each_batch() {
+    let (pair, values) = (Pair::default(), Vec::from_iter(0..100));
+    produce(&pair.source, &values);
+    assert_eq!(pair.run().await, "");
+    assert_eq!(pair.target.log(TOPIC).values(), values);
+    assert!(pair.target.measurements.get() < 50);
+}

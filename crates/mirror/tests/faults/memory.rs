@@ -46,6 +46,8 @@ pub(crate) struct Memory {
     pub(crate) denials: Cell<u32>,
     /// Looks for a topic so far.
     pub(crate) looks: Cell<u32>,
+    /// Calls of `bounds` so far. Each takes a real cluster three requests.
+    pub(crate) measurements: Cell<u32>,
     producers: Cell<i64>,
 }
 
@@ -200,6 +202,7 @@ impl Cluster for Memory {
     }
 
     async fn bounds(&self, partition: &Partition) -> Result<Bounds> {
+        self.measurements.update(|count| count + 1);
         self.answer().await?;
         let log = self.log(&partition.topic);
         Ok(Bounds {
@@ -207,6 +210,11 @@ impl Cluster for Memory {
             stable_end: log.open_from.unwrap_or(log.end),
             end: log.end,
         })
+    }
+
+    async fn end(&self, partition: &Partition) -> Result<u64> {
+        self.answer().await?;
+        Ok(self.log(&partition.topic).end)
     }
 
     async fn fetch(&self, partition: &Partition, offset: u64, _: u32) -> Result<Fetched> {
