@@ -56,16 +56,30 @@ pub(super) async fn check(
             )));
         }
     }
+    check_moved_topics(instance, plan, old, routes.as_ref(), existing).await
+}
+
+/// The events in a moved topic must go on as the program that wrote them has planned.
+async fn check_moved_topics<'a>(
+    instance: &Instance,
+    plan: &Plan,
+    old: &'a stored::Plan,
+    routes: Option<&(Routes<'a>, Routes<'a>)>,
+    existing: &Catalog,
+) -> Result<()> {
     for input in old.stages.iter().flat_map(|stage| &stage.inputs) {
         let (topic, Some(format)) = (&input.topic, input.moved_format) else {
             continue;
         };
         let is_dropped = !plan.can_read(topic, format);
-        let is_rerouted = (routes.as_ref()).is_some_and(|(old, new)| old.differ_behind(new, topic));
-        let change = match is_dropped {
-            true => "no longer reads it or expects another type",
-            false if is_rerouted => "leads its events to other steps or outputs",
-            false => continue,
+        let change = if is_dropped {
+            "no longer reads it or expects another type".to_owned()
+        } else if routes.is_some_and(|(old, new)| old.differ_behind(new, topic)) {
+            "leads its events to other steps or outputs".to_owned()
+        } else if let Some(kind) = routes.and_then(|(old, new)| old.kind_that_crosses(new, topic)) {
+            format!("has a `{kind}` on the other side of that topic")
+        } else {
+            continue;
         };
         if (!is_dropped || leads_to_kept(plan, old, topic)) && has_reader(instance, topic).await? {
             return Err(Error::Incompatible(format!(

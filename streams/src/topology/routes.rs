@@ -9,11 +9,22 @@ pub(crate) enum Place<'a> {
     Topic(&'a str),
     /// A step with state, and one of its inputs.
     Step(&'a str, usize),
+    /// A step without state: its kind, its stage and its index there.
+    Stateless(&'a str, &'a str, usize),
+}
+
+impl<'a> Place<'a> {
+    fn stateless_kind(self) -> Option<&'a str> {
+        match self {
+            Self::Stateless(kind, ..) => Some(kind),
+            Self::Topic(_) | Self::Step(..) => None,
+        }
+    }
 }
 
 pub(crate) struct Routes<'a> {
     plan: &'a Plan,
-    /// From where to where, with only steps without state between.
+    /// From each place to the next.
     links: Vec<(Place<'a>, Place<'a>)>,
 }
 
@@ -23,7 +34,7 @@ impl<'a> Routes<'a> {
         let mut links = Vec::new();
         for stage in &plan.stages {
             let (mut inputs, mut outputs) = (stage.inputs.iter(), stage.outputs.iter());
-            // For each step, the nearest places that its results come from.
+            // For each step, the places that its results come from.
             let mut origins: Vec<Vec<Place<'_>>> = Vec::new();
             for (index, name) in stage.steps.iter().enumerate() {
                 let (sources, state) = (stage.edges.get(index)?, plan.state.get(name));
@@ -33,19 +44,15 @@ impl<'a> Routes<'a> {
                     own.push(Place::Topic(&inputs.next()?.topic));
                 }
                 for (side, source) in sources.iter().enumerate() {
-                    let from = origins.get(*source)?.iter().copied();
+                    let kind = stage.kinds.get(index)?;
                     let to = match has_state {
-                        _ if is_sink(stage.kinds.get(index)?) => Place::Topic(outputs.next()?),
+                        _ if is_sink(kind) => Place::Topic(outputs.next()?),
                         true => Place::Step(name, side),
-                        false => {
-                            own.extend(from);
-                            continue;
-                        }
+                        false => Place::Stateless(kind, &stage.name, index),
                     };
-                    links.extend(from.map(|from| (from, to)));
+                    links.extend(origins.get(*source)?.iter().map(|from| (*from, to)));
                     own.push(to);
                 }
-                own.sort_unstable();
                 own.dedup();
                 origins.push(own);
             }
@@ -60,14 +67,35 @@ impl<'a> Routes<'a> {
         self.leads_further(other, topic) || other.leads_further(self, topic)
     }
 
-    /// The places whose events reach a step.
+    /// The kind of a step without state that is before a moved topic in one plan, and behind it in
+    /// the other. The events in that topic would pass it twice, or never.
+    ///
+    /// Such steps have no names, so it counts if one side has fewer of a kind and the other more.
+    pub(crate) fn kind_that_crosses(&self, other: &Self, topic: &'a str) -> Option<&'a str> {
+        let (plans, topic) = ([self, other], Place::Topic(topic));
+        let before = plans.map(|it| it.leading_to(&[topic]));
+        let behind = plans.map(|it| it.behind(topic, |_| true));
+        let trend = |[own, others]: &[BTreeSet<Place<'a>>; 2], kind: &'a str| {
+            let is_of_kind = |it: &&Place<'a>| it.stateless_kind() == Some(kind);
+            let own = own.iter().filter(is_of_kind).count();
+            own.cmp(&others.iter().filter(is_of_kind).count())
+        };
+        let kinds = before.iter().flatten().filter_map(|it| it.stateless_kind());
+        let mut kinds = BTreeSet::from_iter(kinds);
+        kinds.retain(|&kind| trend(&before, kind).is_ne());
+        let ends = behind[0].intersection(&behind[1]);
+        ends.filter(|end| self.is_taker(**end)).find_map(|end| {
+            let between =
+                [0, 1].map(|plan: usize| &behind[plan] & &plans[plan].leading_to(&[*end]));
+            let mut kinds = kinds.iter().copied();
+            kinds.find(|&kind| trend(&between, kind) == trend(&before, kind).reverse())
+        })
+    }
+
+    /// The topics and the steps with state whose events reach a step.
     pub(crate) fn before(&self, step: &'a str) -> BTreeSet<Place<'a>> {
-        let mut pending = Vec::from([0, 1].map(|side| Place::Step(step, side)));
-        let mut found = BTreeSet::new();
-        while let Some(place) = pending.pop() {
-            let last = self.links.iter().filter(|(_, to)| *to == place);
-            pending.extend(last.map(|(from, _)| *from).filter(|it| found.insert(*it)));
-        }
+        let mut found = self.leading_to(&[0, 1].map(|side| Place::Step(step, side)));
+        found.retain(|it| it.stateless_kind().is_none());
         found
     }
 
@@ -75,23 +103,41 @@ impl<'a> Routes<'a> {
     /// step with state gets the results of that step, so only the step counts.
     pub(crate) fn leads_further(&self, other: &Self, from: Place<'a>) -> bool {
         let (own, others) = (self.behind(from, |_| true), other.behind(from, |_| true));
-        let direct = self.behind(from, |place| matches!(place, Place::Topic(_)));
+        let direct = self.behind(from, |place| !matches!(place, Place::Step(..)));
         own.difference(&others).any(|place| {
-            let counts = match place {
-                Place::Topic(topic) => direct.contains(place) && !self.is_moved(topic),
-                Place::Step(..) => true,
-            };
-            counts && other.links.iter().any(|(_, to)| to == place)
+            self.is_taker(*place)
+                && (matches!(place, Place::Step(..)) || direct.contains(place))
+                && other.links.iter().any(|(_, to)| to == place)
         })
     }
 
+    /// Whether only steps without state lie between two places.
     pub(super) fn has_link(&self, from: Place<'_>, to: Place<'_>) -> bool {
-        self.links.contains(&(from, to))
+        let reached = self.behind(from, |it| it.stateless_kind().is_some());
+        reached.contains(&to)
     }
 
-    fn is_moved(&self, topic: &str) -> bool {
+    /// Whether a place that events reach is a step with state or an output.
+    fn is_taker(&self, place: Place<'_>) -> bool {
+        place.stateless_kind().is_none() && !self.is_moved(place)
+    }
+
+    fn is_moved(&self, place: Place<'_>) -> bool {
+        let Place::Topic(topic) = place else {
+            return false;
+        };
         let input = self.plan.input(topic);
         input.is_some_and(|input| input.moved_format.is_some())
+    }
+
+    /// The places whose events reach one of `ends`.
+    fn leading_to(&self, ends: &[Place<'a>]) -> BTreeSet<Place<'a>> {
+        let (mut pending, mut found) = (ends.to_vec(), BTreeSet::new());
+        while let Some(place) = pending.pop() {
+            let last = self.links.iter().filter(|(_, to)| *to == place);
+            pending.extend(last.map(|(from, _)| *from).filter(|it| found.insert(*it)));
+        }
+        found
     }
 
     /// The places that events reach from one, through those that `passes` lets them.

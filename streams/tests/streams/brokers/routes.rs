@@ -86,3 +86,34 @@ async fn steps_that_share_a_state_log_stay_together_when_one_of_their_inputs_gro
     assert_eq!(cluster.shown("own").await, "a=3");
     assert_eq!(cluster.shown("out").await, "a=4");
 }
+
+#[tokio::test]
+async fn the_events_in_a_moved_topic_pass_a_map_once() {
+    let program = |maps_both: bool, works: bool| {
+        let app = app();
+        let ones = app.stream(&text("in")).key_by(String::clone).map(|_| 1_u64);
+        let tens = ones.map(|number| number * 10);
+        let total = tens.fold(0_u64, move |total, number| {
+            assert!(works, "a bad release");
+            *total += number;
+        });
+        total.to(&Topic::json("out"));
+        let counted = if maps_both { tens } else { ones };
+        counted.count();
+        app.unreadable(OnUnreadable::Stop)
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.run(program(true, true)).await;
+    for (maps_both, expected) in [(true, "a=10"), (false, "a=20")] {
+        cluster.send(&["a"]).await;
+        let bad = program(maps_both, false);
+        cluster.assert_refused(bad, "a bad release").await;
+        let reason = "has a `map` on the other side";
+        cluster
+            .assert_refused(program(!maps_both, true), reason)
+            .await;
+        cluster.run(program(maps_both, true)).await;
+        cluster.run(program(!maps_both, true)).await;
+        assert_eq!(cluster.shown("out").await, expected);
+    }
+}
