@@ -163,7 +163,7 @@ async fn check_fill(instance: &Instance, plan: &Plan, existing: &Catalog) -> Res
 }
 
 /// The old records for a new step must go the way that its upgrade has planned. Only the offsets of
-/// the topics on that way say what is left, and no other step with state may get it.
+/// the topics on that way say what is left, and no further step or output may get it.
 async fn check_open_fills<'a>(
     instance: &Instance,
     old: &'a stored::Plan,
@@ -171,11 +171,10 @@ async fn check_open_fills<'a>(
 ) -> Result<()> {
     for fill in &old.fills {
         for step in &fill.steps {
-            let (way, new_way) = (planned.before(step), next.before(step));
-            let is_changed = way != new_way || next.leads_further(planned, Place::Step(step, 0));
-            if !is_changed || new_way.is_empty() {
+            if next.before(step).is_empty() || !planned.differ_around(next, step) {
                 continue;
             }
+            let way = planned.before(step);
             let offsets = commits(instance).await?.offsets;
             let is_open = offsets.iter().any(|(at, commit)| {
                 let joined_after = old.input(&at.topic).and_then(|input| input.joined_after);

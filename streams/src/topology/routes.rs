@@ -92,6 +92,18 @@ impl<'a> Routes<'a> {
         })
     }
 
+    /// Whether `next` leads the old records for a step another way, or to further steps with state
+    /// or outputs. Those behind a moved topic cannot tell old records from new ones.
+    pub(crate) fn differ_around(&self, next: &Self, step: &'a str) -> bool {
+        let way = self.before(step);
+        let moved = way.iter().copied().filter(|it| self.is_moved(*it));
+        let gains_taker = |from: Place<'a>| {
+            let [own, nexts] = [self, next].map(|it| it.behind(from, |_| true));
+            nexts.difference(&own).any(|it| next.is_taker(*it))
+        };
+        way != next.before(step) || moved.chain([Place::Step(step, 0)]).any(gains_taker)
+    }
+
     /// The topics and the steps with state whose events reach a step.
     pub(crate) fn before(&self, step: &'a str) -> BTreeSet<Place<'a>> {
         let mut found = self.leading_to(&[0, 1].map(|side| Place::Step(step, side)));
@@ -101,7 +113,7 @@ impl<'a> Routes<'a> {
 
     /// Whether only this plan leads from a place to one that `other` has too. An output behind a
     /// step with state gets the results of that step, so only the step counts.
-    pub(crate) fn leads_further(&self, other: &Self, from: Place<'a>) -> bool {
+    fn leads_further(&self, other: &Self, from: Place<'a>) -> bool {
         let (own, others) = (self.behind(from, |_| true), other.behind(from, |_| true));
         let direct = self.behind(from, |place| !matches!(place, Place::Step(..)));
         own.difference(&others).any(|place| {

@@ -117,3 +117,33 @@ async fn the_events_in_a_moved_topic_pass_a_map_once() {
         assert_eq!(cluster.shown("out").await, expected);
     }
 }
+
+#[tokio::test]
+async fn no_further_step_reads_a_moved_topic_that_still_gets_old_records() {
+    let program = |works: Option<bool>, only_firsts: bool| {
+        let app = app();
+        let mut events = app.stream(&text("in"));
+        if let Some(works) = works {
+            let checked = events.try_map(move |it| works.then_some(it).ok_or("a bad release"));
+            let keyed = checked.key_by(String::clone);
+            keyed.count().named("all").from_history();
+            if only_firsts {
+                events = keyed.deduplicate(minutes(1));
+            }
+        }
+        events.count().to(&Topic::json("out"));
+        app.unreadable(OnUnreadable::Stop)
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a"]).await;
+    cluster.run(program(None, false)).await;
+    let bad = program(Some(false), false);
+    cluster.assert_refused(bad, "a bad release").await;
+    let reason = "around `all` change while a new step still needs";
+    cluster
+        .assert_refused(program(Some(true), true), reason)
+        .await;
+    cluster.run(program(Some(true), false)).await;
+    cluster.run(program(Some(true), true)).await;
+    assert_eq!(cluster.shown("out").await, "a=1");
+}
