@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use highwater_client::{BatchEvent, GroupCommits, Reason, StartOffset, partition_of_key};
+use highwater_client::{
+    BatchEvent, GroupCommits, MemberDescription, Reason, StartOffset, partition_of_key,
+};
 use highwater_proto::batch::Record;
 use highwater_streams_plan as stored;
 use highwater_streams_plan::state_log::{Owner, owner};
@@ -25,6 +27,9 @@ pub(super) async fn check(
     let routes = Routes::new(old).zip(Routes::new(new));
     if old.fills.last().map_or(0, |fill| fill.epoch) < plan.epoch {
         check_fill(instance, plan, existing).await?;
+        if routes.is_none() {
+            check_released_copies(instance, plan).await?;
+        }
     }
     if let Some(routes) = &routes {
         check_open_fills(instance, old, routes).await?;
@@ -124,10 +129,28 @@ fn leads_to_kept(plan: &Plan, old: &stored::Plan, topic: &str) -> bool {
 /// Whether a member of the group subscribes to a moved topic. It writes that topic too, until it
 /// learns of a new plan.
 async fn has_reader(instance: &Instance, topic: &str) -> Result<bool> {
+    let members = members(instance).await?;
+    Ok(members.iter().any(|it| it.topics.contains(topic)))
+}
+
+async fn members(instance: &Instance) -> Result<Vec<MemberDescription>> {
     match instance.client.admin().group(&instance.settings.name).await {
-        Err(error) if error.reason() == Reason::GroupIdNotFound => Ok(false),
-        group => Ok(group?.members.iter().any(|it| it.topics.contains(topic))),
+        Err(error) if error.reason() == Reason::GroupIdNotFound => Ok(Vec::new()),
+        group => Ok(group?.members),
     }
+}
+
+/// A copy of 0.1.1 takes tasks back, and its commits erase the note of what a fill has read.
+async fn check_released_copies(instance: &Instance, plan: &Plan) -> Result<()> {
+    let mut steps = plan.stages.iter().flat_map(|stage| &stage.steps);
+    if steps.any(|it| it.node.wants_history) && !members(instance).await?.is_empty() {
+        return Err(Error::Incompatible(
+            "a copy that is built with 0.1.1 runs, and could make a step with `from_history` get \
+             its old records twice. Stop all copies, or replace them without that step first"
+                .to_owned(),
+        ));
+    }
+    Ok(())
 }
 
 /// A task knows from the metadata of its offsets that it has yet to fill a new step. One without

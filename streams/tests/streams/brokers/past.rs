@@ -5,7 +5,7 @@ use highwater_commands::embedded::{self, Parser};
 use highwater_streams::{App, Start, Topic, at};
 use highwater_streams_plan::{PLAN_KEY, Plan};
 
-use super::{Cluster, app};
+use super::{Cluster, app, runs, until};
 use crate::fixture::text;
 
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
@@ -16,6 +16,16 @@ async fn reset(cluster: &Cluster, to: &str) {
     let address = cluster.brokers[0].address().to_owned();
     let outcome = embedded::run(command, cluster.client.clone(), address).await;
     assert!(outcome.failures.is_empty(), "{:?}", outcome.failures);
+}
+
+async fn change_plan(cluster: &Cluster, change: impl FnOnce(&mut Plan)) {
+    let stored = cluster.table("app-plan").await;
+    let mut plan: Plan = serde_json::from_str(&stored[PLAN_KEY]).unwrap();
+    change(&mut plan);
+    let json = serde_json::to_string(&plan).unwrap();
+    let producer = cluster.client.producer().override_owner().build().unwrap();
+    let record = Record::to("app-plan").key(PLAN_KEY).value(&json);
+    producer.send(record).await.unwrap().await.unwrap();
 }
 
 /// Gives `in` four partitions, and sends each key once.
@@ -91,14 +101,8 @@ async fn no_reset_skips_the_rows_of_a_former_table() {
 #[tokio::test]
 async fn a_new_lookup_gets_the_rows_of_a_table_that_only_the_offsets_name() {
     let cluster = cluster_with_former_table().await;
-    let stored = cluster.table("app-plan").await;
-    let mut plan: Plan = serde_json::from_str(&stored[PLAN_KEY]).unwrap();
     // A plan of 0.1.1 has none.
-    plan.former_inputs.clear();
-    let json = serde_json::to_string(&plan).unwrap();
-    let producer = cluster.client.producer().override_owner().build().unwrap();
-    let record = Record::to("app-plan").key(PLAN_KEY).value(&json);
-    producer.send(record).await.unwrap().await.unwrap();
+    change_plan(&cluster, |plan| plan.former_inputs.clear()).await;
     cluster.send(&["a"]).await;
     cluster.run(lookup(Some("second"))).await;
     assert_eq!(cluster.shown("second").await, "a=row");
@@ -113,4 +117,25 @@ async fn an_input_that_comes_back_is_read_from_the_start_of_its_new_partitions()
     grow(&cluster).await;
     cluster.run(counting(&latest)).await;
     assert_eq!(cluster.shown("out").await, "a=1 b=1 c=1 d=1");
+}
+
+#[tokio::test]
+async fn no_step_gets_history_while_a_copy_of_the_last_release_runs() {
+    let with_history = || {
+        let app = counting(&text("in"));
+        let all = app.stream(&text("in")).count().named("all");
+        all.from_history().to(&Topic::json("all"));
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a"]).await;
+    let mut old = cluster.start(counting(&text("in"))).await;
+    until(&mut old, runs(1)).await;
+    // A plan of 0.1.1 has none.
+    change_plan(&cluster, |plan| plan.stages[0].edges.clear()).await;
+    let reason = "a copy that is built with 0.1.1 runs";
+    cluster.assert_refused(with_history(), reason).await;
+    old.stop().await.unwrap();
+    cluster.run(with_history()).await;
+    assert_eq!(cluster.shown("all").await, "a=1");
 }
