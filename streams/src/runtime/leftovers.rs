@@ -31,6 +31,7 @@ pub(super) async fn check(
             check_released_copies(instance, plan).await?;
         }
     }
+    check_tables(instance, old, new).await?;
     if let Some(routes) = &routes {
         check_open_fills(instance, old, routes).await?;
     }
@@ -212,6 +213,28 @@ async fn check_open_fills<'a>(
                      or run the program without `{step}` and then add it under another name"
                 )));
             }
+        }
+    }
+    Ok(())
+}
+
+/// A reset sets only the inputs to their start that have been tables, and no fill follows it.
+async fn check_tables(instance: &Instance, old: &stored::Plan, new: &stored::Plan) -> Result<()> {
+    let (admin, app) = (instance.client.admin(), &instance.settings.name);
+    for (at, commit) in &commits(instance).await?.offsets {
+        let topic: &str = &at.topic;
+        let was_reset_as_stream = old.input_ever(topic).is_none()
+            && old.known_input(topic).is_some_and(|it| !it.is_table);
+        if !was_reset_as_stream || new.input(topic).is_none_or(|it| !it.is_table) {
+            continue;
+        }
+        let first = admin.find_offset(topic, at.partition, StartOffset::Earliest);
+        if first.await?.offset < commit.offset {
+            return Err(Error::Incompatible(format!(
+                "a reset has passed over records of the stream {topic}, and this program needs \
+                 them as the rows of a table. Run `highwater group seek {app} --topics {topic} \
+                 --to start`"
+            )));
         }
     }
     Ok(())

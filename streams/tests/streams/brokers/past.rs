@@ -11,7 +11,11 @@ use crate::fixture::text;
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 
 async fn reset(cluster: &Cluster, to: &str) {
-    let words = ["app", "reset", "app", "--to", to].map(String::from);
+    command(cluster, &format!("app reset app --to {to}")).await;
+}
+
+async fn command(cluster: &Cluster, line: &str) {
+    let words = Vec::from_iter(line.split(' ').map(String::from));
     let command = Parser::default().parse(&words).unwrap();
     let address = cluster.brokers[0].address().to_owned();
     let outcome = embedded::run(command, cluster.client.clone(), address).await;
@@ -138,4 +142,19 @@ async fn no_step_gets_history_while_a_copy_of_the_last_release_runs() {
     old.stop().await.unwrap();
     cluster.run(with_history()).await;
     assert_eq!(cluster.shown("all").await, "a=1");
+}
+
+#[tokio::test]
+async fn a_stream_that_becomes_a_table_after_a_reset_is_read_from_its_start() {
+    let cluster = Cluster::new(1).await;
+    cluster.create("rows", 1).await;
+    cluster.send_to("rows", "a", "row", at("09:00")).await;
+    cluster.run(counting(&text("rows"))).await;
+    reset(&cluster, "latest").await;
+    cluster.send(&["a"]).await;
+    let seek = "group seek app --topics rows --to start";
+    cluster.assert_refused(lookup(Some("found")), seek).await;
+    command(&cluster, seek).await;
+    cluster.run(lookup(Some("found"))).await;
+    assert_eq!(cluster.shown("found").await, "a=row");
 }
