@@ -180,6 +180,14 @@ impl Plan {
         self.input(topic).or_else(former)
     }
 
+    /// All inputs that the app has or had, also before a reset, each as it was known last.
+    pub fn known_inputs(&self) -> impl Iterator<Item = &Input> {
+        let last = self.stages.iter().flat_map(|stage| &stage.inputs);
+        let all = last.chain(&self.former_inputs).chain(&self.before_reset);
+        let mut seen = BTreeSet::new();
+        all.filter(move |input| seen.insert(input.topic.clone()))
+    }
+
     /// What is known of an input, also from before a reset.
     pub fn known_input(&self, topic: &str) -> Option<&Input> {
         let earlier = || self.before_reset.iter().find(|input| input.topic == topic);

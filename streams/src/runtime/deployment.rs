@@ -151,7 +151,7 @@ fn found_topics(instance: &Instance, plan: &Plan, existing: &Catalog) -> BTreeSe
 /// Whether a topic matches a pattern that the app has read before. It is then read from its start.
 fn is_newcomer(instance: &Instance, topic: &str, old: &stored::Plan) -> bool {
     instance.graph.inputs().any(|input| {
-        let mut read = old.stages.iter().flat_map(|stage| &stage.inputs);
+        let mut read = old.known_inputs();
         pattern::matches(&input.name, topic)
             && read.any(|other| pattern::matches(&input.name, &other.topic))
     })

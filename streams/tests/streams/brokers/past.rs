@@ -158,3 +158,15 @@ async fn a_stream_that_becomes_a_table_after_a_reset_is_read_from_its_start() {
     cluster.run(lookup(Some("found"))).await;
     assert_eq!(cluster.shown("found").await, "a=row");
 }
+
+#[tokio::test]
+async fn nothing_is_skipped_in_a_partition_or_a_topic_that_comes_after_a_reset() {
+    let (cluster, latest) = (Cluster::new(1).await, text("in*").from(Start::Latest));
+    cluster.run(counting(&latest)).await;
+    reset(&cluster, "earliest").await;
+    grow(&cluster).await;
+    cluster.create("in-2", 1).await;
+    cluster.send_to("in-2", "e", "e", at("10:00")).await;
+    cluster.run(counting(&latest)).await;
+    assert_eq!(cluster.shown("out").await, "a=1 b=1 c=1 d=1 e=1");
+}
