@@ -341,17 +341,17 @@ mod tests {
             let events = app.stream(&Topic::<String, String>::text("in"));
             events.to(&Topic::text("out"));
             if counts {
-                events.count();
+                events.with_table(&events.count(), |_, count| count.copied());
             }
             let driver = app.test();
             let topics = driver.topics();
             let plan = super::Plan::new("app", &driver.graph, &topics, &stored, driver.tolerance);
             let mut plan = plan.unwrap();
             stored = plan.succeed(&stored).unwrap();
-            ["lacks the step `count`", "step `count` is back"]
+            ["lacks the step `count`", "` is back"]
                 .map(|words| plan.warnings.iter().filter(|it| it.contains(words)).count())
         });
-        assert_eq!(warnings, [[0, 0], [1, 0], [0, 1], [0, 0]]);
+        assert_eq!(warnings, [[0, 0], [1, 0], [0, 2], [0, 0]]);
     }
 
     #[test]

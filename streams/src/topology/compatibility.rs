@@ -44,12 +44,8 @@ impl Plan {
             for step in stage.steps.iter().filter(|step| step.node.is_keyed) {
                 let before = old.state.get(&step.node.name);
                 let state = step_state(&stage.name, step, before)?;
-                if before.is_some_and(|it| !it.is_used) && !is_lookup(&step.node) {
-                    self.warnings.push(format!(
-                        "step `{}` is back with its old state, and lacks the events that were read \
-                         without it. Under another name it can begin with `from_history`",
-                        step.node.name
-                    ));
+                if before.is_some_and(|it| !it.is_used) {
+                    self.warnings.push(warning_of_return(&step.node));
                 }
                 with_new_state.extend((before != Some(&state)).then_some(index));
                 new.state.insert(step.node.name.clone(), state);
@@ -158,6 +154,20 @@ fn check_version(old: &stored::Plan) -> Result<()> {
         _ => return Ok(()),
     };
     Err(Error::Incompatible(problem.into()))
+}
+
+fn warning_of_return(node: &Node) -> String {
+    let effect = match is_lookup(node) {
+        true => "may keep rows that were deleted without it. Under another name it gets all anew",
+        false => {
+            "lacks the events that were read without it. Under another name it can begin with \
+             `from_history`"
+        }
+    };
+    format!(
+        "step `{}` is back with its old state, and {effect}",
+        node.name
+    )
 }
 
 /// In any order: moved topics are planned earlier once they exist.
