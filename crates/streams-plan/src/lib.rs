@@ -9,6 +9,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+mod past;
 pub mod pattern;
 pub mod progress;
 pub mod state_log;

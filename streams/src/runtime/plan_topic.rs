@@ -1,8 +1,11 @@
 //! Reads and writes the topic `<app>-plan`.
 
+use std::collections::BTreeMap;
+
 use highwater_client::{BatchEvent, Producer, Record};
-use highwater_streams_plan::{INPUTS_KEY, PLAN_KEY, Plan, TaskReport, task_key, topics};
+use highwater_streams_plan::{PLAN_KEY, Plan, TaskReport, task_key, topics};
 use serde::Serialize;
+use serde_json::Value;
 
 use super::Instance;
 use crate::error::{Error, Result};
@@ -24,14 +27,14 @@ pub(super) async fn read(instance: &Instance) -> Result<Plan> {
     let unreadable = |error: serde_json::Error| {
         Error::Incompatible(format!("the plan in {topic} is unreadable: {error}"))
     };
-    if let Some(json) = records.get(PLAN_KEY.as_bytes())? {
-        return serde_json::from_slice(&json).map_err(unreadable);
+    let mut values = BTreeMap::<String, Value>::new();
+    for &key in Plan::KEYS {
+        if let Some(json) = records.get(key.as_bytes())? {
+            let value = serde_json::from_slice(&json).map_err(unreadable)?;
+            values.insert(key.to_owned(), value);
+        }
     }
-    let mut plan = Plan::default();
-    if let Some(json) = records.get(INPUTS_KEY.as_bytes())? {
-        plan.before_reset = serde_json::from_slice(&json).map_err(unreadable)?;
-    }
-    Ok(plan)
+    Plan::from_records(|key| values.get(key)).map_err(unreadable)
 }
 
 pub(super) struct PlanWriter {

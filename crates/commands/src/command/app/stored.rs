@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use highwater_client::{Admin, ApiError, Client, Error, Reason, StartOffset, TopicDescription};
 use highwater_streams_plan::{
-    INPUTS_KEY, PLAN_KEY, Plan, TABLES_KEY, TaskReport, UNFINISHED, task_of_key, topics,
+    PLAN_KEY, Plan, TABLES_KEY, TaskReport, UNFINISHED, task_of_key, topics,
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -72,15 +72,7 @@ impl StoredApp {
 
     /// Its plan; one without stages after a reset.
     pub(super) fn plan(&self, what: &str) -> Result<Plan, Failure> {
-        let plan = match (self.records.get(PLAN_KEY), self.records.get(INPUTS_KEY)) {
-            (Some(plan), _) => Plan::deserialize(plan),
-            (None, Some(inputs)) => Vec::deserialize(inputs).map(|before_reset| Plan {
-                before_reset,
-                ..Plan::default()
-            }),
-            (None, None) => Ok(Plan::default()),
-        };
-        plan.map_err(|error| {
+        Plan::from_records(|key| self.records.get(key)).map_err(|error| {
             Failure::new(
                 what,
                 format!("the plan of {} cannot be read: {error}", self.name),
