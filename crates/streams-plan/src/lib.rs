@@ -99,7 +99,7 @@ pub const PLAN_KEY: &str = "plan";
 /// The `max.message.bytes` of the topics that an app owns, and so the limit of one result.
 pub const MAX_WRITE_BYTES: usize = 8 << 20;
 
-/// The key of a list of the inputs that are tables. A reset writes it when it removes the plan.
+/// The key of a list of the inputs that are tables. A reset writes it for the commands of 0.1.1.
 pub const TABLES_KEY: &str = "tables";
 
 /// The key of [`Plan::before_reset`] while there is no plan. A reset writes it.
@@ -173,33 +173,6 @@ impl Plan {
             .iter()
             .flat_map(|stage| &stage.inputs)
             .find(|input| input.topic == topic)
-    }
-
-    /// The input with this topic, also if only an earlier program has read it.
-    pub fn input_ever(&self, topic: &str) -> Option<&Input> {
-        let former = || self.former_inputs.iter().find(|input| input.topic == topic);
-        self.input(topic).or_else(former)
-    }
-
-    /// All inputs that the app has or had, also before a reset, each as it was known last.
-    pub fn known_inputs(&self) -> impl Iterator<Item = &Input> {
-        let last = self.stages.iter().flat_map(|stage| &stage.inputs);
-        let all = last.chain(&self.former_inputs).chain(&self.before_reset);
-        let mut seen = BTreeSet::new();
-        all.filter(move |input| seen.insert(input.topic.clone()))
-    }
-
-    /// What is known of an input, also from before a reset.
-    pub fn known_input(&self, topic: &str) -> Option<&Input> {
-        let earlier = || self.before_reset.iter().find(|input| input.topic == topic);
-        self.input_ever(topic).or_else(earlier)
-    }
-
-    /// Whether the app has read a topic, which has `partitions` now, when it had another number.
-    /// Its older records are then not in the partitions of their keys.
-    pub fn has_grown(&self, topic: &str, partitions: u32) -> bool {
-        self.known_input(topic)
-            .is_some_and(|input| input.has_grown || input.partitions != partitions)
     }
 
     /// Whether a record of this input replaces the earlier ones of its key: the input is a table,
@@ -307,9 +280,9 @@ pub fn is_sink(kind: &str) -> bool {
 pub struct Input {
     /// The topic's name.
     pub topic: String,
-    /// The topic's id. Empty for a moved topic.
+    /// The topic's id. Empty for a moved topic, or if it is not known.
     pub id: String,
-    /// The number of its partitions.
+    /// The number of its partitions, or 0 if that is not known.
     pub partitions: u32,
     /// For a moved topic, the format of its values.
     pub moved_format: Option<u32>,

@@ -1,12 +1,14 @@
 //! What an app knows of the inputs that it has or had.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Deserializer};
 
-use crate::{INPUTS_KEY, PLAN_KEY, Plan};
+use crate::{INPUTS_KEY, Input, PLAN_KEY, Plan, TABLES_KEY};
 
 impl Plan {
     /// The keys that [`Plan::from_records`] may ask for.
-    pub const KEYS: &[&str] = &[PLAN_KEY, INPUTS_KEY];
+    pub const KEYS: &[&str] = &[PLAN_KEY, INPUTS_KEY, TABLES_KEY];
 
     /// The plan in an app's plan topic, where `value_of` gives the last value of a key. After a
     /// reset it has only [`Plan::before_reset`].
@@ -18,11 +20,51 @@ impl Plan {
         }
         let before_reset = match value_of(INPUTS_KEY) {
             Some(inputs) => Vec::deserialize(inputs)?,
-            None => Vec::new(),
+            None => value_of(TABLES_KEY).map(tables).unwrap_or_default(),
         };
         Ok(Self {
             before_reset,
             ..Self::default()
         })
     }
+
+    /// The input with this topic, also if only an earlier program has read it.
+    pub fn input_ever(&self, topic: &str) -> Option<&Input> {
+        let former = || self.former_inputs.iter().find(|input| input.topic == topic);
+        self.input(topic).or_else(former)
+    }
+
+    /// All inputs that the app has or had, also before a reset, each as it was known last.
+    pub fn known_inputs(&self) -> impl Iterator<Item = &Input> {
+        let mut seen = BTreeSet::new();
+        (self.entries()).filter(move |input| seen.insert(input.topic.clone()))
+    }
+
+    /// What is known of an input, also from before a reset.
+    pub fn known_input(&self, topic: &str) -> Option<&Input> {
+        self.entries().find(|input| input.topic == topic)
+    }
+
+    /// Whether the app has read a topic, which has `partitions` now, when it had another number.
+    /// Its older records are then not in the partitions of their keys.
+    pub fn has_grown(&self, topic: &str, partitions: u32) -> bool {
+        self.known_input(topic)
+            .is_some_and(|input| input.has_grown || ![0, partitions].contains(&input.partitions))
+    }
+
+    /// The newest come first.
+    fn entries(&self) -> impl Iterator<Item = &Input> {
+        let last = self.stages.iter().flat_map(|stage| &stage.inputs);
+        last.chain(&self.former_inputs).chain(&self.before_reset)
+    }
+}
+
+/// A reset by 0.1.1 leaves only the names of the tables.
+fn tables<'de>(names: impl Deserializer<'de>) -> Vec<Input> {
+    let names = Vec::<String>::deserialize(names).unwrap_or_default();
+    Vec::from_iter(names.into_iter().map(|topic| Input {
+        topic,
+        is_table: true,
+        ..Input::default()
+    }))
 }

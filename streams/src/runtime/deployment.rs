@@ -51,8 +51,7 @@ impl Deployment {
             old = plan_topic::read(instance).await?;
             // Another copy may have created topics and stored its plan in the meantime.
             existing = catalog(&admin).await?;
-            let unlisted = unlisted_inputs(instance, &old, &commits, &existing);
-            old.former_inputs.extend(unlisted);
+            update_past(instance, &mut old, &commits, &existing);
         }
         let sizes = existing
             .iter()
@@ -70,7 +69,6 @@ impl Deployment {
         stored.former_inputs.retain(exists);
         leftovers::check(instance, &plan, [&old, &stored], &existing).await?;
         for input in stored.stages.iter_mut().flat_map(|stage| &mut stage.inputs) {
-            keep_starts(input, &old, &existing);
             let is_newcomer = is_newcomer(instance, &input.topic, &old);
             pin_input(&admin, &plan, input, &existing, is_newcomer).await?;
         }
@@ -113,14 +111,21 @@ impl Deployment {
     }
 }
 
-/// The program's inputs that the app has read, and that only its offsets name. A plan of 0.1.1 has
-/// no former inputs, and a later one loses those that its user may not see.
-fn unlisted_inputs(
+/// Makes [`stored::Plan::known_inputs`] fit the cluster. A topic that was created anew has no past.
+/// One that only the offsets name has: a plan of 0.1.1 lists no former inputs, and a later one
+/// loses those that its user may not see.
+fn update_past(
     instance: &Instance,
-    old: &stored::Plan,
+    old: &mut stored::Plan,
     commits: &GroupCommits,
     existing: &Catalog,
-) -> Vec<stored::Input> {
+) {
+    let is_same = |input: &stored::Input| {
+        let found = existing.get(&input.topic);
+        input.id.is_empty() || found.is_none_or(|(id, _)| id.to_string() == input.id)
+    };
+    old.former_inputs.retain(is_same);
+    old.before_reset.retain(is_same);
     let graph = &instance.graph;
     let inputs = graph.inputs();
     let inputs = BTreeSet::from_iter(inputs.flat_map(|it| graph.matching(&it.name, existing)));
@@ -135,7 +140,8 @@ fn unlisted_inputs(
             ..stored::Input::default()
         })
     };
-    Vec::from_iter(inputs.into_iter().filter(is_unlisted).filter_map(as_read))
+    let unlisted = Vec::from_iter(inputs.into_iter().filter(is_unlisted).filter_map(as_read));
+    old.former_inputs.extend(unlisted);
 }
 
 /// The inputs, and the topics with their watermarks.
@@ -177,18 +183,6 @@ async fn catalog(admin: &Admin) -> Result<Catalog> {
     Ok(topics
         .map(|topic| (topic.name, (topic.id, topic.partitions)))
         .collect())
-}
-
-/// An input that comes back begins where it first did, so nothing is skipped in the partitions that
-/// it has gained.
-fn keep_starts(input: &mut stored::Input, old: &stored::Plan, existing: &Catalog) {
-    if let Some(known) = old.input_ever(&input.topic)
-        && let Some((id, _)) = existing.get(&input.topic)
-        && known.id == id.to_string()
-    {
-        input.id.clone_from(&known.id);
-        input.starts.clone_from(&known.starts);
-    }
 }
 
 /// Records which topic an input is and where the app begins in it, or checks what was recorded.

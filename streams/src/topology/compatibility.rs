@@ -83,16 +83,18 @@ impl Plan {
 
     fn describe(&self, index: usize, old: &stored::Plan, has_new_state: bool) -> stored::Stage {
         let stage = &self.stages[index];
-        let new = stored::Input {
-            joined_after: old.fills.last().map(|fill| fill.epoch),
-            ..stored::Input::default()
-        };
-        let inputs = stage.inputs().map(|(reading, partitions)| stored::Input {
-            topic: reading.topic.name.to_string(),
-            partitions,
-            moved_format: reading.moved_format,
-            has_grown: old.has_grown(&reading.topic.name, partitions),
-            ..old.input(&reading.topic.name).unwrap_or(&new).clone()
+        let last_fill = old.fills.last().map(|fill| fill.epoch);
+        let inputs = stage.inputs().map(|(reading, partitions)| {
+            let topic = &reading.topic.name;
+            stored::Input {
+                topic: topic.to_string(),
+                partitions,
+                moved_format: reading.moved_format,
+                has_grown: old.has_grown(topic, partitions),
+                joined_after: old.input(topic).map_or(last_fill, |it| it.joined_after),
+                // One that comes back keeps its starts, and so skips nothing in new partitions.
+                ..old.known_input(topic).cloned().unwrap_or_default()
+            }
         });
         let mut inputs: Vec<_> = inputs.collect();
         let outputs: Vec<_> = stage.outputs().map(ToString::to_string).collect();

@@ -136,3 +136,11 @@ fn what_a_plan_knows_of_earlier_inputs_is_read_as_it_was_stored() {
     assert_eq!(serde_json::to_value(plan).unwrap(), stored);
     assert_eq!(highwater_streams_plan::INPUTS_KEY, "inputs");
 }
+
+#[test]
+fn the_tables_that_a_reset_by_the_last_release_has_left_are_known_inputs() {
+    let records = serde_json::json!({ "tables": ["rows"] });
+    let plan = Plan::from_records(|key| records.get(key)).unwrap();
+    assert!(plan.known_input("rows").unwrap().is_table);
+    assert!(!plan.has_grown("rows", 4));
+}

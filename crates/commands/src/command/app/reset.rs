@@ -53,9 +53,10 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let admin = client.admin();
     let app = StoredApp::get(context, &client, &options.app, &what).await?;
     app.require_stopped(&what)?;
-    let (tables, mut starts) = (app.tables(&what)?, Vec::new());
     let (mut reread, mut has_events) = (BTreeMap::new(), false);
-    let (plan, mut kept) = (app.plan(&what)?, Vec::new());
+    let (plan, mut kept, mut starts) = (app.plan(&what)?, Vec::new(), Vec::new());
+    let tables = plan.known_inputs().filter(|input| input.is_table);
+    let tables = Vec::from_iter(tables.map(|input| input.topic.clone()));
     for input in inputs(&admin, &app, &what).await? {
         let (topic, is_table) = (&input.name, tables.contains(&input.name));
         kept.push(kept_input(&plan, &input, is_table));

@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use highwater_client::{Admin, ApiError, Client, Error, Reason, StartOffset, TopicDescription};
-use highwater_streams_plan::{
-    PLAN_KEY, Plan, TABLES_KEY, TaskReport, UNFINISHED, task_of_key, topics,
-};
+use highwater_streams_plan::{PLAN_KEY, Plan, TaskReport, UNFINISHED, task_of_key, topics};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -86,25 +84,6 @@ impl StoredApp {
         self.records
             .get(PLAN_KEY)
             .is_some_and(|plan| plan["version"] == UNFINISHED)
-    }
-
-    /// The inputs that it reads as tables, or has read so.
-    pub(super) fn tables(&self, what: &str) -> Result<Vec<String>, Failure> {
-        if !self.records.contains_key(PLAN_KEY) {
-            let kept = self.records.get(TABLES_KEY);
-            return Ok(kept
-                .and_then(|names| Vec::deserialize(names).ok())
-                .unwrap_or_default());
-        }
-        let plan = self.plan(what)?;
-        let inputs = plan.stages.iter().flat_map(|stage| &stage.inputs);
-        let earlier = plan.before_reset.iter();
-        let earlier = earlier.filter(|input| plan.input_ever(&input.topic).is_none());
-        let inputs = inputs.chain(&plan.former_inputs).chain(earlier);
-        Ok(inputs
-            .filter(|input| input.is_table)
-            .map(|input| input.topic.clone())
-            .collect())
     }
 
     /// What the tasks of a plan reported last, in its order. The work depends on the reports that
