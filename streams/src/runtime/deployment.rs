@@ -44,10 +44,10 @@ impl Deployment {
     pub(super) async fn new(instance: &Instance) -> Result<Self> {
         let (admin, app) = (instance.client.admin(), &instance.settings.name);
         let mut existing = catalog(&admin).await?;
-        let mut old = stored::Plan::default();
+        let (mut old, mut commits) = (stored::Plan::default(), GroupCommits::default());
         if existing.contains_key(&topics::plan(app)) {
             // The offsets go first, so that none is of a plan that another copy stores meanwhile.
-            let commits = leftovers::commits(instance).await?;
+            commits = leftovers::fetch_commits(instance).await?;
             old = plan_topic::read(instance).await?;
             // Another copy may have created topics and stored its plan in the meantime.
             existing = catalog(&admin).await?;
@@ -67,7 +67,7 @@ impl Deployment {
         let mut stored = plan.succeed(&old)?;
         let exists = |input: &stored::Input| existing.contains_key(&input.topic);
         stored.former_inputs.retain(exists);
-        leftovers::check(instance, &plan, [&old, &stored], &existing).await?;
+        leftovers::check(instance, &plan, [&old, &stored], &existing, &commits).await?;
         for input in stored.stages.iter_mut().flat_map(|stage| &mut stage.inputs) {
             let is_newcomer = is_newcomer(instance, &input.topic, &old);
             pin_input(&admin, &plan, input, &existing, is_newcomer).await?;

@@ -18,22 +18,24 @@ use crate::topology::{FillRole, Place, Plan, Routes};
 
 const SAMPLED_KEYS: usize = 1000;
 
+/// `commits` may be a moment old. Where a copy has gone on since, that errs towards a refusal.
 pub(super) async fn check(
     instance: &Instance,
     plan: &Plan,
     [old, new]: [&stored::Plan; 2],
     existing: &Catalog,
+    commits: &GroupCommits,
 ) -> Result<()> {
     let routes = Routes::new(old).zip(Routes::new(new));
     if old.fills.last().map_or(0, |fill| fill.epoch) < plan.epoch {
-        check_fill(instance, plan, existing).await?;
+        check_fill(instance, plan, existing, commits).await?;
         if routes.is_none() {
             check_released_copies(instance, plan).await?;
         }
     }
-    check_tables(instance, old, new).await?;
+    check_tables(instance, old, new, commits).await?;
     if let Some(routes) = &routes {
-        check_open_fills(instance, old, routes).await?;
+        check_open_fills(old, routes, commits)?;
     }
     for stage in &old.stages {
         let Some(log) = &stage.state_topic else {
@@ -44,7 +46,7 @@ pub(super) async fn check(
                 "its state log {log} was deleted"
             )));
         }
-        if has_state_without_offsets(instance, log, stage.tasks).await? {
+        if has_state_without_offsets(instance, commits, log, stage.tasks).await? {
             return Err(Error::Incompatible(
                 "the offsets of its group were deleted, so it would process its \
                  input twice. To keep the state, set the offsets with `highwater group`"
@@ -62,7 +64,7 @@ pub(super) async fn check(
             )));
         }
     }
-    check_moved_topics(instance, plan, old, routes.as_ref(), existing).await
+    check_moved_topics(instance, plan, old, routes.as_ref(), existing, commits).await
 }
 
 /// The events in a moved topic must go on as the program that wrote them has planned.
@@ -72,6 +74,7 @@ async fn check_moved_topics<'a>(
     old: &'a stored::Plan,
     routes: Option<&(Routes<'a>, Routes<'a>)>,
     existing: &Catalog,
+    commits: &GroupCommits,
 ) -> Result<()> {
     for input in old.stages.iter().flat_map(|stage| &stage.inputs) {
         let (topic, Some(format)) = (&input.topic, input.moved_format) else {
@@ -94,7 +97,7 @@ async fn check_moved_topics<'a>(
             )));
         }
         if existing.contains_key(topic)
-            && has_unread(instance, topic, input.partitions, moved::is_event).await?
+            && has_unread(instance, commits, topic, input.partitions, moved::is_event).await?
         {
             return Err(Error::Incompatible(format!(
                 "{topic} has unprocessed events, and this program {change}. Pause the input, and \
@@ -156,8 +159,13 @@ async fn check_released_copies(instance: &Instance, plan: &Plan) -> Result<()> {
 
 /// A task knows from the metadata of its offsets that it has yet to fill a new step. One without
 /// any would leave the step without its old records.
-async fn check_fill(instance: &Instance, plan: &Plan, existing: &Catalog) -> Result<()> {
-    let offsets = commits(instance).await?.offsets;
+async fn check_fill(
+    instance: &Instance,
+    plan: &Plan,
+    existing: &Catalog,
+    commits: &GroupCommits,
+) -> Result<()> {
+    let offsets = &commits.offsets;
     for task in plan.tasks() {
         let stage = &plan.stages[task.stage];
         let roles = stage
@@ -172,7 +180,7 @@ async fn check_fill(instance: &Instance, plan: &Plan, existing: &Catalog) -> Res
             own.is_empty() && roles.contains(&&FillRole::GiveRows) && existing.contains_key(&**log)
         });
         let has_rows = match log {
-            Some(log) => has_unread(instance, &log, stage.tasks, |_| true).await?,
+            Some(log) => has_unread(instance, commits, &log, stage.tasks, |_| true).await?,
             None => false,
         };
         if has_rows || (is_set && !roles.is_empty()) {
@@ -188,10 +196,10 @@ async fn check_fill(instance: &Instance, plan: &Plan, existing: &Catalog) -> Res
 
 /// The old records for a new step must go the way that its upgrade has planned. Only the offsets of
 /// the topics on that way say what is left, and no further step or output may get it.
-async fn check_open_fills<'a>(
-    instance: &Instance,
+fn check_open_fills<'a>(
     old: &'a stored::Plan,
     (planned, next): &(Routes<'a>, Routes<'a>),
+    commits: &GroupCommits,
 ) -> Result<()> {
     for fill in &old.fills {
         for step in &fill.steps {
@@ -199,8 +207,7 @@ async fn check_open_fills<'a>(
                 continue;
             }
             let way = planned.before(step);
-            let offsets = commits(instance).await?.offsets;
-            let is_open = offsets.iter().any(|(at, commit)| {
+            let is_open = commits.offsets.iter().any(|(at, commit)| {
                 let joined_after = old.input(&at.topic).and_then(|input| input.joined_after);
                 let done = stored::progress::filled_epoch(&commit.metadata);
                 way.contains(&Place::Topic(&at.topic))
@@ -219,9 +226,14 @@ async fn check_open_fills<'a>(
 }
 
 /// A reset sets only the inputs to their start that have been tables, and no fill follows it.
-async fn check_tables(instance: &Instance, old: &stored::Plan, new: &stored::Plan) -> Result<()> {
+async fn check_tables(
+    instance: &Instance,
+    old: &stored::Plan,
+    new: &stored::Plan,
+    commits: &GroupCommits,
+) -> Result<()> {
     let (admin, app) = (instance.client.admin(), &instance.settings.name);
-    for (at, commit) in &commits(instance).await?.offsets {
+    for (at, commit) in &commits.offsets {
         let topic: &str = &at.topic;
         let was_reset_as_stream = old.input_ever(topic).is_none()
             && old.known_input(topic).is_some_and(|it| !it.is_table);
@@ -278,19 +290,20 @@ async fn is_misplaced(
     Ok(misplaced * 10 > keys)
 }
 
-/// The offsets are fetched twice, because another copy may be making its first commit.
+/// Missing offsets are fetched again, because another copy may be making its first commit.
 async fn has_state_without_offsets(
     instance: &Instance,
+    commits: &GroupCommits,
     log: &str,
     partitions: u32,
 ) -> Result<bool> {
     Ok(instance.settings.delivery == Delivery::ExactlyOnce
-        && commits(instance).await?.count() == 0
-        && has_unread(instance, log, partitions, |_| true).await?
-        && commits(instance).await?.count() == 0)
+        && commits.count() == 0
+        && has_unread(instance, commits, log, partitions, |_| true).await?
+        && fetch_commits(instance).await?.count() == 0)
 }
 
-pub(super) async fn commits(instance: &Instance) -> Result<GroupCommits> {
+pub(super) async fn fetch_commits(instance: &Instance) -> Result<GroupCommits> {
     match instance
         .client
         .admin()
@@ -305,11 +318,12 @@ pub(super) async fn commits(instance: &Instance) -> Result<GroupCommits> {
 /// Whether a record that `counts` lies behind the group's offsets.
 async fn has_unread(
     instance: &Instance,
+    commits: &GroupCommits,
     topic: &str,
     partitions: u32,
     counts: fn(&Record) -> bool,
 ) -> Result<bool> {
-    let offsets = commits(instance).await?.offsets;
+    let offsets = &commits.offsets;
     for partition in 0..partitions {
         let committed = offsets.iter().find(|(at, _)| at.is(topic, partition));
         let start = committed.map_or(StartOffset::Earliest, |(_, at)| {
