@@ -64,14 +64,22 @@ pub(super) async fn check(
             )));
         }
     }
-    check_moved_topics(instance, plan, old, routes.as_ref(), existing, commits).await
+    check_moved_topics(
+        instance,
+        plan,
+        [old, new],
+        routes.as_ref(),
+        existing,
+        commits,
+    )
+    .await
 }
 
 /// The events in a moved topic must go on as the program that wrote them has planned.
 async fn check_moved_topics<'a>(
     instance: &Instance,
     plan: &Plan,
-    old: &'a stored::Plan,
+    [old, new]: [&'a stored::Plan; 2],
     routes: Option<&(Routes<'a>, Routes<'a>)>,
     existing: &Catalog,
     commits: &GroupCommits,
@@ -90,7 +98,8 @@ async fn check_moved_topics<'a>(
         } else {
             continue;
         };
-        if (!is_dropped || leads_to_kept(plan, old, topic)) && has_reader(instance, topic).await? {
+        let is_needed = !is_dropped || Routes::leads_to_kept(old, new, topic);
+        if is_needed && has_reader(instance, topic).await? {
             return Err(Error::Incompatible(format!(
                 "a running copy moves events through {topic}, and this program {change}. Pause \
                  the input, and stop all copies once they show no lag"
@@ -107,27 +116,6 @@ async fn check_moved_topics<'a>(
         }
     }
     Ok(())
-}
-
-/// Whether the events of a moved topic go on to a step with state or an output that `plan` has too.
-fn leads_to_kept(plan: &Plan, old: &stored::Plan, topic: &str) -> bool {
-    let nodes = || {
-        plan.stages
-            .iter()
-            .flat_map(|it| &it.steps)
-            .map(|it| &it.node)
-    };
-    let has_step = |name: &String| nodes().any(|node| node.is_keyed && node.name == *name);
-    let needs = |output: &String| match old.input(output).and_then(|it| it.moved_format) {
-        Some(_) => leads_to_kept(plan, old, output),
-        None => nodes()
-            .filter_map(|node| node.target.as_ref())
-            .any(|it| *it.name == **output),
-    };
-    old.stages.iter().any(|stage| {
-        stage.inputs.iter().any(|input| input.topic == topic)
-            && (stage.steps.iter().any(has_step) || stage.outputs.iter().any(needs))
-    })
 }
 
 /// Whether a member of the group subscribes to a moved topic. It writes that topic too, until it

@@ -60,6 +60,29 @@ impl<'a> Routes<'a> {
         Some(Self { plan, links })
     }
 
+    /// Whether the stages that a moved topic of `old` leads to have a step with state or an output
+    /// that `new` has too.
+    pub(crate) fn leads_to_kept(old: &'a Plan, new: &'a Plan, topic: &'a str) -> bool {
+        let (old, new) = (Self::by_stages(old), Self::by_stages(new));
+        let reached = old.behind(Place::Topic(topic), |it| old.is_moved(it));
+        let mut kept = new.links.iter().map(|(_, to)| to);
+        kept.any(|it| reached.contains(it) && old.is_taker(*it))
+    }
+
+    /// Leads each input to all steps with state and outputs of its stage, which any plan can tell.
+    fn by_stages(plan: &'a Plan) -> Self {
+        let mut links = Vec::new();
+        for stage in &plan.stages {
+            let states = plan.state.iter();
+            let states = states.filter(|(_, it)| it.is_used && it.stage == stage.name);
+            let steps = states.map(|(name, _)| Place::Step(name, 0));
+            for to in steps.chain(stage.outputs.iter().map(|it| Place::Topic(it))) {
+                links.extend(stage.inputs.iter().map(|it| (Place::Topic(&it.topic), to)));
+            }
+        }
+        Self { plan, links }
+    }
+
     /// Whether the events of a moved topic go on to a step with state or an output that both plans
     /// have, and do so in only one of them.
     pub(crate) fn differ_behind(&self, other: &Self, topic: &'a str) -> bool {
