@@ -26,7 +26,8 @@ enum Outcome {
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
-    checkout().run("127.0.0.1:7410").await
+    let brokers = std::env::var("HIGHWATER_BROKERS").unwrap_or("127.0.0.1:7410".to_owned());
+    checkout().run(&brokers).await
 }
 
 pub(crate) fn checkout() -> App {

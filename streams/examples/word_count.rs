@@ -17,5 +17,6 @@ async fn main() -> Result<(), Error> {
         .key_by(|word| word.clone())
         .count()
         .to(&counts);
-    app.run("127.0.0.1:7410").await
+    let brokers = std::env::var("HIGHWATER_BROKERS").unwrap_or("127.0.0.1:7410".to_owned());
+    app.run(&brokers).await
 }
