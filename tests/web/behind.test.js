@@ -138,6 +138,22 @@ test("a controller that is cut off takes no change for made", async (t) => {
   assert.notEqual(status, "0");
 });
 
+test("a controller that is cut off leaves a change to its successor", async (t) => {
+  const cluster = await startWithNetwork(t);
+  await cluster.create("t", 1);
+  const { controller } = await cluster.api("GET /cluster");
+  const [old, at] = [cluster.brokers.get(controller), (controller % 3) + 1];
+  cluster.network.isolate(controller);
+  const set = field(1, "t") + field(3, field(1, "retention.ms") + field(2, "5000"));
+  const altering = call(t, old, "AdminService/AlterTopic", set);
+  await until("a successor", async () => {
+    const body = { topic: "news", replicas: 1 };
+    return [200, 409].includes((await cluster.ask("POST /topics", { body, at })).status);
+  });
+  cluster.network.heal();
+  assert.equal((await altering).status, "0");
+});
+
 test("an app is not reset while the end of its dead topic is unknown", async (t) => {
   const cluster = await Cluster.start();
   t.after(() => cluster.stop());

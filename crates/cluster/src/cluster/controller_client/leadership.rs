@@ -9,28 +9,17 @@ use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, BrokerId, Reason};
 use wire::controller_service_client::ControllerServiceClient;
 
-use super::{
-    ControllerClient, ControllerLocation, ControllerReply, is_worth_another_try, not_controller,
-};
+use super::{ControllerClient, ControllerLocation, ControllerReply, not_controller};
 
 impl ControllerClient {
-    /// As [`execute_here`](Self::execute_here), with a majority also behind a verdict that writes
-    /// nothing. A controller that has been replaced would refuse a command, or find nothing to
-    /// change, by old metadata.
+    /// As [`execute_here`](Self::execute_here), once a majority has confirmed this controller. One
+    /// that has been replaced would refuse a command, or find nothing to change, by old metadata.
     ///
     /// # Errors
     /// As [`ask`](Self::ask), and `NOT_CONTROLLER` without a search for another.
     pub async fn execute_confirmed(&self, command: Command) -> Result<ControllerReply, ApiError> {
-        let version = self.cluster.image().version();
-        let outcome = self.execute_here(command).await;
-        let is_verdict = match &outcome {
-            Ok(_) => true,
-            Err(error) => error.is_definite() && !is_worth_another_try(error),
-        };
-        if is_verdict && self.cluster.image().version() == version {
-            self.barrier_here().await?;
-        }
-        outcome
+        self.barrier_here().await?;
+        self.execute_here(command).await
     }
 
     /// The state of the controller group, from its leader.
