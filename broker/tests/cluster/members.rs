@@ -1,7 +1,7 @@
 //! Brokers leave, and are replaced.
 
 use highwater_kit::embedded::Cluster;
-use highwater_kit::{in_time, until};
+use highwater_kit::{eventually, in_time, until};
 use highwater_proto::{ApiError, Reason, v1};
 use serde_json::Value;
 use tonic::transport::Endpoint;
@@ -68,6 +68,22 @@ async fn a_decommissioned_broker_leaves_nothing_behind() {
         let left: Vec<_> = left.into_iter().filter(|id| *id != lost).collect();
         cluster.stop_all(&left).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_voter_leads_the_controller_when_its_leader_is_decommissioned() {
+    let (mut cluster, mut left) = (running(3).await, vec![1, 2, 3]);
+    while left.len() > 1 {
+        let asked = cluster.client(left[0]);
+        let leader = eventually(async || asked.metadata().await.controller_broker_id).await;
+        left.retain(|id| *id != leader);
+        let other = cluster.client(left[0]);
+        decommission(&other, leader).await.unwrap();
+        until_gone(&other, leader).await;
+        cluster.stop_all(&[leader]).await;
+    }
+    cluster.client(left[0]).create("t", 1, 1).await.unwrap();
+    cluster.stop_all(&left).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
