@@ -140,6 +140,7 @@ fn decide(view: &ControllerView<'_>) -> Option<Vec<MemberChange>> {
     if let Some(leaving) = leaving {
         return view.without(*leaving, &fit, target);
     }
+    let lost = members.voters.iter().find(|id| view.lost.contains(id));
     let voters = members.voters.len();
     if voters < target {
         let missing = if voters.is_multiple_of(2) { 1 } else { 2 };
@@ -149,9 +150,11 @@ fn decide(view: &ControllerView<'_>) -> Option<Vec<MemberChange>> {
             voters.push(best);
             Some(MemberChange::AddVoter(best))
         };
-        return (0..missing).map(&mut promote).collect();
+        let promoted: Option<Vec<_>> = (0..missing).map(&mut promote).collect();
+        if promoted.is_some() || lost.is_none() {
+            return promoted;
+        }
     }
-    let lost = members.voters.iter().find(|id| view.lost.contains(id));
     let old = lost.copied().or_else(|| view.crowding(&fit))?;
     Some(vec![
         MemberChange::AddVoter(view.best(&fit, &view.voters_without(old))?),

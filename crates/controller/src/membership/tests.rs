@@ -144,6 +144,17 @@ fn a_lost_member_that_has_just_caught_up_gives_its_vote_and_gets_none() {
 }
 
 #[test]
+fn a_lost_voter_is_replaced_although_the_group_cannot_grow() {
+    let (three, all) = (members(&[1, 2, 3], &[4, 5]), &[1, 2, 3, 4, 5]);
+    let swap = vec![
+        MemberChange::AddVoter(ReplicaId(4)),
+        MemberChange::AddLearner(ReplicaId(3)),
+    ];
+    assert_eq!(decided(&three, all, &[], &[3, 5], 5), Some(swap));
+    assert_eq!(decided(&three, all, &[], &[5], 5), None);
+}
+
+#[test]
 fn a_lost_voter_changes_places_with_a_learner_that_is_there() {
     let four = members(&[1, 2, 3], &[4]);
     let all = &[1, 2, 3, 4];
