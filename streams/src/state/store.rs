@@ -192,9 +192,10 @@ impl Store {
         self.checkpoint.as_ref().map_or(0, |_| self.recent_bytes)
     }
 
-    /// Whether its checkpoint should get no further changes for the moment.
+    /// Whether its checkpoint should get no further changes for the moment. One whose landmark is
+    /// sought gets none anyway, and only the log can make it writable.
     pub(crate) fn is_congested(&self) -> bool {
-        (self.checkpoint.as_ref()).is_some_and(|saved| saved.is_congested())
+        self.sought.is_none() && (self.checkpoint.as_ref()).is_some_and(|it| it.is_congested())
     }
 
     pub(crate) fn bytes(&self) -> u64 {

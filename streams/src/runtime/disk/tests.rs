@@ -67,18 +67,34 @@ fn a_merge_that_has_failed_is_damage_at_the_next_write() {
     assert!(matches!(error, Error::Store { is_damaged, .. } if is_damaged));
 }
 
-#[test]
-fn a_checkpoint_is_congested_until_its_tables_are_merged() {
-    let folder = tempfile::tempdir().unwrap();
-    let disk = Disk::lock(folder.path()).unwrap().unwrap();
-    let without_merges =
-        Database::builder(folder.path().join(DATABASE)).worker_threads_unchecked(0);
+/// A checkpoint with tables that nothing merges.
+fn congested(folder: &Path) -> Saved {
+    let disk = Disk::lock(folder).unwrap().unwrap();
+    let without_merges = Database::builder(folder.join(DATABASE)).worker_threads_unchecked(0);
     disk.current().database = Some(without_merges.open().unwrap());
     let (mut saved, ..) = disk.checkpoint("task").unwrap();
     for _ in 0..MAX_UNMERGED_TABLES {
         assert!(!saved.is_congested());
         put(&mut saved, "key").unwrap();
     }
+    saved
+}
+
+#[test]
+fn a_congested_checkpoint_does_not_keep_its_landmark_from_being_read() {
+    let folder = tempfile::tempdir().unwrap();
+    let last = Landmark {
+        offset: 6,
+        timestamp_ms: 1,
+    };
+    let store = Store::ending_in(Box::new(congested(folder.path())), last);
+    assert!(!store.is_congested());
+}
+
+#[test]
+fn a_checkpoint_is_congested_until_its_tables_are_merged() {
+    let folder = tempfile::tempdir().unwrap();
+    let saved = congested(folder.path());
     assert!(saved.is_congested() && saved.needs_renewal());
     saved.keyspace.major_compact().unwrap();
     assert!(!saved.is_congested() && !saved.needs_renewal());
