@@ -33,6 +33,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Each write adds a table that reads must search until it is merged, and fjall cannot open a
 /// keyspace that has more than 255 of them.
 const MAX_UNMERGED_TABLES: usize = 32;
+/// Writes that only start a merge add tables too. From this many on, one comes each minute.
+const MAX_HURRIED_TABLES: usize = 192;
 /// An older checkpoint could lack a delete that its log has dropped.
 const MAX_AGE: Duration = Duration::from_secs(DELETE_RETENTION.as_secs() / 2);
 /// Sorts after the keys of entries, which begin with ASCII.
@@ -398,6 +400,13 @@ impl Checkpoint for Saved {
     fn is_congested(&self) -> bool {
         // The next write reports what a panic means.
         catch_panic(|| self.keyspace.l0_table_count() >= MAX_UNMERGED_TABLES).unwrap_or(false)
+    }
+
+    fn is_stalled(&self) -> bool {
+        // fjall makes one merge for each write, and state that fills several levels needs more.
+        let tables = catch_panic(|| self.keyspace.l0_table_count()).unwrap_or(0);
+        (MAX_UNMERGED_TABLES..MAX_HURRIED_TABLES).contains(&tables)
+            && self.database.active_compactions() == 0
     }
 
     fn needs_renewal(&self) -> bool {

@@ -38,6 +38,8 @@ pub(crate) trait Checkpoint: Send {
     fn clear(&mut self) -> Result<()>;
     /// Whether writes come faster than it merges them.
     fn is_congested(&self) -> bool;
+    /// Whether it is congested, and merges no more until it is written.
+    fn is_stalled(&self) -> bool;
     /// Whether it must be written even without changes, to show that it is still current.
     fn needs_renewal(&self) -> bool;
     fn bytes(&self) -> u64;
@@ -196,6 +198,14 @@ impl Store {
     /// sought gets none anyway, and only the log can make it writable.
     pub(crate) fn is_congested(&self) -> bool {
         self.sought.is_none() && (self.checkpoint.as_ref()).is_some_and(|it| it.is_congested())
+    }
+
+    /// Makes a congested checkpoint go on merging. For errors see [`Store::write_checkpoint`].
+    pub(crate) fn keep_merging(&mut self) -> Result<()> {
+        match self.checkpoint.as_ref().is_some_and(|it| it.is_stalled()) {
+            true => self.write_checkpoint(),
+            false => Ok(()),
+        }
     }
 
     pub(crate) fn bytes(&self) -> u64 {

@@ -92,6 +92,19 @@ fn a_congested_checkpoint_does_not_keep_its_landmark_from_being_read() {
 }
 
 #[test]
+fn a_congested_checkpoint_is_written_while_nothing_merges() {
+    let folder = tempfile::tempdir().unwrap();
+    let saved = congested(folder.path());
+    let keyspace = saved.keyspace.clone();
+    let mut store = Store::new(Some(Box::new(saved)), 7);
+    store.keep_merging().unwrap();
+    assert_eq!(keyspace.l0_table_count(), MAX_UNMERGED_TABLES + 1);
+    keyspace.major_compact().unwrap();
+    store.keep_merging().unwrap();
+    assert_eq!(keyspace.l0_table_count(), 0);
+}
+
+#[test]
 fn a_checkpoint_is_congested_until_its_tables_are_merged() {
     let folder = tempfile::tempdir().unwrap();
     let saved = congested(folder.path());

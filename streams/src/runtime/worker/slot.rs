@@ -286,6 +286,7 @@ impl Slot {
         if self.is_wanted_as_standby || !matches!(self.phase, Phase::Standby) {
             self.needed_at = now.elapsed;
         }
+        self.store.keep_merging()?;
         self.is_congested = self.store.is_congested();
         if self.is_congested {
             let note = "state changes faster than the disk of the state folder merges it, so tasks \
