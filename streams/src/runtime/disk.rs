@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::time::Duration;
 
+use fjall::config::PartitioningPolicy;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use highwater_client::TopicId;
 use serde::{Deserialize, Serialize};
@@ -156,14 +157,14 @@ impl Disk {
                 .insert(name.to_owned(), Arc::downgrade(&in_use));
         }
         self.with_database(|database| {
-            let mut keyspace = database.keyspace(name, KeyspaceCreateOptions::default)?;
+            let mut keyspace = database.keyspace(name, options)?;
             let header = keyspace.get(HEADER_KEY)?.and_then(|bytes| {
                 let (header, rest) = postcard::take_from_bytes::<Header>(&bytes).ok()?;
                 is_recent(header.written_at).then(|| (header, postcard::from_bytes(rest).ok()))
             });
             if header.is_none() && !keyspace.is_empty()? {
                 database.delete_keyspace(keyspace)?;
-                keyspace = database.keyspace(name, KeyspaceCreateOptions::default)?;
+                keyspace = database.keyspace(name, options)?;
             }
             let empty = Header {
                 offset: 0,
@@ -185,9 +186,7 @@ impl Disk {
         self.with_database(|database| {
             for name in database.list_keyspace_names() {
                 if !logs.iter().any(|log| name.starts_with(&log.to_string())) {
-                    database.delete_keyspace(
-                        database.keyspace(&name, KeyspaceCreateOptions::default)?,
-                    )?;
+                    database.delete_keyspace(database.keyspace(&name, options)?)?;
                 }
             }
             Ok(())
@@ -216,7 +215,7 @@ impl Disk {
         );
         guarded(&self.folder.path, || {
             for name in idle.intersection(&were_idle) {
-                let keyspace = database.keyspace(name, KeyspaceCreateOptions::default)?;
+                let keyspace = database.keyspace(name, options)?;
                 if keyspace.disk_space() > 0 {
                     database.delete_keyspace(keyspace)?;
                 }
@@ -241,6 +240,14 @@ impl Disk {
             _ => Ok(()),
         }
     }
+}
+
+/// A read needs a table's filter and index. In one piece they have megabytes and soon do not fit
+/// fjall's cache, so that each read would load them whole.
+fn options() -> KeyspaceCreateOptions {
+    KeyspaceCreateOptions::default()
+        .filter_block_partitioning_policy(PartitioningPolicy::all(true))
+        .index_block_partitioning_policy(PartitioningPolicy::all(true))
 }
 
 fn open_database(path: &Path) -> fjall::Result<Database> {
@@ -390,8 +397,7 @@ impl Checkpoint for Saved {
         let name = self.keyspace.name().clone();
         self.keyspace = guarded(&self.folder.path, || {
             self.database.delete_keyspace(self.keyspace.clone())?;
-            self.database
-                .keyspace(&name, KeyspaceCreateOptions::default)
+            self.database.keyspace(&name, options)
         })?;
         self.written_at = wall_clock();
         Ok(())

@@ -224,3 +224,17 @@ fn a_changed_bit_in_a_manifest_is_damage_and_brings_no_old_value_back() {
         "{read:?}"
     );
 }
+
+#[test]
+fn a_read_loads_only_a_part_of_the_filter_and_the_index() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::lock(folder.path()).unwrap().unwrap();
+    let (mut saved, ..) = disk.checkpoint("task").unwrap();
+    let change = |key: u32| -> Change { (key.to_be_bytes().into(), Some([0].into())) };
+    let changes = (0..40_000).map(change).collect();
+    saved.write(changes, 7, None).unwrap();
+    let before = saved.database.cache_size();
+    assert!(saved.get(&[0; 4]).unwrap().is_some());
+    // The whole filter has 50,000 bytes.
+    assert!(saved.database.cache_size() < before + 25_000);
+}
