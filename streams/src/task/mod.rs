@@ -339,7 +339,7 @@ impl Task {
                 Ok(result) => result?,
                 Err(cause) => return pass.blame(cause).map(|()| false),
             }
-            if pass.timers_left == 0 {
+            if pass.has_fired_enough() {
                 pass.hold();
                 self.has_due_timers = true;
             }

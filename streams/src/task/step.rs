@@ -246,6 +246,11 @@ impl<'a> Pass<'a> {
         fired
     }
 
+    /// Whether [`Pass::fire`] may have left due timers to the next pass.
+    pub(crate) fn has_fired_enough(&self) -> bool {
+        self.timers_left == 0
+    }
+
     /// The step's watermark just before an event, as far as it is known within a chunk.
     pub(crate) fn watermark_at(&self, origin: Origin) -> Time {
         let arrival = origin

@@ -1,8 +1,11 @@
 //! Watermarks, lateness and timers.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use highwater_streams::aggregate::sum;
 use highwater_streams::{
-    Context, LateReason, Process, Session, Sliding, Time, Tumbling, Windowed, at,
+    Aggregate, Context, LateReason, Process, Session, Sliding, Time, Tumbling, Windowed, at,
 };
 
 use crate::fixture::{Fixture, Texts, clock, minutes, seconds, show};
@@ -206,4 +209,57 @@ fn timers_survive_a_crash_fire_between_events_and_end_with_the_input() {
     test.driver.crash();
     assert_eq!(test.take(), ["a 10:01:00", "a 10:02:00"]);
     assert_eq!(test.finish(), ["b 10:03:10", "a 10:03:20"]);
+}
+
+/// More than one pass through the steps may make.
+const CROWD: usize = 4500;
+
+/// Numbers its results, so that the next step can tell how many were made at once.
+#[derive(Clone, Default)]
+struct Numbering(Arc<AtomicUsize>);
+
+impl Numbering {
+    fn next(&self) -> usize {
+        self.0.fetch_add(1, Ordering::Relaxed)
+    }
+
+    fn made_since(&self, number: usize) -> usize {
+        self.0.load(Ordering::Relaxed) - number
+    }
+}
+
+impl Aggregate<String> for Numbering {
+    type State = ();
+    type Output = usize;
+
+    fn start(&self) {}
+    fn add(&self, _: &mut (), _: &String, _: Time) {}
+    fn merge(&self, _: &mut (), _: ()) {}
+    fn finish(&self, _: &()) -> usize {
+        self.next()
+    }
+}
+
+fn assert_in_parts(made_at_once: &[usize]) {
+    assert_eq!(made_at_once.len(), CROWD);
+    assert!(made_at_once.iter().all(|made| *made < CROWD));
+}
+
+#[test]
+fn provisional_results_of_many_windows_come_in_parts() {
+    for windows in [
+        Tumbling::of(minutes(1)).allowed_lateness(minutes(60)),
+        Session::with_gap(minutes(60)).early(minutes(1)),
+    ] {
+        let numbering = Numbering::default();
+        let test = Fixture::new(|events| {
+            let keys = events.flat_map(|_| (0..CROWD).map(|key| key.to_string()));
+            let windows = keys.key_by(String::clone).window(windows);
+            let results = windows.aggregate(numbering.clone());
+            results.map(move |result| numbering.made_since(result.value))
+        });
+        test.send("", "10:00");
+        test.driver.advance_clock(minutes(2));
+        assert_in_parts(&test.take());
+    }
 }

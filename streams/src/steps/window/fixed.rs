@@ -163,7 +163,7 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for FixedWindows<K, A::Sta
         until: Time,
         results: &mut Results<K, V, A>,
     ) -> Result<()> {
-        while let Some((end, _, key)) = self.to_preview.pop(until) {
+        while let Some((end, _, key)) = pass.fire(&mut self.to_preview, until) {
             self.states
                 .update(pass.store, &(end, key.clone()), |entry| {
                     let Some((window, state)) = entry else {

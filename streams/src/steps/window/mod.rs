@@ -177,8 +177,10 @@ impl<K: Key, V: Value + Stored, A: Aggregate<V>> Step for WindowStep<K, V, A> {
             .early
             .is_some_and(|every| pass.now.elapsed - *last_early >= every)
         {
-            *last_early = pass.now.elapsed;
             self.open.preview(pass, Time::MAX, &mut self.results)?;
+            if !pass.has_fired_enough() {
+                *last_early = pass.now.elapsed;
+            }
         } else if !self.windows.lateness.is_zero() {
             let due = pass.watermark.held_back(self.windows.grace);
             self.open.preview(pass, due, &mut self.results)?;

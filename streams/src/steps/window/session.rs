@@ -144,7 +144,7 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for Sessions<K, A::State> 
         until: Time,
         results: &mut Results<K, V, A>,
     ) -> Result<()> {
-        while let Some((_, sequence, key)) = self.to_preview.pop(until) {
+        while let Some((_, sequence, key)) = pass.fire(&mut self.to_preview, until) {
             self.states.update(pass.store, &key, |entry| {
                 let mut sessions = entry
                     .iter_mut()
