@@ -260,4 +260,8 @@ impl<K: Key, V: Value, P: Process<K, V>> Step for Processor<K, V, P> {
             &mut by_clock.stored,
         ]
     }
+
+    fn crowded_at(&self, most: usize) -> Option<Time> {
+        self.alarms[By::Watermark as usize].timers.due_after(most)
+    }
 }

@@ -2,7 +2,8 @@
 //!
 //! A chunk ends before an event that is behind the watermark, so which events are late does not
 //! depend on how records were batched. It also ends after a record that has caused a rollback, so
-//! that a commit gets past that record before the next one can panic.
+//! that a commit gets past that record before the next one can panic. And it ends where more timers
+//! fall due than one pass may fire, since those between two events cannot wait for the next pass.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use super::chunk::{Arrival, Origin};
 use super::input::Decoded;
 use super::timing::Timing;
-use super::{Input, Task};
+use super::{Input, TIMERS_PER_RECORD, Task};
 use crate::Time;
 use crate::error::Result;
 use crate::time::{Bounds, Now};
@@ -25,6 +26,7 @@ impl Task {
     pub(super) fn gather(&mut self, most: usize, now: Now) -> Result<usize> {
         let known_to_steps = self.watermark;
         let (mut consumed, mut has_skipped_poison) = (0, false);
+        let mut crowded_at = None;
         loop {
             self.host.beat();
             let next = self.oldest_input(now)?;
@@ -35,13 +37,23 @@ impl Task {
             let Some((time, input)) = next else {
                 return Ok(consumed);
             };
-            let may_be_late = time < self.watermark && known_to_steps < self.watermark;
-            if may_be_late || has_skipped_poison || consumed == most {
+            let steps_go_first = known_to_steps < self.watermark
+                && (time < self.watermark
+                    || *crowded_at.get_or_insert_with(|| self.crowded_at()) <= self.watermark);
+            if steps_go_first || has_skipped_poison || consumed == most {
                 return Ok(consumed);
             }
             has_skipped_poison = self.consume(input, now)?;
             consumed += 1;
         }
+    }
+
+    /// The watermark at which a step would fire too many timers before the chunk's next event.
+    fn crowded_at(&self) -> Time {
+        let (planned, most) = (&self.stage().steps, self.chunk_records * TIMERS_PER_RECORD);
+        let direct = self.steps.iter().filter(|it| planned[it.index].is_direct);
+        let times = direct.filter_map(|open| open.step.crowded_at(most));
+        times.min().unwrap_or(Time::MAX)
     }
 
     /// The input to consume from, and the time of its record. `None` if the task has to wait.

@@ -33,6 +33,11 @@ pub(crate) trait Step: Send + 'static {
     fn fan_out(&self) -> usize {
         1
     }
+
+    /// For a step that fires timers between events: the watermark that makes more than `most` due.
+    fn crowded_at(&self, _most: usize) -> Option<Time> {
+        None
+    }
 }
 
 /// What a step is opened with.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use highwater_streams::aggregate::sum;
 use highwater_streams::{
@@ -262,4 +263,41 @@ fn provisional_results_of_many_windows_come_in_parts() {
         test.driver.advance_clock(minutes(2));
         assert_in_parts(&test.take());
     }
+}
+
+impl Process<String, String> for Numbering {
+    type State = ();
+    type Out = usize;
+
+    fn on_event(
+        &self,
+        _: &String,
+        value: String,
+        _: &mut Option<()>,
+        context: &mut Context<'_, usize>,
+    ) {
+        for millis in (1..).take(CROWD).filter(|_| value == "set") {
+            context.wake_at(context.time() + Duration::from_millis(millis));
+        }
+    }
+
+    fn on_timer(&self, _: &String, _: &mut Option<()>, context: &mut Context<'_, usize>) {
+        context.emit(self.next());
+    }
+}
+
+#[test]
+fn many_timers_between_two_events_of_a_chunk_fire_in_parts() {
+    let numbering = Numbering::default();
+    let test = Fixture::new(|events| {
+        let numbers = events.process(numbering.clone());
+        numbers.map(move |number| numbering.made_since(number))
+    });
+    test.send("set", "10:00");
+    test.driver.commit();
+    test.send("", "10:01");
+    test.send("", "10:01");
+    // Both events are read again, in one chunk.
+    test.driver.crash();
+    assert_in_parts(&test.take());
 }
