@@ -4,11 +4,13 @@
 //! needs neither fjall's journal nor its memtables. It also passes by fjall's own checks before a
 //! write, so this module asks whether merging has failed or fallen behind.
 
+mod folder;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File, TryLockError};
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::time::Duration;
 
@@ -18,6 +20,7 @@ use highwater_client::TopicId;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
+use self::folder::{Folder, unusable};
 use super::deployment::DELETE_RETENTION;
 use super::{Backend, wall_clock};
 use crate::Time;
@@ -44,24 +47,6 @@ const HEADER_KEY: &[u8] = &[0xff];
 pub(super) struct Disk {
     folder: Arc<Folder>,
     current: Mutex<Current>,
-}
-
-/// The state folder. It stays locked while the copy runs, and until an abandoned write ends.
-struct Folder {
-    path: PathBuf,
-    /// Whether a write to the current database has timed out.
-    is_stuck: AtomicBool,
-    _lock: File,
-}
-
-impl Folder {
-    fn stuck(&self) -> Error {
-        Error::Store {
-            folder: self.path.clone(),
-            problem: format!("a write did not end within {WRITE_TIMEOUT:?}"),
-            is_damaged: true,
-        }
-    }
 }
 
 struct Current {
@@ -99,20 +84,12 @@ impl Disk {
 
     /// `None` if another copy has the folder.
     fn lock(folder: &Path) -> Result<Option<Self>> {
-        let file =
-            fs::create_dir_all(folder).and_then(|()| File::create(folder.join("highwater.lock")));
-        let file = file.map_err(|error| unusable(folder, &error))?;
-        match file.try_lock() {
-            Ok(()) => adopt_replacement(folder).map_err(|error| unusable(folder, &error))?,
-            Err(TryLockError::WouldBlock) => return Ok(None),
-            Err(TryLockError::Error(error)) => return Err(unusable(folder, &error)),
-        }
+        let Some(locked) = Folder::lock(folder)? else {
+            return Ok(None);
+        };
+        adopt_replacement(folder).map_err(|error| unusable(folder, &error))?;
         Ok(Some(Self {
-            folder: Arc::new(Folder {
-                path: folder.to_owned(),
-                is_stuck: AtomicBool::new(false),
-                _lock: file,
-            }),
+            folder: Arc::new(locked),
             current: Mutex::new(Current {
                 path: folder.join(DATABASE),
                 database: None,
@@ -131,6 +108,7 @@ impl Disk {
         if self.folder.is_stuck.load(Ordering::Relaxed) {
             return Err(self.folder.stuck());
         }
+        self.folder.require_lock()?;
         let Current { path, database, .. } = &mut *self.current();
         guarded(&self.folder.path, || match database {
             Some(open) => call(open),
@@ -213,6 +191,7 @@ impl Disk {
                 .map(|name| name.to_string())
                 .filter(|name| !opened.contains_key(name)),
         );
+        self.folder.require_lock()?;
         guarded(&self.folder.path, || {
             for name in idle.intersection(&were_idle) {
                 let keyspace = database.keyspace(name, options)?;
@@ -227,6 +206,7 @@ impl Disk {
     pub(super) fn discard(&self) -> Result<()> {
         let mut current = self.current();
         current.database = None;
+        self.folder.renew_lock()?;
         let removed = fs::remove_dir_all(&current.path);
         if self.folder.is_stuck.swap(false, Ordering::Relaxed) {
             // The stuck write may have added a file meanwhile. See `adopt_replacement`.
@@ -325,6 +305,7 @@ impl Saved {
         timeout: Duration,
         write: impl FnOnce(&Keyspace) -> fjall::Result<()> + Send + 'static,
     ) -> Result<()> {
+        self.folder.require_lock()?;
         let (folder, keyspace) = (Arc::clone(&self.folder), self.keyspace.clone());
         // Closing a stuck database could block too, so the writer keeps it open.
         let database = self.database.clone();
@@ -394,6 +375,7 @@ impl Checkpoint for Saved {
     }
 
     fn clear(&mut self) -> Result<()> {
+        self.folder.require_lock()?;
         let name = self.keyspace.name().clone();
         self.keyspace = guarded(&self.folder.path, || {
             self.database.delete_keyspace(self.keyspace.clone())?;
@@ -452,28 +434,6 @@ fn guarded<T>(folder: &Path, call: impl FnOnce() -> fjall::Result<T>) -> Result<
         problem: format!("it is damaged ({cause})"),
         is_damaged: true,
     })
-}
-
-fn unusable(folder: &Path, error: &io::Error) -> Error {
-    let problem = format!(
-        "{error}. It holds {} MiB, and must be writable with room for five times the state. \
-         Repair that, or choose another place with `App::state`. While no copy uses the folder \
-         it can be deleted, and is rebuilt from the state log",
-        bytes_in(folder) >> 20
-    );
-    Error::Store {
-        folder: folder.to_owned(),
-        problem,
-        is_damaged: false,
-    }
-}
-
-fn bytes_in(folder: &Path) -> u64 {
-    let size = |entry: fs::DirEntry| match entry.metadata() {
-        Ok(metadata) if metadata.is_dir() => bytes_in(&entry.path()),
-        metadata => metadata.map_or(0, |metadata| metadata.len()),
-    };
-    fs::read_dir(folder).map_or(0, |entries| entries.flatten().map(size).sum())
 }
 
 #[cfg(test)]

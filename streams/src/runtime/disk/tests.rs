@@ -238,3 +238,24 @@ fn a_read_loads_only_a_part_of_the_filter_and_the_index() {
     // The whole filter has 50,000 bytes.
     assert!(saved.database.cache_size() < before + 25_000);
 }
+
+#[cfg(unix)]
+#[test]
+fn a_deleted_folder_is_locked_again_or_left_to_the_copy_that_has_taken_it() {
+    let parent = tempfile::tempdir().unwrap();
+    let folder = parent.path().join("app");
+    let first = Disk::lock(&folder).unwrap().unwrap();
+    fs::remove_dir_all(&folder).unwrap();
+    first.discard().unwrap();
+    assert!(Disk::lock(&folder).unwrap().is_none());
+
+    let (mut old, ..) = first.checkpoint("one").unwrap();
+    fs::remove_dir_all(&folder).unwrap();
+    let second = Disk::lock(&folder).unwrap().unwrap();
+    let (mut new, ..) = second.checkpoint("other").unwrap();
+    let refused = put(&mut old, "key");
+    assert!(matches!(refused, Err(Error::Store { is_damaged, .. }) if is_damaged));
+    drop(old);
+    assert!(matches!(first.discard(), Err(Error::Store { is_damaged, .. }) if !is_damaged));
+    put(&mut new, "key").unwrap();
+}

@@ -1,0 +1,113 @@
+//! The state folder and its lock.
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::WRITE_TIMEOUT;
+use crate::error::{Error, Result};
+
+const LOCK: &str = "highwater.lock";
+
+/// It stays locked while the copy runs, and until an abandoned write ends.
+pub(super) struct Folder {
+    pub(super) path: PathBuf,
+    /// Whether a write to the current database has timed out.
+    pub(super) is_stuck: AtomicBool,
+    lock: Mutex<File>,
+}
+
+impl Folder {
+    /// `None` if another copy has it.
+    pub(super) fn lock(path: &Path) -> Result<Option<Self>> {
+        Ok(try_lock(path)?.map(|file| Self {
+            path: path.to_owned(),
+            is_stuck: AtomicBool::new(false),
+            lock: Mutex::new(file),
+        }))
+    }
+
+    fn held(&self) -> MutexGuard<'_, File> {
+        self.lock.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Fails if the lock was deleted. Another copy may then have its files at the same paths.
+    pub(super) fn require_lock(&self) -> Result<()> {
+        match is_at(&self.held(), &self.path.join(LOCK)) {
+            true => Ok(()),
+            false => Err(self.damaged("it was deleted while this copy ran".to_owned())),
+        }
+    }
+
+    /// Takes the lock again if it was deleted.
+    pub(super) fn renew_lock(&self) -> Result<()> {
+        if self.require_lock().is_err() {
+            *self.held() = try_lock(&self.path)?.ok_or_else(|| Error::Store {
+                folder: self.path.clone(),
+                problem: "it was deleted while this copy ran, and another copy has taken its \
+                          place. Start this one again"
+                    .to_owned(),
+                is_damaged: false,
+            })?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn stuck(&self) -> Error {
+        self.damaged(format!("a write did not end within {WRITE_TIMEOUT:?}"))
+    }
+
+    fn damaged(&self, problem: String) -> Error {
+        Error::Store {
+            folder: self.path.clone(),
+            problem,
+            is_damaged: true,
+        }
+    }
+}
+
+fn try_lock(folder: &Path) -> Result<Option<File>> {
+    let file = fs::create_dir_all(folder).and_then(|()| File::create(folder.join(LOCK)));
+    let file = file.map_err(|error| unusable(folder, &error))?;
+    match file.try_lock() {
+        Ok(()) => Ok(Some(file)),
+        Err(TryLockError::WouldBlock) => Ok(None),
+        Err(TryLockError::Error(error)) => Err(unusable(folder, &error)),
+    }
+}
+
+#[cfg(unix)]
+fn is_at(file: &File, path: &Path) -> bool {
+    use std::os::unix::fs::MetadataExt;
+    let both = file.metadata().ok().zip(fs::metadata(path).ok());
+    both.is_some_and(|(held, found)| (held.dev(), held.ino()) == (found.dev(), found.ino()))
+}
+
+#[cfg(not(unix))]
+fn is_at(_: &File, path: &Path) -> bool {
+    path.exists()
+}
+
+pub(super) fn unusable(folder: &Path, error: &io::Error) -> Error {
+    let problem = format!(
+        "{error}. It holds {} MiB, and must be writable with room for five times the state. \
+         Repair that, or choose another place with `App::state`. While no copy uses the folder \
+         it can be deleted, and is rebuilt from the state log",
+        bytes_in(folder) >> 20
+    );
+    Error::Store {
+        folder: folder.to_owned(),
+        problem,
+        is_damaged: false,
+    }
+}
+
+fn bytes_in(folder: &Path) -> u64 {
+    let size = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => bytes_in(&entry.path()),
+        metadata => metadata.map_or(0, |metadata| metadata.len()),
+    };
+    fs::read_dir(folder).map_or(0, |entries| entries.flatten().map(size).sum())
+}
