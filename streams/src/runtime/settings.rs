@@ -26,8 +26,8 @@ pub enum Delivery {
     /// Results, state and input offsets are committed in one transaction.
     ExactlyOnce,
     /// No transactions. After a failure results may repeat, and state may hold an event twice.
-    /// Nothing fences the writes of a copy that has frozen: when it wakes, it can overwrite what its
-    /// successor has stored for a key, and the next restore then lacks those events.
+    /// Nothing fences the writes of a copy that has frozen: when it wakes, it can overwrite what
+    /// its successor has stored for a key, and the next restore then lacks those events.
     AtLeastOnce,
 }
 
