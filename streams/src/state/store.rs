@@ -1,6 +1,7 @@
 //! The committed state of one task, as bytes.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -57,6 +58,7 @@ pub(crate) struct Store {
     /// `None` hides an entry of the checkpoint.
     recent: HashMap<Box<[u8]>, Option<Box<[u8]>>>,
     recent_bytes: usize,
+    read_bytes: Cell<u64>,
 }
 
 impl Store {
@@ -97,11 +99,19 @@ impl Store {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>> {
-        Ok(match (self.recent.get(key), &self.checkpoint) {
+        let value = match (self.recent.get(key), &self.checkpoint) {
             (Some(value), _) => value.as_deref().map(Cow::Borrowed),
             (None, Some(checkpoint)) => checkpoint.get(key)?.map(Cow::Owned),
             (None, None) => None,
-        })
+        };
+        let bytes = value.as_deref().map_or(0, <[u8]>::len);
+        self.read_bytes.set(self.read_bytes() + bytes as u64);
+        Ok(value)
+    }
+
+    /// The size of all values that [`Store::get`] has returned.
+    pub(crate) fn read_bytes(&self) -> u64 {
+        self.read_bytes.get()
     }
 
     pub(crate) fn may_have_prefix(&self, prefix: &[u8]) -> bool {

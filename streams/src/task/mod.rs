@@ -52,6 +52,8 @@ const CHUNK_RESULTS: usize = 64 * CHUNK_RECORDS;
 const MIN_CUT_RECORDS: usize = 16;
 /// Limits the output of a pass when many windows close together.
 const TIMERS_PER_RECORD: usize = 4;
+/// A step that has loaded this much state in a pass leaves its further timers to the next.
+const PASS_READ_BYTES: u64 = 4 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TaskId {
@@ -328,6 +330,8 @@ impl Task {
                 carried: &mut self.carried,
                 forward: watermark,
                 timers_left: self.chunk_records * TIMERS_PER_RECORD,
+                read_limit: store.read_bytes() + PASS_READ_BYTES,
+                is_cut_short: false,
                 index: open.index,
                 steps: planned,
                 outlets: &mut self.outlets,

@@ -123,8 +123,12 @@ pub(crate) struct Pass<'a> {
     pub(super) carried: &'a mut Vec<Carried>,
     /// The watermark for the next steps.
     pub(super) forward: Time,
-    /// How many more timers may fire. The task runs the steps again if it reaches zero.
+    /// How many more timers may fire.
     pub(super) timers_left: usize,
+    /// None fires once [`Store::read_bytes`] has reached this.
+    pub(super) read_limit: u64,
+    /// Something that was due had to wait, so the task runs the steps again.
+    pub(super) is_cut_short: bool,
     pub(super) index: usize,
     pub(super) steps: &'a [PlannedStep],
     pub(super) outlets: &'a mut [Outlet],
@@ -239,21 +243,24 @@ impl<'a> Pass<'a> {
         until: Time,
     ) -> Option<(Time, u64, T)> {
         self.begin(Origin::NONE);
-        let fired = if self.timers_left > 0 {
-            timers.pop(until)
-        } else {
-            None
-        };
-        match fired {
-            Some(_) => self.timers_left -= 1,
-            None => self.is_idle &= timers.next_due().is_none(),
+        let next = timers.next_due();
+        if next.is_some_and(|due| due <= until) && self.may_fire() {
+            return timers.pop(until);
         }
-        fired
+        self.is_idle &= next.is_none();
+        None
     }
 
-    /// Whether [`Pass::fire`] may have left due timers to the next pass.
+    /// Counts a due timer, or work like it. If this refuses it, another pass follows.
+    pub(crate) fn may_fire(&mut self) -> bool {
+        self.is_cut_short |= self.timers_left == 0 || self.store.read_bytes() >= self.read_limit;
+        self.timers_left = self.timers_left.saturating_sub(1);
+        !self.is_cut_short
+    }
+
+    /// Whether [`Pass::may_fire`] has left something to the next pass.
     pub(crate) fn has_fired_enough(&self) -> bool {
-        self.timers_left == 0
+        self.is_cut_short
     }
 
     /// The step's watermark just before an event, as far as it is known within a chunk.

@@ -301,3 +301,43 @@ fn many_timers_between_two_events_of_a_chunk_fire_in_parts() {
     test.driver.crash();
     assert_in_parts(&test.take());
 }
+
+/// Keeps 100 KB for each key, and wakes it at 10:01.
+struct Heavy(Numbering);
+
+impl Process<String, String> for Heavy {
+    type State = String;
+    type Out = usize;
+
+    fn on_event(
+        &self,
+        _: &String,
+        value: String,
+        state: &mut Option<String>,
+        context: &mut Context<'_, usize>,
+    ) {
+        *state = Some(value.repeat(100_000));
+        context.wake_at(at("10:01"));
+    }
+
+    fn on_timer(&self, _: &String, _: &mut Option<String>, context: &mut Context<'_, usize>) {
+        context.emit(self.0.next());
+    }
+}
+
+#[test]
+fn timers_of_large_entries_fire_in_small_parts() {
+    let numbering = Numbering::default();
+    let test = Fixture::new(|events| {
+        let numbers = events.process(Heavy(numbering.clone()));
+        numbers.map(move |number| numbering.made_since(number))
+    });
+    for key in 0..50 {
+        test.send_to("in", &key.to_string(), "x", "10:00");
+    }
+    test.restart();
+    test.watermark("in", "10:02");
+    let made_at_once = test.take();
+    assert_eq!(made_at_once.len(), 50);
+    assert!(made_at_once.iter().all(|made| *made < 50));
+}
