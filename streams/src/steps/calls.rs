@@ -113,7 +113,9 @@ impl<K: Key, V: Value + Stored, W: Value> Step for Calling<K, V, W> {
             self.start(pass, id)?;
         }
         let mut out = Vec::new();
-        while let Ok((number, result)) = self.answers.1.try_recv() {
+        // Answers come without a record, as timers do, so they too wait for a busy step.
+        let may_answer = !self.open.is_empty() && pass.may_fire();
+        while may_answer && let Ok((number, result)) = self.answers.1.try_recv() {
             let Some(call) = self.open.get_mut(&number) else {
                 continue;
             };

@@ -134,6 +134,9 @@ pub(crate) struct Task {
     watermark_rose_at: Time,
     /// Timers may be due. They fire before any further record is read.
     has_due_timers: bool,
+    /// The last step that has due timers or enough calls. Those before it fire no timers, so that
+    /// it gets no further events.
+    busy_step: usize,
     /// The most records, and a quarter of the timers, in one pass.
     chunk_records: usize,
     jobs: Jobs,
@@ -193,6 +196,7 @@ impl Task {
             watermark: opening.watermark(&inputs)?,
             watermark_rose_at: opening.now.wall,
             has_due_timers: true,
+            busy_step: 0,
             chunk_records: CHUNK_RECORDS,
             jobs: Jobs::None,
             finished_jobs: 0,
@@ -302,6 +306,8 @@ impl Task {
         self.fill_sources(now);
         (self.has_due_timers, self.jobs) = (false, Jobs::None);
         self.finished_jobs = self.host.finished_jobs();
+        let busy_step = std::mem::take(&mut self.busy_step);
+        let timers = self.chunk_records * TIMERS_PER_RECORD;
         let (frontier, lookups_from) = (self.frontier(), self.lookups_from());
         let plan = Arc::clone(&self.effects.plan);
         let planned = &plan.stages[self.id.stage].steps;
@@ -329,7 +335,7 @@ impl Task {
                 has_headers: self.has_headers,
                 carried: &mut self.carried,
                 forward: watermark,
-                timers_left: self.chunk_records * TIMERS_PER_RECORD,
+                timers_left: if open.index < busy_step { 0 } else { timers },
                 read_limit: store.read_bytes() + PASS_READ_BYTES,
                 is_cut_short: false,
                 index: open.index,
@@ -345,7 +351,10 @@ impl Task {
             }
             if pass.has_fired_enough() {
                 pass.hold();
-                self.has_due_timers = true;
+                (self.busy_step, self.has_due_timers) = (open.index, true);
+            } else if pass.jobs == Jobs::Enough {
+                // The timers of earlier steps wait for an answer.
+                (self.busy_step, self.has_due_timers) = (open.index, false);
             }
             self.jobs = self.jobs.max(pass.jobs);
             pass.finish(entered.elapsed());

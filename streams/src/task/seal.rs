@@ -6,7 +6,9 @@ use std::sync::Arc;
 use highwater_streams_plan::state_log::WATERMARK_KEY;
 
 use super::timing::Timing;
-use super::{Announce, Batch, Counts, Input, Occasion, Progress, StateLog, Task, TopicWriter};
+use super::{
+    Announce, Batch, Counts, Input, Jobs, Occasion, Progress, StateLog, Task, TopicWriter,
+};
 use crate::Time;
 use crate::error::{Error, Result};
 use crate::state::{Change, Store};
@@ -59,7 +61,8 @@ impl Task {
             inputs: Vec::from_iter(self.inputs.iter().map(|it| it.progress(Time::MIN))),
             outputs: watermarks.values().map(seconds).collect(),
         };
-        let is_filled = self.fill.is_some() && self.has_ended && !self.has_due_timers;
+        let is_busy = self.has_due_timers || self.jobs == Jobs::Enough;
+        let is_filled = self.fill.is_some() && self.has_ended && !is_busy;
         if output.is_empty() && state.is_empty() && sealed == self.sealed && !is_filled {
             return Ok(None);
         }

@@ -276,9 +276,12 @@ impl Simulation {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Duration;
 
-    use crate::{App, HoldReason, Topic, Tumbling, Within, at};
+    use crate::host::Host;
+    use crate::{App, Calls, HoldReason, Topic, Tumbling, Within, at};
 
     /// The task that reads `payments` is idle when it is killed, and gets an event before it runs
     /// again. Meanwhile the orders pass the time up to which that event can be joined.
@@ -378,6 +381,45 @@ mod tests {
         assert_eq!(read(), 2);
         driver.advance_clock(Duration::from_secs(2));
         assert_eq!(read(), 3);
+    }
+
+    #[test]
+    fn timers_wait_while_a_later_step_has_enough_calls() {
+        let (input, out) = (
+            Topic::<String, String>::text("in"),
+            Topic::<String, bool>::json("out"),
+        );
+        let (app, made) = (App::new("app"), Arc::new(AtomicUsize::new(0)));
+        let counter = Arc::clone(&made);
+        app.stream(&input)
+            .flat_map(|_| 0..5000_u32)
+            .sort_by_time()
+            .map(move |_| counter.fetch_add(1, Ordering::Relaxed))
+            .map_async(Calls::at_most(100), |_, _| async { Ok::<_, String>(()) })
+            .map(|answer| answer.is_ok())
+            .to(&out);
+        let driver = app.test();
+        // Calls make progress only while the test drives this runtime.
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
+        let host = Host::new(Some(runtime.handle().clone()));
+        driver.run(|simulation| {
+            simulation.tasks[0].host = Arc::clone(&host);
+            simulation.crash()
+        });
+        driver
+            .input(&input)
+            .send("k".into(), "v".into(), at("10:00"));
+        driver.input(&input).watermark(at("10:01"));
+        for (calls, results) in [(4096_u16, 4096), (5000, 904)] {
+            assert_eq!(made.load(Ordering::Relaxed), usize::from(calls));
+            while host.finished_jobs() < u64::from(calls) {
+                runtime.block_on(tokio::task::yield_now());
+            }
+            assert_eq!(driver.output(&out).take().len(), results);
+        }
     }
 
     #[test]
