@@ -3,9 +3,13 @@
 //! Each left row *subscribes* at the task of its foreign key. That task answers, and answers again
 //! whenever the right row changes. Answers from different tasks overtake each other when a row
 //! changes its foreign key, so each subscription has a number, and the highest wins.
+//!
+//! A right row can have any number of subscribers. Those that one pass cannot answer get its newest
+//! value in the next ones.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::marker::PhantomData;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -117,6 +121,8 @@ pub(crate) fn answer<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Va
         let mut step = Answerer::<K, J, L, R, W> {
             subscribers: Cache::paired(setup, 0),
             rows: Cache::new(setup, 1),
+            unanswered: Cache::new(setup, 2),
+            due: VecDeque::new(),
             by_foreign_key: HashMap::default(),
             combine: Arc::clone(&combine),
             out: Vec::new(),
@@ -124,6 +130,7 @@ pub(crate) fn answer<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Va
         step.subscribers.scan(setup.store, |(left, foreign), _| {
             step.by_foreign_key.entry(foreign).or_default().insert(left);
         })?;
+        (step.unanswered).scan(setup.store, |foreign, _| step.due.push_back(foreign))?;
         Ok(step)
     }))
 }
@@ -132,6 +139,10 @@ struct Answerer<K, J, L, R, W> {
     /// By the bytes of the left key and the foreign key, with the subscription's number.
     subscribers: Cache<(Option<Bytes>, J), u64, L>,
     rows: Cache<J, (), R>,
+    /// The time of a right row's change, and the first left key that has not got it.
+    unanswered: Cache<J, (Time, Option<Vec<u8>>), ()>,
+    /// The keys of `unanswered`.
+    due: VecDeque<J>,
     by_foreign_key: HashMap<J, BTreeSet<Option<Bytes>>>,
     combine: Combine<L, R, W>,
     out: Vec<Event<K, Answer<W>>>,
@@ -160,6 +171,32 @@ impl<K: Key, J: Key, L: Stored, R: Stored, W> Answerer<K, J, L, R, W> {
         Ok(())
     }
 
+    /// Answers the subscribers of a right row, from the left key `first` on.
+    fn answer_from(
+        &mut self,
+        pass: &mut Pass<'_>,
+        foreign: J,
+        first: Option<Bytes>,
+        time: Time,
+    ) -> Result<()> {
+        let (mut id, mut from) = ((None, foreign), Bound::Included(first));
+        while let Some(subscribed) = self.by_foreign_key.get(&id.1)
+            && let Some(left) = subscribed.range((from, Bound::Unbounded)).next().cloned()
+        {
+            if !pass.may_fire() {
+                let rest = Some(((time, left.map(Vec::from)), ()));
+                if self.unanswered.replace(pass.store, &id.1, rest)?.is_none() {
+                    self.due.push_back(id.1);
+                }
+                break;
+            }
+            from = Bound::Excluded(left.clone());
+            id.0 = left;
+            self.answer(pass, &id, time)?;
+        }
+        Ok(())
+    }
+
     fn answer(&mut self, pass: &mut Pass<'_>, id: &(Option<Bytes>, J), time: Time) -> Result<()> {
         let right = self.rows.get(pass.store, &id.1)?.map(|(_, row)| row);
         if let Some((number, left)) = self.subscribers.get(pass.store, id)? {
@@ -175,25 +212,35 @@ impl<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value> Step
     for Answerer<K, J, L, R, W>
 {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        while !pass.has_fired_enough()
+            && let Some(foreign) = self.due.pop_front()
+        {
+            if let Some(((time, first), ())) =
+                self.unanswered.replace(pass.store, &foreign, None)?
+            {
+                self.answer_from(pass, foreign, first.map(Bytes::from), time)?;
+            }
+        }
         for side in interleave::<J, Request<L>, Option<R>>(pass.take(0), pass.take(1)) {
             match side {
                 Side::Left(request) => self.request(pass, request)?,
                 Side::Right(change) => {
                     let row = change.value.map(|row| ((), row));
                     self.rows.replace(pass.store, &change.key, row)?;
-                    let subscribed = self.by_foreign_key.get(&change.key).cloned();
-                    for left in subscribed.into_iter().flatten() {
-                        self.answer(pass, &(left, change.key.clone()), change.time)?;
-                    }
+                    self.answer_from(pass, change.key, None, change.time)?;
                 }
             }
+        }
+        if !self.due.is_empty() {
+            // A later lookup must wait for the answers that are still to come.
+            pass.frontier = Time::MIN;
         }
         pass.put(RESULTS, std::mem::take(&mut self.out));
         Ok(())
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.subscribers, &mut self.rows]
+        vec![&mut self.subscribers, &mut self.rows, &mut self.unanswered]
     }
 }
 

@@ -308,7 +308,7 @@ impl Task {
         self.finished_jobs = self.host.finished_jobs();
         let busy_step = std::mem::take(&mut self.busy_step);
         let timers = self.chunk_records * TIMERS_PER_RECORD;
-        let (frontier, lookups_from) = (self.frontier(), self.lookups_from());
+        let (mut frontier, lookups_from) = (self.frontier(), self.lookups_from());
         let plan = Arc::clone(&self.effects.plan);
         let planned = &plan.stages[self.id.stage].steps;
         for open in &mut self.steps {
@@ -356,7 +356,7 @@ impl Task {
                 // The timers of earlier steps wait for an answer.
                 (self.busy_step, self.has_due_timers) = (open.index, false);
             }
-            self.jobs = self.jobs.max(pass.jobs);
+            (self.jobs, frontier) = (self.jobs.max(pass.jobs), pass.frontier);
             pass.finish(entered.elapsed());
         }
         self.end_chunk();

@@ -107,6 +107,7 @@ pub(crate) struct Pass<'a> {
     /// The task's watermark, which the end of a bounded run does not raise.
     pub(crate) reached: Time,
     /// The task has read all records older than this, of those that were there when it started.
+    /// A step may lower it for the next ones.
     pub(crate) frontier: Time,
     /// Events that look up a table and are older than this have passed. See [`Pass::is_early`].
     pub(crate) lookups_from: Time,

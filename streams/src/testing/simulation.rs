@@ -197,8 +197,13 @@ impl Simulation {
 
     /// Lets each task work and commit once, and returns whether any had something to commit.
     fn commit(&mut self, announce: Announce) -> Result<bool> {
-        let mut has_committed = false;
         self.work()?;
+        self.seal(announce)
+    }
+
+    /// Commits what the tasks have done, and returns whether any had something to commit.
+    fn seal(&mut self, announce: Announce) -> Result<bool> {
+        let mut has_committed = false;
         for simulated in &mut self.tasks {
             let commit = simulated.task.seal(&simulated.store, self.now, announce)?;
             simulated.is_finished = simulated.task.is_finished();
@@ -420,6 +425,50 @@ mod tests {
             }
             assert_eq!(driver.output(&out).take().len(), results);
         }
+    }
+
+    #[test]
+    fn a_row_that_many_refer_to_is_joined_in_parts_that_survive_a_crash() {
+        const LEFTS: usize = 8500;
+        let [input, rows, out] = ["in", "rows", "out"].map(Topic::<String, String>::text);
+        let (app, joined) = (App::new("app"), Arc::new(AtomicUsize::new(0)));
+        let counter = Arc::clone(&joined);
+        let combine = move |_: &String, row: Option<&String>| {
+            counter.fetch_add(usize::from(row.is_some()), Ordering::Relaxed);
+            row.cloned()
+        };
+        let keys = app
+            .stream(&input)
+            .flat_map(|_| (0..LEFTS).map(|key| key.to_string()));
+        let lefts = keys.key_by(String::clone).latest();
+        lefts
+            .join_on(&app.table(&rows), |_| "k".to_owned(), combine)
+            .to(&out);
+        let driver = app.test();
+        driver
+            .input(&input)
+            .send("k".into(), "v".into(), at("10:00"));
+        driver.commit();
+        driver
+            .input(&rows)
+            .send("k".into(), "row".into(), at("10:00"));
+        driver.crash();
+        joined.store(0, Ordering::Relaxed);
+
+        driver.run(|simulation| {
+            while joined.load(Ordering::Relaxed) == 0 {
+                for it in &mut simulation.tasks {
+                    it.fetch(&simulation.topics, simulation.now)?;
+                    it.task
+                        .work(&it.store, super::CHUNK_RECORDS, simulation.now)?;
+                }
+            }
+            simulation.seal(super::Announce::Changes)?;
+            simulation.crash()
+        });
+        assert!(joined.load(Ordering::Relaxed) < LEFTS);
+        assert_eq!(driver.output(&out).take().len(), LEFTS);
+        assert_eq!(joined.load(Ordering::Relaxed), LEFTS);
     }
 
     #[test]
