@@ -53,6 +53,10 @@ impl Task {
                 announce = Announce::Changes;
             }
         }
+        if self.has_due_timers {
+            // They are left to `work`, which the owner does not call while the store is congested.
+            self.busy_step = usize::MAX;
+        }
         self.run_steps(store, now, Occasion::Commit(announce))?;
         let (state, changes) = self.flush_state(now)?;
         let (output, watermarks) = (self.effects.outbox.take(), self.output_watermarks());

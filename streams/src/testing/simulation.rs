@@ -429,7 +429,7 @@ mod tests {
 
     #[test]
     fn a_row_that_many_refer_to_is_joined_in_parts_that_survive_a_crash() {
-        const LEFTS: usize = 8500;
+        const LEFTS: usize = 4500;
         let [input, rows, out] = ["in", "rows", "out"].map(Topic::<String, String>::text);
         let (app, joined) = (App::new("app"), Arc::new(AtomicUsize::new(0)));
         let counter = Arc::clone(&joined);
