@@ -1,6 +1,7 @@
 //! Runs user code with the state of a key and timers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::RESULTS;
 use crate::error::Result;
@@ -9,6 +10,10 @@ use crate::task::{Event, Pass, Setup, Step};
 use crate::time::Timers;
 use crate::topology::{Edge, Node};
 use crate::{Key, Stored, Time, Value};
+
+/// How far the watermark may rise within a chunk. Timers that set further ones cannot be counted
+/// beforehand, and a gap between two events would fire any number of them.
+const CHUNK_SPAN: Duration = Duration::from_mins(1);
 
 /// A step with its own state for each key, and timers in event time or by the clock.
 ///
@@ -261,7 +266,8 @@ impl<K: Key, V: Value, P: Process<K, V>> Step for Processor<K, V, P> {
         ]
     }
 
-    fn crowded_at(&self, most: usize) -> Option<Time> {
-        self.alarms[By::Watermark as usize].timers.due_after(most)
+    fn crowded_at(&self, most: usize, watermark: Time) -> Option<Time> {
+        let counted = self.alarms[By::Watermark as usize].timers.due_after(most);
+        Some(counted.unwrap_or(Time::MAX).min(watermark + CHUNK_SPAN))
     }
 }

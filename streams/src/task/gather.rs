@@ -52,7 +52,7 @@ impl Task {
     fn crowded_at(&self) -> Time {
         let (planned, most) = (&self.stage().steps, self.chunk_records * TIMERS_PER_RECORD);
         let direct = self.steps.iter().filter(|it| planned[it.index].is_direct);
-        let times = direct.filter_map(|open| open.step.crowded_at(most));
+        let times = direct.filter_map(|open| open.step.crowded_at(most, open.watermark));
         times.min().unwrap_or(Time::MAX)
     }
 

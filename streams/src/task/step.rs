@@ -34,8 +34,8 @@ pub(crate) trait Step: Send + 'static {
         1
     }
 
-    /// For a step that fires timers between events: the watermark that makes more than `most` due.
-    fn crowded_at(&self, _most: usize) -> Option<Time> {
+    /// For a step that fires timers between events: the watermark that may make too many due.
+    fn crowded_at(&self, _most: usize, _watermark: Time) -> Option<Time> {
         None
     }
 }

@@ -341,3 +341,43 @@ fn timers_of_large_entries_fire_in_small_parts() {
     assert_eq!(made_at_once.len(), 50);
     assert!(made_at_once.iter().all(|made| *made < 50));
 }
+
+/// Wakes each second from the event `set` on.
+struct Ticking(Numbering);
+
+impl Process<String, String> for Ticking {
+    type State = ();
+    type Out = usize;
+
+    fn on_event(
+        &self,
+        _: &String,
+        value: String,
+        _: &mut Option<()>,
+        context: &mut Context<'_, usize>,
+    ) {
+        if value == "set" {
+            context.wake_at(context.time() + seconds(1));
+        }
+    }
+
+    fn on_timer(&self, _: &String, _: &mut Option<()>, context: &mut Context<'_, usize>) {
+        context.emit(self.0.next());
+        context.wake_at(context.time() + seconds(1));
+    }
+}
+
+#[test]
+fn a_repeating_timer_crosses_a_gap_between_two_events_in_parts() {
+    let numbering = Numbering::default();
+    let test = Fixture::new(|events| {
+        let numbers = events.process(Ticking(numbering.clone()));
+        numbers.map(move |number| numbering.made_since(number))
+    });
+    test.send("set", "10:00");
+    test.driver.commit();
+    test.send("", "11:15");
+    test.send("", "11:15");
+    test.driver.crash();
+    assert_in_parts(&test.take());
+}
