@@ -29,7 +29,7 @@ pub(crate) trait Step: Send + 'static {
         Vec::new()
     }
 
-    /// The most results that it may make of one event, by what it has stored.
+    /// The most results or entries that it may make of one event.
     fn fan_out(&self) -> usize {
         1
     }

@@ -381,3 +381,21 @@ fn a_repeating_timer_crosses_a_gap_between_two_events_in_parts() {
     test.driver.crash();
     assert_in_parts(&test.take());
 }
+
+#[test]
+fn a_chunk_is_short_where_an_event_has_many_windows() {
+    let numbering = Numbering::default();
+    let test = Fixture::new(|events| {
+        events
+            .window(Sliding::of(seconds(1024), seconds(1)))
+            .count();
+        let counter = numbering.clone();
+        let numbers = events.map(move |_| counter.next());
+        numbers.map(move |number| numbering.made_since(number))
+    });
+    for _ in 0..70 {
+        test.send("", "10:00");
+    }
+    test.driver.crash();
+    assert_eq!(test.take().into_iter().max(), Some(64));
+}

@@ -193,4 +193,13 @@ impl<K: Key, V: Value + Stored, A: Aggregate<V>> Step for WindowStep<K, V, A> {
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         vec![self.open.cache()]
     }
+
+    fn fan_out(&self) -> usize {
+        match self.windows.shape {
+            Shape::Fixed { size_ms, every_ms } => {
+                usize::try_from(size_ms / every_ms.max(1)).unwrap_or(1)
+            }
+            _ => 1,
+        }
+    }
 }
