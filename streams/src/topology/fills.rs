@@ -90,7 +90,8 @@ pub(super) fn added(placed: &[Placed], old: &stored::Plan) -> BTreeSet<String> {
 }
 
 /// A new step that gets old records, and an older step with state that would take what it makes of
-/// them for new events. A step that takes a table only replaces its rows.
+/// them for new events. A step that takes a table only replaces its rows, but passes them on as
+/// changes unless it is a lookup.
 pub(super) fn step_that_would_repeat<'a>(
     placed: &'a [Placed],
     Given { old, filled, .. }: Given<'_>,
@@ -105,15 +106,19 @@ pub(super) fn step_that_would_repeat<'a>(
                     .as_ref()
                     .is_some_and(|it| it.is_table)
         };
-        let inputs = sources(placed, index).into_iter();
-        let mut events = inputs.filter(|(input, _)| !takes_table(*input));
-        let origin = events.find_map(|(_, source)| origins[source]);
+        let origin_among = |with_tables: bool| {
+            let inputs = sources(placed, index).into_iter();
+            let mut inputs = inputs.filter(|(input, _)| with_tables || !takes_table(*input));
+            inputs.find_map(|(_, source)| origins[source])
+        };
+        let origin = origin_among(false);
         let is_old = node.is_keyed && old.state.contains_key(&node.name);
         if let Some(origin) = origin.filter(|_| is_old && node.rows != Rows::Passes) {
             return Some((origin, node.name.as_str()));
         }
         let is_origin = node.is_keyed && filled.contains(&node.name) && !is_lookup(node);
-        origins.push(origin.or(is_origin.then_some(&*node.name)));
+        let passed = origin_among(!matches!(node.rows, Rows::LooksUp | Rows::LooksUpVersions));
+        origins.push(passed.or(is_origin.then_some(&*node.name)));
     }
     None
 }

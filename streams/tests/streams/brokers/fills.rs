@@ -227,3 +227,25 @@ async fn an_input_that_comes_back_has_no_part_in_the_fills_that_it_has_missed() 
     }
     assert_eq!(cluster.shown("out").await, "b=1");
 }
+
+#[tokio::test]
+async fn the_rows_of_a_new_step_reach_no_older_step_as_events() {
+    let program = |is_join: bool, name: &str| {
+        let app = app();
+        let rows = app.table(&text("in"));
+        let derived = match is_join {
+            true => rows.join_on(&rows, String::clone, |_, _| Some(1_u64)),
+            false => rows.regroup(|key, _| (key.clone(), ())).aggregate(count()),
+        };
+        derived.named(name).changes().count();
+        app
+    };
+    for is_join in [true, false] {
+        let cluster = Cluster::new(1).await;
+        cluster.run(program(is_join, "first")).await;
+        let reason = "would reach step `count` a second time";
+        cluster
+            .assert_refused(program(is_join, "second"), reason)
+            .await;
+    }
+}
