@@ -218,10 +218,8 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
 
     /// Holds a key's change for `interval` by the clock, and then reports its newest value.
     pub fn at_most_every(&self, interval: Duration) -> Self {
-        Self::new(self.updates.add(suppress::for_interval::<K, V>(
-            self.updates.movable(true),
-            interval,
-        )))
+        let node = suppress::for_interval::<K, V>(self.updates.movable(true), interval);
+        Self::new(self.updates.add(node.with_rows(Rows::Delays)))
     }
 }
 

@@ -32,7 +32,8 @@ pub(super) fn is_lookup(node: &Node) -> bool {
     matches!(node.rows, Rows::LooksUp | Rows::LooksUpVersions) && !node.wants_history
 }
 
-/// The new steps that need old records. Those before a new step that wants history want it too.
+/// The new steps that need old records. Those before a new step that wants history want it too, and
+/// one that delays rows needs them for any new step behind it.
 pub(super) fn wanting(nodes: &mut [Node], old: &stored::Plan) -> BTreeSet<String> {
     let is_new = |node: &Node| node.is_keyed && !old.state.contains_key(&node.name);
     // Whether a step behind the node wants history, and then whether such a step is new.
@@ -74,6 +75,19 @@ pub(super) fn wanting(nodes: &mut [Node], old: &stored::Plan) -> BTreeSet<String
             None => inputs.any(|has| has),
         };
         has_past.push(own);
+    }
+    // Whether a step behind the node needs old records out of it.
+    let mut is_needed = vec![false; nodes.len()];
+    for (index, node) in nodes.iter().enumerate().rev() {
+        if is_needed[index] && has_past[index] && node.rows == Rows::Delays && is_new(node) {
+            steps.insert(node.name.clone());
+        }
+        let passes = is_needed[index] && (!node.is_keyed || node.rows == Rows::Passes);
+        if passes || (node.is_keyed && steps.contains(&node.name)) {
+            for edge in node.inputs.iter().skip(usize::from(is_lookup(node))) {
+                is_needed[edge.from.node] = true;
+            }
+        }
     }
     steps
 }
@@ -149,7 +163,7 @@ impl<'a> Route<'a> {
             for (input, source) in sources(placed, index).into_iter().skip(skipped) {
                 let keeps_rows = match node.rows {
                     Rows::LooksUp | Rows::LooksUpVersions => input == 1,
-                    rows => rows == Rows::Derives,
+                    rows => matches!(rows, Rows::Derives | Rows::Delays),
                 };
                 match route.lead_through(source, keeps_rows) {
                     Ok(is_filled) => runs |= is_filled,

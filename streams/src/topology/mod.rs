@@ -179,6 +179,8 @@ pub(crate) enum Rows {
     Derives,
     /// It passes rows on, and a second time changes nothing in its state.
     Passes,
+    /// It passes rows on later, so none can pass it during a fill.
+    Delays,
     /// It aggregates events into rows, and can give all of them at once.
     Aggregates,
 }

@@ -249,3 +249,20 @@ async fn the_rows_of_a_new_step_reach_no_older_step_as_events() {
             .await;
     }
 }
+
+#[tokio::test]
+async fn a_new_step_gets_the_rows_that_pass_a_new_at_most_every() {
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a", "b"]).await;
+    for has_total in [false, true] {
+        let app = app();
+        let counts = app.stream(&text("in")).count();
+        if has_total {
+            let calm = counts.at_most_every(minutes(1));
+            let rows = calm.regroup(|_, _| ("rows".to_owned(), ()));
+            rows.aggregate(count()).to(&Topic::json("out"));
+        }
+        cluster.run(app).await;
+    }
+    assert_eq!(cluster.shown("out").await, "rows=2");
+}
