@@ -57,8 +57,9 @@ pub(super) async fn start_tasks(
     Ok(waits)
 }
 
-/// Waits while the stored plan has a step that `own` lacks. A plan that the copy made then would
-/// count as the later one, and take that step's tasks.
+/// Waits while the stored plan has other state than `own`. A plan that the copy made then would
+/// count as the later one, and take the tasks. Moved topics do not count, since a copy of the same
+/// program may have added one.
 pub(super) async fn wait_to_plan(instance: &Instance, own: &Plan) -> Result<()> {
     loop {
         let stored = match plan_topic::read(instance).await {
@@ -68,7 +69,7 @@ pub(super) async fn wait_to_plan(instance: &Instance, own: &Plan) -> Result<()> 
             }
             stored => stored?,
         };
-        let note = lacking_step(own, &stored).map(|difference| {
+        let note = difference_in_state(own, &stored).map(|difference| {
             format!(
                 "topics have changed, and this copy stays out of the group, because {}",
                 reason(&difference)
@@ -85,18 +86,23 @@ pub(super) async fn wait_to_plan(instance: &Instance, own: &Plan) -> Result<()> 
 
 /// How the stored plan differs from `own` in what it keeps between steps and starts.
 fn difference(own: &Plan, stored: &Plan) -> Option<String> {
+    let mut inputs = stored.stages.iter().flat_map(|stage| &stage.inputs);
+    let moved = inputs.find(|input| {
+        own.input(&input.topic).and_then(|own| own.moved_format) != input.moved_format
+    });
+    let moved = moved.map(|input| format!("moves other events through {}", input.topic));
+    difference_in_state(own, stored).or(moved)
+}
+
+/// How the stored plan differs from `own` in its steps with state or their types.
+fn difference_in_state(own: &Plan, stored: &Plan) -> Option<String> {
     let mut used = own.state.iter().filter(|(_, state)| state.is_used);
     let state = used.find_map(|(step, own)| match stored.state.get(step)? {
         state if !state.is_used => Some(format!("lacks the step `{step}`")),
         state if state.formats != own.formats => Some(format!("has another type in `{step}`")),
         _ => None,
     });
-    let mut inputs = stored.stages.iter().flat_map(|stage| &stage.inputs);
-    let moved = inputs.find(|input| {
-        own.input(&input.topic).and_then(|own| own.moved_format) != input.moved_format
-    });
-    let moved = moved.map(|input| format!("moves other events through {}", input.topic));
-    lacking_step(own, stored).or(state).or(moved)
+    lacking_step(own, stored).or(state)
 }
 
 /// Says so if the stored plan uses a step with state, and `own` does not.

@@ -330,3 +330,16 @@ async fn a_copy_does_not_take_back_a_stage_whose_state_a_later_program_keeps_oth
         until(&mut old, notes(note)).await;
     }
 }
+
+#[tokio::test]
+async fn an_old_copy_does_not_bring_a_removed_step_back_when_an_input_grows() {
+    let cluster = Cluster::new(1).await;
+    let mut old = cluster.start(counts(true)).await;
+    until(&mut old, runs(1)).await;
+    let mut copy = cluster.start(counts(false)).await;
+    until(&mut copy, runs(1)).await;
+    copy.stop().await.unwrap();
+    let admin = cluster.client.admin();
+    admin.add_partitions("in", 2).await.unwrap();
+    until(&mut old, notes("stays out of the group")).await;
+}
