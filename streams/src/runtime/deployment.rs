@@ -8,7 +8,7 @@ use highwater_client::{Admin, GroupCommits, NewTopic, StartOffset, TopicDescript
 use highwater_streams_plan::{self as stored, topics};
 
 use super::plan_topic::{self, PlanWriter};
-use super::{Instance, MAX_WRITE_BYTES, leftovers, published};
+use super::{Instance, MAX_WRITE_BYTES, leftovers, published, superseded};
 use crate::Start;
 use crate::error::{Error, Result};
 use crate::task::Limits;
@@ -40,8 +40,21 @@ pub(super) struct Deployment {
 }
 
 impl Deployment {
-    /// Nothing is created or stored unless all checks against the stored plan pass.
-    pub(super) async fn new(instance: &Instance) -> Result<Self> {
+    /// Nothing is created or stored unless all checks against the stored plan pass. `last` is the
+    /// plan of a copy that has run already, and must not replace that of a later program.
+    pub(super) async fn new(instance: &Instance, last: Option<&stored::Plan>) -> Result<Self> {
+        loop {
+            if let Some(last) = last {
+                superseded::wait_to_plan(instance, last).await?;
+            }
+            if let Some(deployment) = Self::attempt(instance, last).await? {
+                return Ok(deployment);
+            }
+        }
+    }
+
+    /// `None` if another copy has stored a plan meanwhile.
+    async fn attempt(instance: &Instance, last: Option<&stored::Plan>) -> Result<Option<Self>> {
         let (admin, app) = (instance.client.admin(), &instance.settings.name);
         let mut existing = catalog(&admin).await?;
         let (mut old, mut commits) = (stored::Plan::default(), GroupCommits::default());
@@ -51,19 +64,18 @@ impl Deployment {
             old = plan_topic::read(instance).await?;
             // Another copy may have created topics and stored its plan in the meantime.
             existing = catalog(&admin).await?;
-            update_past(instance, &mut old, &commits, &existing);
         }
+        if last.is_some_and(|last| superseded::difference_in_state(last, &old).is_some()) {
+            return Ok(None);
+        }
+        let read = old.clone();
+        update_past(instance, &mut old, &commits, &existing);
         let sizes = existing
             .iter()
             .map(|(name, (_, size))| (name.clone(), *size))
             .collect();
-        let mut plan = Plan::new(
-            app,
-            &instance.graph,
-            &sizes,
-            &old,
-            instance.settings.tolerance,
-        )?;
+        let tolerance = instance.settings.tolerance;
+        let mut plan = Plan::new(app, &instance.graph, &sizes, &old, tolerance)?;
         let mut stored = plan.succeed(&old)?;
         let exists = |input: &stored::Input| existing.contains_key(&input.topic);
         stored.former_inputs.retain(exists);
@@ -77,6 +89,9 @@ impl Deployment {
         let found = found_topics(instance, &plan, &existing);
         topics.extend(found.iter().map(|name| (name.clone(), existing[name])));
         if stored != old {
+            if !read.stages.is_empty() && plan_topic::read(instance).await? != read {
+                return Ok(None);
+            }
             PlanWriter::new(instance)?.write_plan(&stored).await?;
             drop_watermarks(&admin, &plan, &existing).await?;
         }
@@ -90,12 +105,12 @@ impl Deployment {
         if plan.published().keys().any(is_news) {
             tokio::time::sleep(READERS_NOTICE).await;
         }
-        Ok(Self {
+        Ok(Some(Self {
             plan: Arc::new(plan),
             stored,
             topics,
             found,
-        })
+        }))
     }
 
     /// Whether no topic has grown or been deleted, and no input has come.

@@ -12,7 +12,7 @@ use super::deployment::Deployment;
 use super::http::Server;
 use super::session::{self, End};
 use super::stores::Stores;
-use super::{Instance, Settings, Status, Summary, joined, superseded};
+use super::{Instance, Settings, Status, Summary, joined};
 use crate::error::{Error, Result};
 use crate::topology::{Graph, Plan};
 
@@ -115,10 +115,10 @@ pub(crate) fn start(
             None => None,
         };
         let stores = Stores::open(&instance).await?;
-        let deployment = match Deployment::new(&instance).await {
+        let deployment = match Deployment::new(&instance, None).await {
             // The client had the id of a topic that has been created anew, and has dropped it.
             Err(Error::Client(error)) if error.reason() == Reason::UnknownTopicId => {
-                Deployment::new(&instance).await
+                Deployment::new(&instance, None).await
             }
             deployed => deployed,
         };
@@ -209,8 +209,8 @@ async fn redeploy(
             if !is_outdated && last.is_current(instance).await? {
                 return Ok(Arc::clone(&last));
             }
-            superseded::wait_to_plan(instance, &last.stored).await?;
-            Deployment::new(instance).await.map(Arc::new)
+            let next = Deployment::new(instance, Some(&last.stored)).await;
+            next.map(Arc::new)
         };
         match next.await {
             Ok(next) => return Ok(next),

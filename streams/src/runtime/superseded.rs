@@ -95,7 +95,7 @@ fn difference(own: &Plan, stored: &Plan) -> Option<String> {
 }
 
 /// How the stored plan differs from `own` in its steps with state or their types.
-fn difference_in_state(own: &Plan, stored: &Plan) -> Option<String> {
+pub(super) fn difference_in_state(own: &Plan, stored: &Plan) -> Option<String> {
     let mut used = own.state.iter().filter(|(_, state)| state.is_used);
     let state = used.find_map(|(step, own)| match stored.state.get(step)? {
         state if !state.is_used => Some(format!("lacks the step `{step}`")),
