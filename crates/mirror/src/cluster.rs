@@ -137,7 +137,7 @@ impl dyn Cluster + '_ {
         Ok(first..bounds.end.max(first))
     }
 
-    /// Fetches, and treats an empty answer before the end as transient: Kafka throttles that way.
+    /// Fetches, and treats an empty answer before the end as transient.
     pub(crate) async fn fetch_some(
         &self,
         partition: &Partition,

@@ -66,7 +66,9 @@ impl<'a> Retry<'a> {
             let result = match timeout(REPORT_SILENCE_AFTER, &mut running).await {
                 Ok(result) => result,
                 Err(_) => {
-                    stall.get_or_insert_with(|| self.stall("a broker does not answer"));
+                    stall.get_or_insert_with(|| {
+                        self.stall("a broker does not answer, or a quota holds it back")
+                    });
                     running.await
                 }
             };

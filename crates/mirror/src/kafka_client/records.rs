@@ -1,18 +1,20 @@
 //! Requests about the records of a partition.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use highwater_kafka::ApiKey;
 use highwater_kafka::messages::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic, FetchPartition, FetchRequest,
-    FetchTopic, InitProducerIdRequest, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-    PartitionProduceData, ProduceRequest, TopicProduceData,
+    FetchResponse, FetchTopic, InitProducerIdRequest, ListOffsetsPartition, ListOffsetsRequest,
+    ListOffsetsTopic, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 
 use super::brokers::Brokers;
 use super::committed::committed_batches;
 use super::connection::{BROKER_TIMEOUT_MS, Connection};
 use super::response::{check, known_offset, only};
-use crate::{Bounds, Fetched, Partition, Producer, Result};
+use crate::{Bounds, Error, Fetched, Partition, Producer, Result};
 
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
@@ -22,6 +24,8 @@ const NOT_A_REPLICA: i32 = -1;
 const ACKS_ALL: i16 = -1;
 /// The version from which Fetch names a topic by id, and so cannot read its successor by mistake.
 const FETCH_BY_ID: i16 = 13;
+/// How long a fetch waits for its turn under a quota. By default Kafka measures over 11 s.
+const QUOTA_PATIENCE: Duration = Duration::from_secs(60);
 
 pub(super) async fn bounds(brokers: &Brokers, partition: &Partition) -> Result<Bounds> {
     let call = async |leader: &mut Connection| {
@@ -115,7 +119,7 @@ async fn fetch_within(
             topics: vec![topic],
             ..Default::default()
         };
-        let response = leader.send(version, &request).await?;
+        let response = send_within_quota(leader, version, request).await?;
         check(response.error_code, None)?;
         let result = only(only(response.responses)?.partitions)?;
         check(result.error_code, None).map(|()| result)
@@ -130,6 +134,27 @@ async fn fetch_within(
         next_offset: next_offset.unwrap_or(offset),
         stable_end: known_offset(result.last_stable_offset)?,
     })
+}
+
+/// Kafka drops the whole answer to a fetch that would exceed a quota, and one that is as large as
+/// the quota's window never passes. So each repetition asks for less.
+async fn send_within_quota(
+    leader: &mut Connection,
+    version: i16,
+    mut request: FetchRequest,
+) -> Result<FetchResponse> {
+    let started = Instant::now();
+    while started.elapsed() < QUOTA_PATIENCE {
+        let response = leader.send(version, &request).await?;
+        if response.throttle_time_ms <= 0 || !response.responses.is_empty() {
+            return Ok(response);
+        }
+        let pause = Duration::from_millis(response.throttle_time_ms.unsigned_abs().into());
+        tokio::time::sleep(pause.min(QUOTA_PATIENCE)).await;
+        request.max_bytes = (request.max_bytes / 2).max(1);
+    }
+    Err(Error::transient("a quota in Kafka lets no batch through")
+        .remedy("raise this user's consumer_byte_rate there, or lower --parallel"))
 }
 
 pub(super) async fn new_producer(brokers: &Brokers) -> Result<Producer> {
@@ -186,9 +211,8 @@ pub(super) async fn trim(brokers: &Brokers, partition: &Partition, before: u64) 
 #[cfg(test)]
 mod tests {
     use highwater_kafka::messages::{
-        ApiVersion, ApiVersionsResponse, FetchResponse, FetchResponsePartition,
-        FetchableTopicResponse, MetadataResponse, MetadataResponseBroker,
-        MetadataResponsePartition, MetadataResponseTopic,
+        ApiVersion, ApiVersionsResponse, FetchResponsePartition, FetchableTopicResponse,
+        MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
     };
     use highwater_kafka::{RecordBatches, RequestHeader};
     use highwater_proto::{Offset, TopicId, batch};
@@ -230,8 +254,19 @@ mod tests {
         }
     }
 
+    /// The same partition under a quota that has room for 1,000 bytes.
+    fn throttled(request: &FetchRequest) -> FetchResponse {
+        match request.max_bytes > 1000 {
+            true => FetchResponse {
+                throttle_time_ms: 1,
+                ..Default::default()
+            },
+            false => tiered(request),
+        }
+    }
+
     /// Answers one connection until it is closed.
-    async fn serve(listener: TcpListener) {
+    async fn serve(listener: TcpListener, answer: fn(&FetchRequest) -> FetchResponse) {
         let port = listener.local_addr().unwrap().port();
         let (mut stream, _) = listener.accept().await.unwrap();
         while let Ok(size) = stream.read_u32().await {
@@ -239,7 +274,7 @@ mod tests {
             stream.read_exact(&mut frame).await.unwrap();
             let (header, body) = RequestHeader::decode(frame.into()).unwrap();
             let response = match header.api {
-                ApiKey::Fetch => header.response(&tiered(&header.request(body, 1 << 16).unwrap())),
+                ApiKey::Fetch => header.response(&answer(&header.request(body, 1 << 16).unwrap())),
                 ApiKey::Metadata => header.response(&metadata(port)),
                 _ => header.response(&ApiVersionsResponse {
                     api_keys: ApiVersion::advertised([ApiKey::Metadata, ApiKey::Fetch]),
@@ -250,8 +285,8 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn only_a_fetch_before_the_end_waits_for_tiered_storage() {
+    /// Reads the one batch of a partition, and then nothing at its end.
+    async fn read_all(answer: fn(&FetchRequest) -> FetchResponse, max_bytes: u32) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let config = KafkaConfig {
             bootstrap: vec![listener.local_addr().unwrap().to_string()],
@@ -265,10 +300,22 @@ mod tests {
         let read = async {
             let brokers = Brokers::new(config);
             for (offset, batches) in [(0, 1), (1, 0)] {
-                let fetched = fetch(&brokers, &partition, offset, 1).await.unwrap();
+                let fetched = fetch(&brokers, &partition, offset, max_bytes)
+                    .await
+                    .unwrap();
                 assert_eq!(fetched.batches.len(), batches);
             }
         };
-        tokio::join!(serve(listener), read);
+        tokio::join!(serve(listener, answer), read);
+    }
+
+    #[tokio::test]
+    async fn only_a_fetch_before_the_end_waits_for_tiered_storage() {
+        read_all(tiered, 1).await;
+    }
+
+    #[tokio::test]
+    async fn a_throttled_fetch_asks_for_less() {
+        read_all(throttled, 4000).await;
     }
 }

@@ -30,7 +30,7 @@ pub(super) fn check(code: ErrorCode, detail: Option<&str>) -> Result<()> {
     Err(Error::new(kind, message))
 }
 
-/// The result for the one topic or partition that a request named. A throttled fetch has none.
+/// The result for the one topic or partition that a request named.
 pub(super) fn only<T>(mut results: Vec<T>) -> Result<T> {
     let missing = || Error::transient("Kafka's response is empty");
     results.pop().ok_or_else(missing)
