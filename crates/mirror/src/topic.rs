@@ -12,6 +12,7 @@ use crate::{Cluster, Config, Error, ErrorKind, NewTopic, Partition, Result, Topi
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const SEGMENT_BYTES: &str = "segment.bytes";
 const CREATE_TIME: &str = "CreateTime";
 
 /// Copied even where the source inherits them: other defaults would delete or refuse records.
@@ -31,7 +32,7 @@ const OPTIONAL_CONFIGS: &[&str] = &[
     "message.timestamp.after.max.ms",
     "min.cleanable.dirty.ratio",
     "min.compaction.lag.ms",
-    "segment.bytes",
+    SEGMENT_BYTES,
     "segment.ms",
 ];
 
@@ -43,7 +44,7 @@ const CHECKPOINT_CONFIGS: [(&str, &str); 5] = [
     (MAX_MESSAGE_BYTES, "1048576"),
     ("retention.bytes", "-1"),
     ("retention.ms", "-1"),
-    ("segment.bytes", "16777216"),
+    (SEGMENT_BYTES, "16777216"),
 ];
 
 /// The largest batch that Highwater takes over gRPC by default.
@@ -88,7 +89,7 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
         validate_only: options.dry_run,
     };
     let configs = CHECKPOINT_CONFIGS.map(|(name, value)| (name.into(), value.into()));
-    let companion = NewTopic {
+    let mut companion = NewTopic {
         name: checkpoint_topic(&copy.name),
         configs: configs.into(),
         ..copy.clone()
@@ -102,7 +103,14 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
         0 => LARGEST_MESSAGE_BYTES,
         _ => batch_limit(cluster, &copy.name).await?,
     };
-    let checkpoints = ensure(cluster, &companion).await?;
+    let checkpoints = match ensure(cluster, &companion).await {
+        // Small segments only save space, and hosted clusters may forbid them.
+        Err(error) if error.kind == ErrorKind::InvalidConfig => {
+            companion.configs.remove(SEGMENT_BYTES);
+            ensure(cluster, &companion).await?
+        }
+        ensured => ensured?,
+    };
     let own = CheckpointLog::any_last(cluster, &checkpoints).await?;
     let own = own.filter(|own| own.target_topic == target.id);
     let round = Round::find(context, origins.as_ref(), [source, &target], own.as_ref()).await?;

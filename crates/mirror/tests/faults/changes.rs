@@ -468,3 +468,14 @@ async fn the_targets_bounds_are_not_asked_for_each_batch() {
     assert_eq!(pair.target.log(TOPIC).values(), values);
     assert!(pair.target.measurements.get() < 50);
 }
+
+#[tokio::test]
+async fn a_target_may_forbid_small_segments() {
+    let pair = Pair::new();
+    pair.target.forbidden_config.set("segment.bytes");
+    assert_eq!(pair.run().await, "");
+    assert_eq!(
+        pair.target.log("_mirror.orders").configs["retention.ms"],
+        "-1"
+    );
+}

@@ -48,6 +48,8 @@ pub(crate) struct Memory {
     pub(crate) looks: Cell<u32>,
     /// Calls of `bounds` so far. Each takes a real cluster three requests.
     pub(crate) measurements: Cell<u32>,
+    /// A config that new topics may not set.
+    pub(crate) forbidden_config: Cell<&'static str>,
     producers: Cell<i64>,
 }
 
@@ -187,6 +189,9 @@ impl Cluster for Memory {
     }
 
     async fn create_topic(&self, topic: &NewTopic) -> Result<()> {
+        if topic.configs.contains_key(self.forbidden_config.get()) {
+            return Err(Error::new(ErrorKind::InvalidConfig, "policy violation"));
+        }
         self.log(&topic.name).configs = topic.configs.clone();
         Ok(())
     }
