@@ -90,7 +90,10 @@ impl QuotaEntity {
     }
 
     /// The entity as it is stored, if it can have these limits.
-    pub(crate) fn checked(&self, limits: &Limits) -> Result<Self, Error> {
+    ///
+    /// # Errors
+    /// It is malformed, or one of the limits is not for its kind.
+    pub fn checked(&self, limits: &Limits) -> Result<Self, Error> {
         if self.ip.is_some() == (self.user.is_some() || self.client_id.is_some()) {
             return Err(Error::invalid(
                 "a quota is for a user, a client id, both, or an IP address alone",

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_client::access::{
-    Effect, Error, Limit, Operation, Pattern, QuotaEntity, ResourceType, Rule,
+    Effect, Error, Limit, Limits, Operation, Pattern, QuotaEntity, ResourceType, Rule,
 };
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
@@ -97,16 +97,37 @@ fn add_quota(entry: DescribedQuotaEntry, access: &mut Access) {
         ip: name_of("ip"),
     };
     for value in entry.values {
-        let limit = (value.key.parse()).and_then(|kind| Ok((kind, Limit::new(value.value)?)));
-        match limit {
-            Ok(limit) => access
-                .quotas
-                .entry(entity.clone())
-                .or_default()
-                .extend([limit]),
+        match quota(&entity, &value.key, value.value) {
+            Ok((stored, limits)) => access.quotas.entry(stored).or_default().extend(limits),
             Err(error) => access
                 .left_out
                 .push(format!("a quota of {entity}: {error}")),
         }
+    }
+}
+
+/// One limit, with its entity as Highwater stores it. Kafka keeps an address as it was written.
+fn quota(
+    entity: &QuotaEntity,
+    kind: &str,
+    value: f64,
+) -> std::result::Result<(QuotaEntity, Limits), Error> {
+    let limits = Limits::from([(kind.parse()?, Limit::new(value)?)]);
+    Ok((entity.checked(&limits)?, limits))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quota_names_its_address_as_highwater_does() {
+        let at = |ip: &str| QuotaEntity {
+            ip: Some(ip.into()),
+            ..QuotaEntity::default()
+        };
+        let stored = |ip: &str| quota(&at(ip), "connection_creation_rate", 5.0);
+        assert_eq!(stored("0:0:0:0:0:0:0:1").unwrap().0, at("::1"));
+        assert!(stored("localhost").is_err());
     }
 }
