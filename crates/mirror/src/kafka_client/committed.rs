@@ -8,7 +8,10 @@ use bytes::{Buf, Bytes};
 use highwater_kafka::messages::AbortedTransaction;
 use highwater_proto::batch::{self, BatchHeader, LENGTH_PREFIX_BYTES, normalize, split_first};
 
-use crate::Result;
+use crate::{Error, Result};
+
+/// Where all formats have their version.
+const MAGIC_AT: usize = 16;
 
 /// The batches with committed records, and the offset after the last whole batch of any kind.
 pub(super) fn committed_batches(
@@ -22,9 +25,10 @@ pub(super) fn committed_batches(
         let (header, batch) = match split_stored(&mut records) {
             Ok(Some(first)) => first,
             Ok(None) => break,
-            // The size limit may cut off any batch but the first.
-            Err(batch::Error::Cut { .. }) if next_offset.is_some() => break,
-            Err(error) => return Err(error.into()),
+            // The size limit may cut off any batch but the first. Another fault shows again when
+            // its batch is the first.
+            Err(_) if next_offset.is_some() => break,
+            Err(error) => return Err(unreadable(&records, &error)),
         };
         let end = header.next_offset().0;
         next_offset = Some(end);
@@ -40,6 +44,22 @@ pub(super) fn committed_batches(
         }
     }
     Ok((batches, next_offset))
+}
+
+/// The error for the first batch of `records`.
+fn unreadable(mut records: &[u8], error: &batch::Error) -> Error {
+    let why = match records.get(MAGIC_AT) {
+        Some(0 | 1) => "it has a message format from before Kafka 0.11".to_owned(),
+        _ => error.to_string(),
+    };
+    let offset = records.try_get_i64().unwrap_or_default();
+    Error::permanent(format!(
+        "the batch at offset {offset} cannot be read: {why}"
+    ))
+    .remedy(
+        "copy the topic within Kafka first, for example with MirrorMaker, and import that copy; \
+         or delete such records in the source, and run the command again",
+    )
 }
 
 /// Takes the first batch. Kafka stores the epoch and sequence that some clients send without a
@@ -110,6 +130,19 @@ mod tests {
         assert_eq!((batches.len(), next), (1, Some(1)));
         let error = committed_batches(log.slice(..30), vec![]).unwrap_err();
         assert!(error.message.contains("batch"), "{error}");
+    }
+
+    #[test]
+    fn an_old_message_is_named_once_the_batches_before_it_are_read() {
+        for value_bytes in [0, 100] {
+            let mut old = vec![0; 34 + value_bytes];
+            (old[7], old[MAGIC_AT]) = (1, 1);
+            let both = [&log("a")[..], &old[..]].concat();
+            assert_eq!(committed_batches(both.into(), vec![]).unwrap().1, Some(1));
+            let error = committed_batches(old.into(), vec![]).unwrap_err();
+            assert!(error.message.contains("offset 1 "), "{error}");
+            assert!(error.message.contains("Kafka 0.11"), "{error}");
+        }
     }
 
     #[test]
