@@ -1,8 +1,8 @@
 //! Handles Raft's output: writes, messages, and entries to apply.
 
 use highwater_storage::{HardState, RaftIndex, Term};
-use raft::Ready;
 use raft::eraftpb::{Entry, EntryType, Message};
+use raft::{Ready, StateRole};
 
 use super::{Group, Unsynced};
 use crate::Error;
@@ -10,7 +10,20 @@ use crate::effects::{Applicable, Effects, ReadNumber, WriteNumber};
 use crate::entry;
 use crate::membership::{self, Members};
 
+/// Messages that a follower keeps for its peers while its write is blocked.
+const UNSENT_MESSAGES: usize = 64;
+
 impl Group {
+    /// Drops the oldest messages of a follower that is not polled. It answers each heartbeat, and
+    /// may wait for room for days. Raft makes up for lost messages.
+    pub(crate) fn limit_unsent(&mut self) {
+        let raft = &mut self.node.raft;
+        if raft.state != StateRole::Leader {
+            let excess = raft.msgs.len().saturating_sub(UNSENT_MESSAGES);
+            raft.msgs.drain(..excess);
+        }
+    }
+
     pub(super) fn take(&mut self, mut ready: Ready, effects: &mut Effects) -> Result<(), Error> {
         let number = WriteNumber(ready.number());
         if !ready.snapshot().is_empty() {

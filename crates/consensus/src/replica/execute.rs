@@ -28,6 +28,9 @@ impl<M: Machine> GroupReplica<M> {
                         "a write is blocked and will be retried"
                     );
                 }
+                if let Consensus::Running(group) = &mut self.consensus {
+                    group.limit_unsent();
+                }
                 self.blocked = Some(Box::new(effects));
                 return Ok(false);
             }
