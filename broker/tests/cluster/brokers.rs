@@ -228,7 +228,7 @@ impl Client {
         GroupsServiceClient::new(self.channel.clone())
     }
 
-    async fn produce(
+    pub(crate) async fn produce(
         &self,
         topic: &str,
         partition: u32,

@@ -1,7 +1,8 @@
 //! Records on several brokers.
 
 use highwater_broker::Config;
-use highwater_proto::v1;
+use highwater_kit::until;
+use highwater_proto::{Reason, v1};
 
 use crate::cluster::brokers::{Clients as _, running};
 
@@ -50,4 +51,29 @@ async fn partitions_are_led_where_there_is_room() {
     let findings = cluster.client(1).findings().await;
     let is_full = |finding: &v1::HealthFinding| finding.reason == "DISK_FULL";
     assert!(findings.iter().any(is_full), "{findings:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_with_room_refuses_records_that_no_majority_could_store() {
+    let mut cluster = running(3).await;
+    cluster.client(1).create("t", 1, 3).await.unwrap();
+    cluster.stop_all(&[2, 3]).await;
+    let without_room = |_, config: &mut Config| config.storage.min_free_bytes = 1 << 50;
+    cluster.start_all_with(&[2, 3], without_room).await.unwrap();
+    // So the first that it hears of the others is that they are full.
+    cluster.stop_all(&[1]).await;
+    cluster.start_all(&[1]).await;
+    cluster.until_up(2).await;
+    cluster.until_up(3).await;
+    let first = cluster.client(1);
+    until("broker 1 to lead", async || first.leader("t", 0).await == 1).await;
+    until("a refusal", async || {
+        first.produce("t", 0, "a").await.unwrap_err().reason == Reason::DiskFull
+    })
+    .await;
+    assert!(cluster.values("t", 0).await.is_empty());
+    cluster.stop_all(&[2]).await;
+    cluster.start_all(&[2]).await;
+    assert_eq!(cluster.produce("t", 0, "b").await, 0);
+    cluster.stop_all(&[1, 2, 3]).await;
 }

@@ -54,8 +54,8 @@ pub fn of_raft(refusal: &Refusal) -> ApiError {
         } => not_enough_replicas(*needed, *in_sync, *appended),
         Refusal::DiskFull => ApiError::new(
             Reason::DiskFull,
-            "the broker's disk is full down to its reserve: nothing was written; free space, or \
-             delete or trim topics",
+            "the broker's disk is full down to its reserve, or those of too many replicas are: \
+             nothing was written; free space, or delete or trim topics",
         )
         .retry_after(RETRY_LATER),
         Refusal::Failed { reason } => ApiError::new(

@@ -44,8 +44,8 @@ impl Room {
             }
             tell_of_change(space, was_refusing);
             was_refusing = space.refusing;
-            self.peers
-                .set_full(fullness.observe(space.refusing, Instant::now()));
+            let was_full = fullness.observe(space.refusing, Instant::now());
+            self.peers.set_full(space.refusing, was_full);
             self.health.look_at_store();
         }
     }

@@ -11,12 +11,13 @@ use highwater_cluster::peer::Peers;
 use highwater_cluster::{Partitions, ProducerIds, TransactionSteps};
 use highwater_config::Config;
 use highwater_consensus::Clock;
+use highwater_consensus::machine::Refusal;
 use highwater_consensus::{self as raft, GroupId, Reply, ReplySink};
 use highwater_machines::{self as replica, GroupMachine, HostedPartition, PartitionName};
 use highwater_net::access::{Caller, Permission};
 use highwater_net::budget::Charge;
 use highwater_net::metrics::Metrics;
-use highwater_partition as partition;
+use highwater_partition::{self as partition, PartitionRole};
 use highwater_proto::transaction::Producer;
 use highwater_proto::{ApiError, Reason, TopicId, TopicIdPartition, batch};
 use highwater_storage::Offset;
@@ -248,6 +249,9 @@ impl Appender {
         charge: Option<Arc<Charge>>,
         reply: Reply<GroupMachine>,
     ) {
+        if self.followers_lack_room(&to.partition) {
+            return reply.refuse(Refusal::DiskFull);
+        }
         // A commit must not count on a batch that can still be lost.
         let acks = if checked.header.transactional {
             Acks::All
@@ -270,6 +274,28 @@ impl Appender {
             charge,
         };
         self.screening.send(lanes, sending);
+    }
+
+    /// Whether this broker leads a partition that has no majority without replicas on full disks.
+    /// These would answer nothing from the first record that they cannot store, so the partition
+    /// could no longer be read, trimmed or moved.
+    fn followers_lack_room(&self, here: &HostedPartition) -> bool {
+        let mut unable = self.peers.full();
+        if unable.is_empty() {
+            return false;
+        }
+        let image = self.partitions.cluster.image();
+        let Some(placed) = image.partition(here.topic.id, here.index) else {
+            return false;
+        };
+        let brokers = || placed.replicas.iter().map(|at| at.broker);
+        let has_full = brokers().any(|id| unable.contains(&id));
+        unable.extend(brokers().filter(|id| !self.partitions.leaders.is_up(*id)));
+        let leads = matches!(
+            here.shared.role(),
+            PartitionRole::Serving { .. } | PartitionRole::Opening { .. }
+        );
+        leads && has_full && !placed.keeps_majority(&placed.replicas, &unable)
     }
 
     /// Appends a batch whose outcome is waited for.

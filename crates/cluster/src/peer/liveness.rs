@@ -44,7 +44,8 @@ pub struct Pulse {
     /// For how many milliseconds the oldest sync has been under way, or the data directory has been
     /// failed; 0: neither.
     pub(crate) sync_age_ms: u64,
-    /// Whether it should be given no leadership: it is about to stop, or its clock is wrong.
+    /// Whether it should be given no leadership: it is about to stop, its clock is wrong, or its
+    /// disk was full a moment ago.
     pub(crate) is_leaving: bool,
     /// Whether its disk is too full for records.
     pub is_full: bool,
@@ -197,6 +198,11 @@ impl Liveness {
             .get(&broker)
             .and_then(|other| other.heard.as_ref());
         heard.is_some_and(|heard| heard.is_full)
+    }
+
+    /// The brokers that are up and last reported a full disk.
+    pub(super) fn full(&self) -> impl Iterator<Item = BrokerId> {
+        self.up().filter(move |broker| self.is_full(*broker))
     }
 
     /// Milliseconds, as of the last tick, since this broker or any peer it hears has heard from

@@ -36,6 +36,7 @@ mod local_broker;
 mod log_copy;
 mod outbox;
 mod pieces;
+mod room;
 mod routes;
 mod shared;
 mod speaker;
@@ -192,6 +193,8 @@ impl Peers {
             up: watch::Sender::default(),
             is_leaving: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
+            was_full: AtomicBool::new(false),
+            is_peer_full: AtomicBool::new(false),
             lost: Lost::new(&spec.metrics),
             metrics: spec.metrics,
             began: Instant::now(),
@@ -302,20 +305,6 @@ impl Peers {
     /// Whether a peer last reported that it should get no leadership.
     pub fn is_leaving(&self, broker: BrokerId) -> bool {
         self.shared.liveness().is_leaving(broker)
-    }
-
-    /// Announces whether this broker's disk is full, so that peers transfer no leadership to it.
-    pub fn set_full(&self, is_full: bool) {
-        self.shared.is_full.store(is_full, Ordering::Relaxed);
-    }
-
-    /// Whether a broker's disk is full. For a peer, this is its last report.
-    pub fn is_full(&self, broker: BrokerId) -> bool {
-        if broker == self.me().broker {
-            self.shared.is_full.load(Ordering::Relaxed)
-        } else {
-            self.shared.liveness().is_full(broker)
-        }
     }
 
     /// The brokers that are down, as this one sees it.

@@ -220,6 +220,10 @@ pub(super) struct Shared {
     pub(super) is_leaving: AtomicBool,
     /// Whether its disk has no room for records.
     pub(super) is_full: AtomicBool,
+    /// Whether it had none a moment ago.
+    pub(super) was_full: AtomicBool,
+    /// Whether a peer was up and had no room at the last tick.
+    pub(super) is_peer_full: AtomicBool,
     pub(super) metrics: metrics::Peers,
     pub(super) lost: Lost,
     pub(super) began: Instant,
@@ -285,7 +289,7 @@ impl Shared {
 
     /// Sends heartbeats and detects silent peers. Call it once per interval.
     pub(super) fn tick(&self, groups: &dyn Groups) {
-        let is_leaving = [&self.is_leaving, &self.is_clock_wrong];
+        let is_leaving = [&self.is_leaving, &self.is_clock_wrong, &self.was_full];
         let pulse = Pulse {
             is_leaving: is_leaving.iter().any(|why| why.load(Ordering::Relaxed)),
             is_full: self.is_full.load(Ordering::Relaxed),
@@ -294,6 +298,8 @@ impl Shared {
         };
         let now_ms = self.now_ms();
         let (beats, changes) = self.liveness().tick(&pulse, now_ms);
+        let is_peer_full = self.liveness().full().next().is_some();
+        self.is_peer_full.store(is_peer_full, Ordering::Relaxed);
         let outboxes = self.outboxes.load();
         for (broker, beat) in beats {
             if let Some(outbox) = outboxes.get(&broker) {
