@@ -61,8 +61,13 @@ impl Config {
     /// Free bytes below which records are refused. A checkpoint on a full disk frees a whole
     /// reserved file to write a small one; records must leave enough of that for the next two.
     pub(crate) fn floor_bytes(&self) -> u64 {
+        self.min_free_bytes.max(self.urgent_floor_bytes())
+    }
+
+    /// The same for records that a group cannot go on without.
+    pub(crate) fn urgent_floor_bytes(&self) -> u64 {
         let least = self.reserve_bytes.min(self.journal_file_bytes) / 4;
-        self.min_free_bytes.max(least)
+        (self.min_free_bytes / 2).max(least)
     }
 
     /// Whether an append of `bytes` counts towards [`Config::write_once_bytes`]. Noting every small

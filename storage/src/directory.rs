@@ -172,6 +172,12 @@ impl Directory {
         }
     }
 
+    /// Whether a file of `bytes` goes below the floor, but no further than urgent records may.
+    pub(crate) fn fits_below_floor(&self, bytes: u64) -> bool {
+        let free = self.space().free_bytes.saturating_sub(bytes);
+        (self.config.urgent_floor_bytes()..self.config.floor_bytes()).contains(&free)
+    }
+
     /// Creates the file of a later segment, if it fits above the minimum as it is.
     ///
     /// # Errors

@@ -33,6 +33,13 @@ struct Run {
     frames: Range<usize>,
 }
 
+/// How far records may fill the disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Bound {
+    Floor,
+    BelowFloor,
+}
+
 impl Log {
     /// Appends frames with contiguous indexes from [`Log::last_index`] + 1 on. They can be read at
     /// once, and are durable when the turn's ticket is done (see [`Log::ticket`] for
@@ -42,6 +49,19 @@ impl Log {
     /// [`Error::NoSpace`], [`Error::Exhausted`]: the log holds what it did. [`Error::Invalid`]: a
     /// frame breaks a rule, nothing changed. Any other poisons the log.
     pub fn append(&mut self, turn: &mut Turn, frames: &[NewFrame]) -> Result<()> {
+        self.append_within(turn, frames, Bound::Floor)
+    }
+
+    /// As [`Log::append`], for records that a group cannot go on without. They may take half of the
+    /// space below the disk's floor.
+    ///
+    /// # Errors
+    /// As [`Log::append`].
+    pub fn append_urgent(&mut self, turn: &mut Turn, frames: &[NewFrame]) -> Result<()> {
+        self.append_within(turn, frames, Bound::BelowFloor)
+    }
+
+    fn append_within(&mut self, turn: &mut Turn, frames: &[NewFrame], bound: Bound) -> Result<()> {
         self.check_writable()?;
         let headers = self.check_frames(frames)?;
         if frames.is_empty() {
@@ -55,9 +75,9 @@ impl Log {
         if self.active.is_none() && fits_head && frames.iter().all(Head::takes) {
             self.append_to_head(turn, frames);
         } else if self.heads.is_empty() {
-            self.append_to_files(turn, frames, &headers)?;
+            self.append_to_files(turn, frames, &headers, bound)?;
         } else {
-            self.append_after_heads(turn, frames)?;
+            self.append_after_heads(turn, frames, bound)?;
         }
         for frame in frames {
             if frame.term > self.last_term() {
@@ -123,7 +143,12 @@ impl Log {
     }
 
     /// Opens a file that begins with the frames that were in memory until now.
-    fn append_after_heads(&mut self, turn: &mut Turn, frames: &[NewFrame]) -> Result<()> {
+    fn append_after_heads(
+        &mut self,
+        turn: &mut Turn,
+        frames: &[NewFrame],
+        bound: Bound,
+    ) -> Result<()> {
         let mut all = self.head_frames();
         all.extend_from_slice(frames);
         let mut headers = Vec::with_capacity(all.len());
@@ -133,7 +158,7 @@ impl Log {
             offset = header.next_offset();
             headers.push(header);
         }
-        self.append_to_files(turn, &all, &headers)?;
+        self.append_to_files(turn, &all, &headers, bound)?;
         self.heads.clear();
         // A running checkpoint finds the heads' frames in no segment that it synced, so it counts
         // none of them as committed. Its journal holds them from here on, and so must also hold the
@@ -151,13 +176,14 @@ impl Log {
         turn: &mut Turn,
         frames: &[NewFrame],
         headers: &[FrameHeader],
+        bound: Bound,
     ) -> Result<()> {
         if self.spec.write_caching {
             self.directory.note_cached_write()?;
         }
         // Retention cannot make room while a transaction is open, so aborts may go below the floor.
         let has_records = |frame: &NewFrame| !Head::takes(frame) && !frame.is_abort_marker();
-        let runs = self.open_runs(headers, frames.iter().any(has_records))?;
+        let runs = self.open_runs(headers, frames.iter().any(has_records), bound)?;
         let before = Before {
             segments: self.sealed.len() + usize::from(self.active.is_some()),
             active_end: self.active.as_ref().map(|active| active.segment.end()),
@@ -215,7 +241,12 @@ impl Log {
     }
 
     /// Spreads frames over the active segment and as many new ones as they need, and opens those.
-    fn open_runs(&mut self, headers: &[FrameHeader], is_produce: bool) -> Result<Vec<Run>> {
+    fn open_runs(
+        &mut self,
+        headers: &[FrameHeader],
+        is_produce: bool,
+        bound: Bound,
+    ) -> Result<Vec<Run>> {
         let generation = self.next_generation;
         let mut runs: Vec<Run> = vec![];
         let mut last_bytes = self.last_file_bytes();
@@ -241,7 +272,7 @@ impl Log {
                 };
                 let (least, wanted) = (file_bytes(None), file_bytes(last_bytes));
                 let spec = self.next_spec(header.index, header.base_offset, wanted);
-                let opened = match self.open_segment(spec, bytes, least, is_produce) {
+                let opened = match self.open_segment(spec, bytes, least, is_produce, bound) {
                     Ok(opened) => opened,
                     Err(error) => {
                         self.next_generation = generation;
@@ -278,6 +309,7 @@ impl Log {
         frame_bytes: u64,
         least_bytes: u64,
         is_produce: bool,
+        bound: Bound,
     ) -> Result<ActiveSegment> {
         let (log, path) = (self.shared.id(), self.directory_path());
         if let Some(file_bytes) = self.take_prepared(&spec, frame_bytes) {
@@ -287,7 +319,18 @@ impl Log {
                 return Ok(segment);
             }
         }
-        (self.directory).create_segment(log, &path, spec, least_bytes, is_produce)
+        match (self.directory).create_segment(log, &path, spec, least_bytes, is_produce) {
+            Err(Error::NoSpace { .. })
+                if bound == Bound::BelowFloor && self.directory.fits_below_floor(least_bytes) =>
+            {
+                let least = SegmentSpec {
+                    file_bytes: least_bytes,
+                    ..spec
+                };
+                Ok(self.directory.create_file(log, &path, least)?)
+            }
+            created => created,
+        }
     }
 
     fn write_run(

@@ -73,6 +73,7 @@ impl<M: Machine> GroupReplica<M> {
         context: &mut TurnContext<'_>,
     ) -> highwater_storage::Result<()> {
         let written_ahead = self.written_ahead.take();
+        let is_urgent = self.is_urgent(write);
         let Some(log) = self.log_mut() else {
             return Ok(());
         };
@@ -86,13 +87,29 @@ impl<M: Machine> GroupReplica<M> {
             .frames
             .partition_point(|frame| Some(frame.index) <= written_ahead);
         if ahead < write.frames.len() {
-            log.append(&mut context.turn, &write.frames[ahead..])?;
+            let frames = &write.frames[ahead..];
+            match is_urgent {
+                true => log.append_urgent(&mut context.turn, frames)?,
+                false => log.append(&mut context.turn, frames)?,
+            }
         }
         context.counters.wrote(&write.frames);
         if let Some(hard_state) = write.hard_state {
             log.advance_hard_state(&mut context.turn, hard_state)?;
         }
         Ok(())
+    }
+
+    /// Whether a write is blocked, and the other voters have not committed it without this one. Its
+    /// leader took these records before it knew that too many disks are full, and can commit no
+    /// trim or change of members before them.
+    fn is_urgent(&self, write: &Write) -> bool {
+        let Consensus::Running(group) = &self.consensus else {
+            return false;
+        };
+        self.is_held_up
+            && group.members().votes(self.id)
+            && (write.frames.last()).is_some_and(|last| last.index > group.commit())
     }
 
     fn apply(&mut self, applicable: Applicable) -> Result<(), Error> {

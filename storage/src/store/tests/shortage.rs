@@ -206,6 +206,23 @@ fn records_leave_room_for_checkpoints_even_without_a_floor() {
 }
 
 #[test]
+fn urgent_records_take_half_of_the_space_below_the_floor() {
+    let (_fs, opened, mut log, _other) = with_floor(1 << 20);
+    let store = &opened.store;
+    fill(store, &mut log);
+    let (filled, mut turn) = (log.last_index(), store.turn());
+    let refused = (filled.0 + 1..filled.0 + 100).find_map(|index| {
+        let frames = [batch(index, 1, 10_000)];
+        log.append_urgent(&mut turn, &frames).err()
+    });
+    assert!(matches!(refused, Some(Error::NoSpace { .. })));
+    let space = store.space();
+    assert!(log.last_index() > filled && space.refusing, "{space:?}");
+    assert!(space.free_bytes >= space.floor_bytes / 2, "{space:?}");
+    store.submit(turn);
+}
+
+#[test]
 fn who_refuses_records_for_want_of_room_says_so() {
     let (fs, opened, mut log, _other) = with_floor(1 << 20);
     let store = &opened.store;
