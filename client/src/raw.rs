@@ -13,7 +13,7 @@ use crate::offsets::at_leader;
 use crate::{Client, Error};
 
 /// Sends single requests to the right broker, and repeats them until the request timeout. It serves
-/// `highwater import` and `export` and is not a stable interface.
+/// `highwater import` and `export` and the streams library, and is not a stable interface.
 #[derive(Clone)]
 pub struct RawClient {
     cluster: Arc<Cluster>,
@@ -40,16 +40,38 @@ impl RawClient {
     /// Appends a batch and returns its base offset. A batch without a producer id may be stored
     /// more than once.
     pub async fn produce(&self, to: &v1::TopicPartition, batch: Bytes) -> Result<Offset, Error> {
-        let message = &v1::ProduceRequest {
-            acks: v1::Acks::Quorum.into(),
+        let message = v1::ProduceRequest {
             allow_gaps: highwater_proto::batch::BatchHeader::parse(&batch)
                 .is_ok_and(|it| !it.is_dense()),
-            items: vec![v1::ProduceItem {
-                partition: Some(to.clone()),
-                payload: Some(v1::produce_item::Payload::RecordBatch(batch)),
-            }],
-            ..Default::default()
+            ..request(to, batch)
         };
+        self.append(to, &message).await
+    }
+
+    /// Appends a batch without a producer id if the partition ends at `offset`, also to a topic
+    /// that has an owner. After `false` it may be stored all the same, if it had to be sent twice.
+    pub async fn produce_at(
+        &self,
+        to: &v1::TopicPartition,
+        batch: Bytes,
+        offset: Offset,
+    ) -> Result<bool, Error> {
+        let message = v1::ProduceRequest {
+            expected_offset: Some(offset.0),
+            override_owner: true,
+            ..request(to, batch)
+        };
+        match self.append(to, &message).await {
+            Err(error) if error.reason() == Reason::OffsetOutOfRange => Ok(false),
+            appended => appended.map(|_| true),
+        }
+    }
+
+    async fn append(
+        &self,
+        to: &v1::TopicPartition,
+        message: &v1::ProduceRequest,
+    ) -> Result<Offset, Error> {
         let call = |line| async move {
             let request = self.cluster.request(message.clone());
             let response = ProduceServiceClient::new(line).produce(request).await?;
@@ -100,6 +122,17 @@ impl RawClient {
     /// Commits offsets with their metadata.
     pub async fn commit_offsets(&self, request: v1::CommitOffsetsRequest) -> Result<(), Error> {
         self.cluster.commit_offsets(request).await
+    }
+}
+
+fn request(to: &v1::TopicPartition, batch: Bytes) -> v1::ProduceRequest {
+    v1::ProduceRequest {
+        acks: v1::Acks::Quorum.into(),
+        items: vec![v1::ProduceItem {
+            partition: Some(to.clone()),
+            payload: Some(v1::produce_item::Payload::RecordBatch(batch)),
+        }],
+        ..Default::default()
     }
 }
 

@@ -7980,6 +7980,10 @@ pub struct ProduceRequest {
     /// Needs feature level 4.
     #[prost(bool, tag = "6")]
     pub allow_gaps: bool,
+    /// Append only if the first record gets this offset, so only if nothing was appended since the sender read to the partition's end.
+    /// Otherwise the outcome is OFFSET_OUT_OF_RANGE. For one item, without a producer id. Brokers before 0.1.2 append in any case.
+    #[prost(uint64, optional, tag = "7")]
+    pub expected_offset: ::core::option::Option<u64>,
 }
 /// One outcome per item of the request, in its order.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -3,6 +3,7 @@
 mod bad_input;
 mod compressed;
 mod embedded;
+mod expected_offset;
 mod fuzz;
 mod good_traffic;
 mod groups;

@@ -15,6 +15,7 @@ use highwater_operations::{
 };
 use highwater_proto::batch::{self, BatchBuilder, Compression, NewRecord};
 use highwater_proto::{ApiError, Reason, v1};
+use highwater_storage::Offset;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 use v1::produce_item::Payload;
@@ -71,6 +72,9 @@ impl ProduceService for Produce {
         let config = &self.appender.config.produce;
         let acks = acks(request.acks)?;
         check_item_count(config, request.items.len())?;
+        if request.expected_offset.is_some() && request.items.len() != 1 {
+            return Err(invalid("`expected_offset` is for a request with one item").into());
+        }
         let arrived = Instant::now();
         let deadline = arrived + timeout(config, request.timeout_ms)?;
 
@@ -84,9 +88,13 @@ impl ProduceService for Produce {
             let admitting = async {
                 let to = open(&self.appender, &caller, Some(&item))?;
                 let batch = batch_of(item.payload, self.appender.now_ms())?;
-                match request.allow_gaps {
-                    true => admission.admit_with_gaps(to, batch).await,
-                    false => admission.admit(to, batch),
+                let admitted = match request.allow_gaps {
+                    true => admission.admit_with_gaps(to, batch).await?,
+                    false => admission.admit(to, batch)?,
+                };
+                match request.expected_offset {
+                    Some(offset) => admitted.only_at(Offset(offset)),
+                    None => Ok(admitted),
                 }
             };
             let append = |batch| self.appender.append(&lanes, batch, acks, charge.clone());

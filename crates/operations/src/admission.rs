@@ -6,8 +6,9 @@ use highwater_controller::Feature;
 use highwater_coordinator::transaction::{Owner, Protocol};
 use highwater_net::access::{Caller, QuotaKind};
 use highwater_partition::FirstSequence;
-use highwater_proto::ApiError;
 use highwater_proto::batch::ProducerStamp;
+use highwater_proto::{ApiError, Reason};
+use highwater_storage::Offset;
 
 use super::batch_intake::{self, CheckedBatch};
 use super::ownership::Ownership;
@@ -39,6 +40,21 @@ pub struct Admission<'a> {
 pub struct AdmittedBatch {
     pub(super) to: Writable,
     pub(super) checked: CheckedBatch,
+}
+
+impl AdmittedBatch {
+    /// Has the batch appended only if its first record gets `offset`.
+    ///
+    /// # Errors
+    /// `INVALID_REQUEST` if it has a producer id: a repeat could not be told from a conflict.
+    pub fn only_at(mut self, offset: Offset) -> Result<Self, ApiError> {
+        if self.checked.header.producer.is_some() {
+            let message = "`expected_offset` is for a batch without a producer id";
+            return Err(ApiError::new(Reason::InvalidRequest, message));
+        }
+        self.checked.expected_offset = Some(offset);
+        Ok(self)
+    }
 }
 
 impl Appender {

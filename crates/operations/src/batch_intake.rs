@@ -5,6 +5,7 @@ use highwater_config::{Config, ProduceConfig, RequestsConfig};
 use highwater_partition::FirstSequence;
 use highwater_proto::batch::{self, BatchHeader, Compression, Compressor, Records};
 use highwater_proto::{ApiError, Reason};
+use highwater_storage::Offset;
 use highwater_topic::{MAX_BATCH_BYTES, Recompression};
 
 use super::schemas::Validator;
@@ -33,6 +34,8 @@ pub struct CheckedBatch {
     pub(crate) first_sequence: FirstSequence,
     /// Present if it is transactional.
     pub(crate) transaction: Option<Enlistment>,
+    /// If given, it is appended at this offset or not at all.
+    pub(crate) expected_offset: Option<Offset>,
 }
 
 impl CheckedBatch {
@@ -46,6 +49,7 @@ impl CheckedBatch {
             compressed_headers: 0,
             first_sequence: FirstSequence::Zero,
             transaction: None,
+            expected_offset: None,
         }
     }
 

@@ -345,6 +345,11 @@ impl Appender {
                     log_start,
                 });
             }
+            Ok(replica::Response::Partition(partition::Response::LogEndsElsewhere)) => {
+                let message = "the partition does not end at `expected_offset`: nothing was \
+                               written; read on to its end, and decide again";
+                ApiError::new(Reason::OffsetOutOfRange, message).into()
+            }
             Ok(_) => ApiError::new(
                 Reason::UnknownServerError,
                 "the partition answered another question",

@@ -286,6 +286,7 @@ impl Screening {
                     header,
                     first_sequence,
                     transaction,
+                    expected_offset,
                     ..
                 },
             acks,
@@ -295,11 +296,18 @@ impl Screening {
         } = sending;
         let bytes = batch.len();
         self.metrics.records.produced(header.record_count, bytes);
-        let command = partition::Command::Produce {
-            batch,
-            header,
-            first_sequence,
-            transaction: transaction.and_then(|enlistment| enlistment.number),
+        let command = match expected_offset {
+            Some(offset) => partition::Command::ProduceAt {
+                batch,
+                header,
+                offset,
+            },
+            None => partition::Command::Produce {
+                batch,
+                header,
+                first_sequence,
+                transaction: transaction.and_then(|enlistment| enlistment.number),
+            },
         };
         partition.shards.send(Request {
             group: partition.group,
