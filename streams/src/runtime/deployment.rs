@@ -7,8 +7,7 @@ use std::time::Duration;
 use highwater_client::{Admin, GroupCommits, NewTopic, StartOffset, TopicDescription, TopicId};
 use highwater_streams_plan::{self as stored, topics};
 
-use super::plan_topic::{self, PlanWriter};
-use super::{Instance, MAX_WRITE_BYTES, leftovers, published, superseded};
+use super::{Instance, MAX_WRITE_BYTES, leftovers, plan_topic, published, superseded};
 use crate::Start;
 use crate::error::{Error, Result};
 use crate::task::Limits;
@@ -89,10 +88,9 @@ impl Deployment {
         let found = found_topics(instance, &plan, &existing);
         topics.extend(found.iter().map(|name| (name.clone(), existing[name])));
         if stored != old {
-            if !read.stages.is_empty() && plan_topic::read(instance).await? != read {
+            if !plan_topic::replace(instance, &read, &stored).await? {
                 return Ok(None);
             }
-            PlanWriter::new(instance)?.write_plan(&stored).await?;
             drop_watermarks(&admin, &plan, &existing).await?;
         }
         for warning in &plan.warnings {

@@ -1,40 +1,103 @@
 //! Reads and writes the topic `<app>-plan`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use highwater_client::{BatchEvent, Producer, Record};
+use highwater_client::{
+    BatchBuilder, BatchEvent, NewRecord, Offset, Producer, RawClient, Record, StartOffset, protocol,
+};
 use highwater_streams_plan::{PLAN_KEY, Plan, TaskReport, task_key, topics};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::Instance;
+use super::{Instance, wall_clock};
 use crate::error::{Error, Result};
 use crate::state::Store;
 
+/// The time that a record which is appended may need to become readable.
+const COMMIT_PAUSE: Duration = Duration::from_millis(20);
+
 /// The stored plan, which has no stages if the topic has none.
 pub(super) async fn read(instance: &Instance) -> Result<Plan> {
-    let topic = topics::plan(&instance.settings.name);
-    let consumer =
-        instance
-            .client
-            .consumer()
-            .assign(&topic, 0, highwater_client::StartOffset::Earliest);
-    let mut consumer = consumer.build_batches().await?;
-    let mut records = Store::default();
-    while let BatchEvent::Batch { bytes, .. } = consumer.recv_batch().await? {
-        records.restore(&topic, bytes)?;
-    }
-    let unreadable = |error: serde_json::Error| {
-        Error::Incompatible(format!("the plan in {topic} is unreadable: {error}"))
+    Reading::new(instance).read_on().await
+}
+
+/// Stores `new` if the stored plan is still `old`. False if another copy has stored a third one.
+pub(super) async fn replace(instance: &Instance, old: &Plan, new: &Plan) -> Result<bool> {
+    let (mut reading, raw) = (Reading::new(instance), RawClient::new(&instance.client));
+    let to = protocol::TopicPartition {
+        topic: reading.topic.clone(),
+        ..Default::default()
     };
-    let mut values = BTreeMap::<String, Value>::new();
-    for &key in Plan::KEYS {
-        if let Some(json) = records.get(key.as_bytes())? {
-            let value = serde_json::from_slice(&json).map_err(unreadable)?;
-            values.insert(key.to_owned(), value);
+    let mut builder = BatchBuilder::new();
+    let appended = builder.append(&NewRecord {
+        timestamp_ms: wall_clock().as_millis(),
+        key: Some(PLAN_KEY.as_bytes()),
+        value: Some(json(new).as_bytes()),
+        headers: &[],
+    });
+    let batch = appended.and_then(|_| builder.finish(instance.settings.compression, None));
+    let batch = batch.map_err(|error| highwater_client::Error::Record(error.into()))?;
+    loop {
+        let stored = reading.read_on().await?;
+        if stored != *old {
+            return Ok(stored == *new);
+        }
+        // Reports of tasks come between too.
+        let end = reading.end.unwrap_or(Offset(0));
+        if raw.produce_at(&to, batch.clone(), end).await? {
+            return Ok(true);
+        }
+        tokio::time::sleep(COMMIT_PAUSE).await;
+    }
+}
+
+/// The last value of each key, as far as the topic is read.
+struct Reading<'a> {
+    instance: &'a Instance,
+    topic: String,
+    records: Store,
+    end: Option<Offset>,
+}
+
+impl<'a> Reading<'a> {
+    fn new(instance: &'a Instance) -> Self {
+        Self {
+            instance,
+            topic: topics::plan(&instance.settings.name),
+            records: Store::default(),
+            end: None,
         }
     }
-    Plan::from_records(|key| values.get(key)).map_err(unreadable)
+
+    /// Reads to the topic's end, and returns the plan that holds there.
+    async fn read_on(&mut self) -> Result<Plan> {
+        let topic = &self.topic;
+        let start = self.end.map_or(StartOffset::Earliest, StartOffset::Offset);
+        let consumer = self.instance.client.consumer().assign(topic, 0, start);
+        let mut consumer = consumer.build_batches().await?;
+        self.end = loop {
+            match consumer.recv_batch().await? {
+                BatchEvent::Batch { bytes, .. } => self.records.restore(topic, bytes)?,
+                BatchEvent::AtEnd { offset, .. } => break Some(offset),
+            };
+        };
+        let unreadable = |error: serde_json::Error| {
+            Error::Incompatible(format!("the plan in {topic} is unreadable: {error}"))
+        };
+        let mut values = BTreeMap::<String, Value>::new();
+        for &key in Plan::KEYS {
+            if let Some(json) = self.records.get(key.as_bytes())? {
+                let value = serde_json::from_slice(&json).map_err(unreadable)?;
+                values.insert(key.to_owned(), value);
+            }
+        }
+        Plan::from_records(|key| values.get(key)).map_err(unreadable)
+    }
+}
+
+fn json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("maps in these records have text keys")
 }
 
 pub(super) struct PlanWriter {
@@ -50,26 +113,13 @@ impl PlanWriter {
         })
     }
 
-    pub(super) async fn write_plan(&self, plan: &Plan) -> Result<()> {
-        self.send(PLAN_KEY, plan).await?;
-        Ok(self.producer.flush().await?)
-    }
-
     pub(super) async fn write_tasks(&self, tasks: &[TaskReport]) -> Result<()> {
         for task in tasks {
-            self.send(&task_key(&task.status.stage, task.status.partition), task)
-                .await?;
+            let key = task_key(&task.status.stage, task.status.partition);
+            let value = json(task);
+            let record = Record::to(&self.topic).key(&key).value(&value);
+            drop(self.producer.send(record).await?);
         }
         Ok(self.producer.flush().await?)
-    }
-
-    async fn send(&self, key: &str, value: &impl Serialize) -> Result<()> {
-        let json = serde_json::to_string(value).expect("maps in these records have text keys");
-        drop(
-            self.producer
-                .send(Record::to(&self.topic).key(key).value(&json))
-                .await?,
-        );
-        Ok(())
     }
 }
