@@ -6,6 +6,7 @@ mod describe;
 mod log_copy;
 mod look;
 mod node;
+mod room;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

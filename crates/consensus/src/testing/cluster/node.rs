@@ -16,6 +16,9 @@ use crate::{
     ShardOperation,
 };
 
+/// Free bytes below which a node refuses records.
+pub(super) const FLOOR_BYTES: u64 = 1 << 20;
+
 pub(super) struct Node {
     pub(super) compacts: bool,
     pub(super) fs: SimFs,
@@ -143,7 +146,7 @@ fn storage_config() -> highwater_storage::Config {
     highwater_storage::Config {
         journal_file_bytes: 256 << 10,
         checkpoint_interval_bytes: 128 << 10,
-        min_free_bytes: 0,
+        min_free_bytes: FLOOR_BYTES,
         reserve_bytes: 0,
         first_segment_bytes: 8 << 10,
         ..highwater_storage::Config::default()
