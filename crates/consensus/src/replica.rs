@@ -81,6 +81,9 @@ pub(super) struct GroupReplica<M: Machine> {
     blocked: Option<Box<Effects>>,
     /// Whether the last write was blocked.
     is_held_up: bool,
+    /// The highest commit index that a peer named while a write was blocked. The log may end
+    /// before it.
+    heard_commit: RaftIndex,
     /// The newest write of this turn, whose ticket is not known yet.
     unsubmitted: Option<WriteNumber>,
     /// Writes whose ticket is not done, in order.
@@ -159,8 +162,13 @@ impl Released {
 
 impl<M: Machine> GroupReplica<M> {
     /// Passes a peer's message to Raft. Misaddressed and invalid messages are dropped.
-    fn step(&mut self, message: PeerMessage, released: &mut Released) -> Result<(), Error> {
+    fn step(&mut self, mut message: PeerMessage, released: &mut Released) -> Result<(), Error> {
         released.add(message.bytes());
+        if self.blocked.is_some() {
+            // Raft would hold them in memory until there is room. The leader sends them again.
+            message.message.entries.clear();
+            self.heard_commit = self.heard_commit.max(RaftIndex(message.message.commit));
+        }
         let from = message.from();
         self.handle(Event::Message(message.message), |ignored| {
             tracing::debug!(from = from.0, ?ignored, "dropped a message");

@@ -107,9 +107,10 @@ impl<M: Machine> GroupReplica<M> {
         let Consensus::Running(group) = &self.consensus else {
             return false;
         };
+        let commit = group.commit().max(self.heard_commit);
         self.is_held_up
             && group.members().votes(self.id)
-            && (write.frames.last()).is_some_and(|last| last.index > group.commit())
+            && (write.frames.last()).is_some_and(|last| last.index > commit)
     }
 
     fn apply(&mut self, applicable: Applicable) -> Result<(), Error> {

@@ -173,6 +173,7 @@ impl<M: Machine> GroupReplica<M> {
             messages: VecDeque::new(),
             blocked: None,
             is_held_up: false,
+            heard_commit: RaftIndex(0),
             is_unpublished: true,
             announced: (Term(0), Vec::new()),
             is_in_sync_stale: false,

@@ -67,3 +67,15 @@ fn a_follower_without_room_keeps_few_answers_and_catches_up() {
     play(cluster, "settle; tick 1 2; settle");
     assert_eq!(play(cluster, "published 2"), ["2: [#a]"]);
 }
+
+#[test]
+fn a_follower_without_room_keeps_no_later_entries_in_memory() {
+    let cluster = &mut with_free(TOO_LITTLE);
+    play(cluster, "propose 1 #a; settle; propose 1 b; settle");
+    leave_free(cluster, PLENTY);
+    play(cluster, "tick 2 1; step 2");
+    let stored = "2: 1/1 noop, 2/1 batch at offset 0";
+    assert_eq!(play(cluster, "log 2"), [stored]);
+    play(cluster, "settle; tick 1 2; settle");
+    assert_eq!(play(cluster, "published 2"), ["2: [#a b]"]);
+}
