@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::ops::RangeInclusive;
+use std::time::{Duration, Instant};
 
 use highwater_kafka::ClientRequest;
 use highwater_kafka::messages::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
@@ -10,6 +11,10 @@ use highwater_kafka::messages::{MetadataRequest, MetadataRequestTopic, MetadataR
 use super::KafkaConfig;
 use super::connection::Connection;
 use crate::{Error, ErrorKind, Partition, Result};
+
+/// How long one broker gets the requests that any can answer. One that is cut off from the
+/// controller answers them without an error, but with what it knew before.
+const TURN: Duration = Duration::from_secs(20);
 
 pub(super) struct Brokers {
     config: KafkaConfig,
@@ -25,8 +30,8 @@ struct Known {
     addresses: BTreeMap<i32, String>,
     /// Broker ids, by topic and partition.
     leaders: HashMap<String, HashMap<i32, i32>>,
-    /// The address that last answered a request for any broker.
-    responsive: Option<String>,
+    /// The address that last answered a request for any broker, and when its turn ends.
+    responsive: Option<(String, Instant)>,
 }
 
 impl Brokers {
@@ -61,11 +66,13 @@ impl Brokers {
         request: &R,
     ) -> Result<R::Response> {
         let mut last_error = Error::permanent("no Kafka broker is named");
-        for address in self.candidates() {
+        let (bootstrap, now) = (&self.config.bootstrap, Instant::now());
+        let candidates = self.known.borrow().candidates(bootstrap, now);
+        for address in candidates {
             match self.ask(&address, versions.clone(), request).await {
                 Err(error) if error.kind == ErrorKind::Transient => last_error = error,
                 response => {
-                    self.known.borrow_mut().responsive = Some(address);
+                    self.known.borrow_mut().answered(address, Instant::now());
                     return response;
                 }
             }
@@ -121,17 +128,6 @@ impl Brokers {
         address.ok_or_else(|| Error::transient(format!("Kafka has no leader for {partition}")))
     }
 
-    fn candidates(&self) -> Vec<String> {
-        let known = self.known.borrow();
-        let mut candidates = Vec::from_iter(known.responsive.clone());
-        for address in known.addresses.values().chain(&self.config.bootstrap) {
-            if !candidates.contains(address) {
-                candidates.push(address.clone());
-            }
-        }
-        candidates
-    }
-
     async fn take(&self, address: &str) -> Result<Connection> {
         if let Some(idle) = self.idle.borrow_mut().get_mut(address).and_then(Vec::pop) {
             return Ok(idle);
@@ -156,9 +152,33 @@ impl Brokers {
 }
 
 impl Known {
+    /// The address that has its turn, the brokers that follow it in a circle, and the `bootstrap`.
+    fn candidates(&self, bootstrap: &[String], now: Instant) -> Vec<String> {
+        let (mut candidates, mut brokers) = (Vec::new(), Vec::from_iter(self.addresses.values()));
+        if let Some((address, until)) = &self.responsive {
+            candidates.extend((now < *until).then(|| address.clone()));
+            let place = brokers.iter().position(|broker| *broker == address);
+            brokers.rotate_left(place.map_or(0, |place| place + 1));
+        }
+        for address in brokers.into_iter().chain(bootstrap) {
+            if !candidates.contains(address) {
+                candidates.push(address.clone());
+            }
+        }
+        candidates
+    }
+
+    /// Begins the turn of `address`, unless that runs already.
+    fn answered(&mut self, address: String, now: Instant) {
+        let runs = |(last, until): &(String, Instant)| *last == address && now < *until;
+        if !self.responsive.as_ref().is_some_and(runs) {
+            self.responsive = Some((address, now + TURN));
+        }
+    }
+
     fn update(&mut self, metadata: &MetadataResponse) -> Result<()> {
         if self.cluster_id.is_some() && self.cluster_id != metadata.cluster_id {
-            let address = self.responsive.take().unwrap_or_default();
+            let address = self.responsive.take().map(|it| it.0).unwrap_or_default();
             let problem = format!("Kafka at {address} belongs to another cluster than before");
             return Err(Error::transient(problem));
         }
@@ -189,5 +209,29 @@ pub(super) fn address(host: &str, port: i32) -> String {
         format!("[{host}]:{port}")
     } else {
         format!("{host}:{port}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_that_always_answers_is_left_after_its_turn() {
+        let mut known = Known {
+            addresses: (1..).zip(["a", "b", "c"].map(String::from)).collect(),
+            ..Known::default()
+        };
+        let (bootstrap, start) = (["z", "a"].map(String::from), Instant::now());
+        // Broker b is down.
+        let asked = [0, 1, 2, 3, 4, 5, 6].map(|halves| {
+            let now = start + TURN / 2 * halves;
+            let candidates = known.candidates(&bootstrap, now);
+            let first = candidates.iter().find(|it| *it != "b").unwrap();
+            known.answered(first.clone(), now);
+            candidates.concat()
+        });
+        let expected = ["abcz", "abcz", "bcaz", "cabz", "abcz", "abcz", "bcaz"];
+        assert_eq!(asked, expected);
     }
 }
