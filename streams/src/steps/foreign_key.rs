@@ -5,7 +5,8 @@
 //! changes its foreign key, so each subscription has a number, and the highest wins.
 //!
 //! A right row can have any number of subscribers. Those that one pass cannot answer get its newest
-//! value in the next ones.
+//! value in the next ones. Where a later step needs every change, they are all answered before the
+//! row or one of its subscriptions changes again.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::marker::PhantomData;
@@ -124,15 +125,27 @@ pub(crate) fn answer<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Va
             unanswered: Cache::new(setup, 2),
             due: VecDeque::new(),
             by_foreign_key: HashMap::default(),
+            fullest: 0,
+            needs_every_change: setup.needs_every_change,
             combine: Arc::clone(&combine),
             out: Vec::new(),
         };
         step.subscribers.scan(setup.store, |(left, foreign), _| {
-            step.by_foreign_key.entry(foreign).or_default().insert(left);
+            let subscribed = step.by_foreign_key.entry(foreign).or_default();
+            subscribed.insert(left);
+            step.fullest = step.fullest.max(subscribed.len());
         })?;
         (step.unanswered).scan(setup.store, |foreign, _| step.due.push_back(foreign))?;
         Ok(step)
     }))
+}
+
+/// How many subscribers of a right row to answer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    /// As many as the pass allows.
+    Part,
+    All,
 }
 
 struct Answerer<K, J, L, R, W> {
@@ -141,9 +154,12 @@ struct Answerer<K, J, L, R, W> {
     rows: Cache<J, (), R>,
     /// The time of a right row's change, and the first left key that has not got it.
     unanswered: Cache<J, (Time, Option<Vec<u8>>), ()>,
-    /// The keys of `unanswered`.
+    /// It has at least the keys of `unanswered`.
     due: VecDeque<J>,
     by_foreign_key: HashMap<J, BTreeSet<Option<Bytes>>>,
+    /// No right row has more subscribers.
+    fullest: usize,
+    needs_every_change: bool,
     combine: Combine<L, R, W>,
     out: Vec<Event<K, Answer<W>>>,
 }
@@ -155,6 +171,7 @@ impl<K: Key, J: Key, L: Stored, R: Stored, W> Answerer<K, J, L, R, W> {
         let subscribed = self.by_foreign_key.entry(id.1.clone()).or_default();
         if let Wish::Subscribe(row) = wish {
             subscribed.insert(id.0.clone());
+            self.fullest = self.fullest.max(subscribed.len());
             (self.subscribers).replace(pass.store, &id, Some((number, row)))?;
             return self.answer(pass, &id, event.time);
         }
@@ -171,6 +188,14 @@ impl<K: Key, J: Key, L: Stored, R: Stored, W> Answerer<K, J, L, R, W> {
         Ok(())
     }
 
+    /// Answers the subscribers that have not got the last change of a right row.
+    fn resume(&mut self, pass: &mut Pass<'_>, foreign: J, extent: Extent) -> Result<()> {
+        let Some(((time, first), ())) = self.unanswered.replace(pass.store, &foreign, None)? else {
+            return Ok(());
+        };
+        self.answer_from(pass, foreign, first.map(Bytes::from), time, extent)
+    }
+
     /// Answers the subscribers of a right row, from the left key `first` on.
     fn answer_from(
         &mut self,
@@ -178,12 +203,13 @@ impl<K: Key, J: Key, L: Stored, R: Stored, W> Answerer<K, J, L, R, W> {
         foreign: J,
         first: Option<Bytes>,
         time: Time,
+        extent: Extent,
     ) -> Result<()> {
         let (mut id, mut from) = ((None, foreign), Bound::Included(first));
         while let Some(subscribed) = self.by_foreign_key.get(&id.1)
             && let Some(left) = subscribed.range((from, Bound::Unbounded)).next().cloned()
         {
-            if !pass.may_fire() {
+            if extent == Extent::Part && !pass.may_fire() {
                 let rest = Some(((time, left.map(Vec::from)), ()));
                 if self.unanswered.replace(pass.store, &id.1, rest)?.is_none() {
                     self.due.push_back(id.1);
@@ -215,19 +241,19 @@ impl<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value> Step
         while !pass.has_fired_enough()
             && let Some(foreign) = self.due.pop_front()
         {
-            if let Some(((time, first), ())) =
-                self.unanswered.replace(pass.store, &foreign, None)?
-            {
-                self.answer_from(pass, foreign, first.map(Bytes::from), time)?;
-            }
+            self.resume(pass, foreign, Extent::Part)?;
         }
         for side in interleave::<J, Request<L>, Option<R>>(pass.take(0), pass.take(1)) {
+            if self.needs_every_change && !self.due.is_empty() {
+                let (Side::Left(Event { key, .. }) | Side::Right(Event { key, .. })) = &side;
+                self.resume(pass, key.clone(), Extent::All)?;
+            }
             match side {
                 Side::Left(request) => self.request(pass, request)?,
                 Side::Right(change) => {
                     let row = change.value.map(|row| ((), row));
                     self.rows.replace(pass.store, &change.key, row)?;
-                    self.answer_from(pass, change.key, None, change.time)?;
+                    self.answer_from(pass, change.key, None, change.time, Extent::Part)?;
                 }
             }
         }
@@ -241,6 +267,13 @@ impl<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value> Step
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         vec![&mut self.subscribers, &mut self.rows, &mut self.unanswered]
+    }
+
+    fn fan_out(&self) -> usize {
+        match self.needs_every_change {
+            true => self.fullest,
+            false => 1,
+        }
     }
 }
 

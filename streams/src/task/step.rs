@@ -45,6 +45,7 @@ pub(crate) struct Setup<'a> {
     pub(crate) name: &'a str,
     pub(crate) upgrades: &'a [Upgrade],
     pub(crate) time_to_live: Option<Duration>,
+    pub(crate) needs_every_change: bool,
     pub(crate) store: &'a Store,
 }
 
@@ -54,6 +55,7 @@ impl<'a> Setup<'a> {
             name: &step.node.name,
             upgrades: &step.node.upgrades,
             time_to_live: step.node.time_to_live,
+            needs_every_change: step.node.needs_every_change,
             store,
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use highwater_streams::{App, Topic, at};
 use rand::prelude::*;
 
-use crate::fixture::{Fixture, minutes, seconds, text};
+use crate::fixture::{Fixture, minutes, patient, seconds, text};
 
 /// Rows and events are there before the app starts. A value is its key and its second.
 fn look_up(seed: u64, is_loaded_first: bool) {
@@ -121,4 +121,32 @@ fn a_join_on_a_foreign_key_follows_both_tables() {
         let expected = expected.filter(|(_, name)| name.is_some());
         assert_eq!(found, expected.collect(), "seed {seed}");
     }
+}
+
+#[test]
+fn a_lookup_behind_a_join_on_finds_each_version_of_a_row_that_many_refer_to() {
+    let test = Fixture::of(|app| {
+        let keys = app
+            .stream(&patient("lefts"))
+            .flat_map(|_| (0..100).map(|key| key.to_string()));
+        let joined = keys.key_by(String::clone).latest().join_on(
+            &app.table(&patient("rows")),
+            |_| "k".to_owned(),
+            |_, row| row.cloned(),
+        );
+        app.stream(&patient("in"))
+            .with_table(&joined.versioned(minutes(60)), |_, row| row.cloned())
+    });
+    test.send_to("lefts", "k", "v", "09:59");
+    test.driver.commit();
+    let times = Vec::from_iter((0..50).map(|second| format!("10:00:{second:02}")));
+    for time in &times {
+        test.send_to("rows", "k", time, time);
+    }
+    // All changes come in one chunk now, and have more answers than a pass may give.
+    test.driver.crash();
+    for time in &times {
+        test.send_to("in", "99", "v", time);
+    }
+    assert_eq!(test.finish(), times);
 }
