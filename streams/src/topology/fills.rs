@@ -109,7 +109,9 @@ pub(super) fn added(placed: &[Placed], old: &stored::Plan) -> BTreeSet<String> {
 pub(super) fn step_that_would_repeat<'a>(
     placed: &'a [Placed],
     Given { old, filled, .. }: Given<'_>,
+    route: &Route<'_>,
 ) -> Option<(&'a str, &'a str)> {
+    let passes_old_records = route.behind_moves();
     // For each node, a new step whose old records come out of it.
     let mut origins: Vec<Option<&str>> = Vec::new();
     for (index, Placed { node, .. }) in placed.iter().enumerate() {
@@ -130,7 +132,8 @@ pub(super) fn step_that_would_repeat<'a>(
         if let Some(origin) = origin.filter(|_| is_old && node.rows != Rows::Passes) {
             return Some((origin, node.name.as_str()));
         }
-        let is_origin = node.is_keyed && filled.contains(&node.name) && !is_lookup(node);
+        let is_filled = filled.contains(&node.name) && !is_lookup(node);
+        let is_origin = node.is_keyed && (is_filled || (passes_old_records[index] && !is_old));
         let passed = origin_among(!matches!(node.rows, Rows::LooksUp | Rows::LooksUpVersions));
         origins.push(passed.or(is_origin.then_some(&*node.name)));
     }
@@ -200,6 +203,19 @@ impl<'a> Route<'a> {
             topics.push(topic.or(target.filter(|_| self.roles.contains_key(&index))));
         }
         None
+    }
+
+    /// For each node, whether it passes on the old records of a moved topic. It takes them for new
+    /// ones, so all steps behind it get them.
+    fn behind_moves(&self) -> Vec<bool> {
+        let mut all: Vec<bool> = Vec::new();
+        for (index, Placed { node, .. }) in self.placed.iter().enumerate() {
+            let inputs = sources(self.placed, index);
+            let gets = inputs.iter().any(|(_, source)| all[*source]);
+            let passes = !node.is_keyed || node.rows == Rows::Passes;
+            all.push((gets && passes) || (node.is_move && self.roles.contains_key(&index)));
+        }
+        all
     }
 
     /// Lets old records come out of a node. Returns whether its stage has to fill for that.

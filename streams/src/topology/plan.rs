@@ -132,13 +132,6 @@ impl Plan {
     }
 
     fn add_fill(&mut self, placed: &[Placed], given: Given<'_>) -> Result<()> {
-        if let Some((new, older)) = fills::step_that_would_repeat(placed, given) {
-            return Err(Error::Invalid(format!(
-                "the old records for the new step `{new}` would reach step `{older}` a second \
-                 time. Give `{older}` another name, so that it begins empty, or leave out \
-                 `from_history`"
-            )));
-        }
         let Given { old, filled, .. } = given;
         let formats = old.stages.iter().map(|stage| stage.format);
         let newest = formats.chain(old.fills.iter().map(|fill| fill.epoch)).max();
@@ -148,6 +141,13 @@ impl Plan {
             added: fills::added(placed, old),
         };
         let route = Route::new(placed, &fill);
+        if let Some((new, older)) = fills::step_that_would_repeat(placed, given, &route) {
+            return Err(Error::Invalid(format!(
+                "the old records for the new step `{new}` would reach step `{older}` a second \
+                 time. Give `{older}` another name, so that it begins empty, or leave out \
+                 `from_history`"
+            )));
+        }
         if let Some((topic, bystander)) = route.bystander() {
             return Err(Error::Invalid(format!(
                 "the old records for a new step would pass {topic}, and so reach `{bystander}` \

@@ -266,3 +266,16 @@ async fn a_new_step_gets_the_rows_that_pass_a_new_at_most_every() {
     }
     assert_eq!(cluster.shown("out").await, "rows=2");
 }
+
+#[tokio::test]
+async fn old_records_reach_no_older_step_through_a_new_one_behind_a_moved_topic() {
+    let (cluster, [old, new]) = (Cluster::new(1).await, [app(), app()]);
+    let input = text("in").repartition();
+    old.table(&input).changes().count();
+    cluster.run(old).await;
+    let rows = new.table(&input).versioned(minutes(1));
+    rows.changes().count();
+    rows.regroup(|key, _| (key.clone(), ())).aggregate(count());
+    let reason = "`versioned` would reach step `count` a second time";
+    cluster.assert_refused(new, reason).await;
+}
