@@ -52,6 +52,7 @@ pub(crate) fn for_interval<K: Key, V: Value + Stored>(input: Edge, interval: Dur
             held: Cache::new(setup, 0),
             timers: Timers::new(),
             has_run: false,
+            earliest: Time::MIN,
         };
         step.held.scan(setup.store, |key, (due, sequence, _)| {
             step.timers.restore(due, sequence, key)
@@ -67,6 +68,9 @@ struct ForInterval<K, V> {
     held: Cache<K, (Time, u64, Time), Option<V>>,
     timers: Timers<K>,
     has_run: bool,
+    /// The last watermark before the end of a bounded run. It has advanced while changes were held,
+    /// and must not make them late.
+    earliest: Time,
 }
 
 impl<K: Key, V: Value + Stored> Step for ForInterval<K, V> {
@@ -89,16 +93,13 @@ impl<K: Key, V: Value + Stored> Step for ForInterval<K, V> {
         } else {
             pass.now.wall
         };
-        // The watermark advanced while the change was held, and must not make it late.
-        let earliest = if pass.before == Time::MAX {
-            Time::MIN
-        } else {
-            pass.before
-        };
+        if pass.before < Time::MAX {
+            self.earliest = pass.before;
+        }
         let mut out = Vec::new();
         while let Some((_, _, key)) = pass.fire(&mut self.timers, until) {
             if let Some(((_, _, time), value)) = self.held.replace(pass.store, &key, None)? {
-                out.push(Event::computed(key, value, time.max(earliest)));
+                out.push(Event::computed(key, value, time.max(self.earliest)));
             }
         }
         pass.put(RESULTS, out);

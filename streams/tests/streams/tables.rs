@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use highwater_streams::aggregate::{count, distinct, max, mean, min, sum, top};
 use highwater_streams::{Session, TestDriver, Tumbling, at};
 
-use crate::fixture::{Fixture, minutes, seconds, text};
+use crate::fixture::{Fixture, minutes, patient, seconds, text};
 
 #[test]
 fn words_are_counted_once_across_partitions_and_crashes() {
@@ -139,4 +139,22 @@ fn a_delete_does_not_move_a_time_that_comes_from_values() {
     input.delete("a".into(), at("10:00"));
     input.send("b".into(), "09:01".into(), at("10:00"));
     assert!(test.finish().contains(&Some("09:01".to_owned())));
+}
+
+#[test]
+fn changes_that_are_held_until_a_bounded_run_ends_are_not_late() {
+    // More than one pass gives.
+    const KEYS: usize = 4500;
+    let test = Fixture::of(|app| {
+        let events = app.stream(&patient("in"));
+        let keys = events.flat_map(|_| (0..KEYS).map(|key| key.to_string()));
+        let rows = keys.key_by(String::clone).latest();
+        let changes = rows.at_most_every(minutes(600)).changes();
+        let counts = changes.window(Tumbling::of(minutes(1))).count();
+        counts.map(|window| window.value)
+    });
+    test.send("", "10:00");
+    test.watermark("in", "10:05");
+    assert_eq!(test.finish().len(), KEYS);
+    assert!(test.driver.late().is_empty());
 }
