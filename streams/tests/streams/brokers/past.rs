@@ -126,8 +126,10 @@ async fn an_input_that_comes_back_is_read_from_the_start_of_its_new_partitions()
 #[tokio::test]
 async fn no_step_gets_history_while_a_copy_of_the_last_release_runs() {
     let with_history = || {
-        let app = counting(&text("in"));
-        let all = app.stream(&text("in")).count().named("all");
+        let app = app();
+        let events = app.stream(&text("in"));
+        events.count().to(&Topic::json("out"));
+        let all = events.count().named("all");
         all.from_history().to(&Topic::json("all"));
         app
     };
