@@ -283,6 +283,7 @@ fn waiting_for_disks(facts: &PartitionFacts, leader: u32) -> Option<Verdict> {
     let waits = [
         (FindingReason::DiskStalled, Cause::DiskStalled),
         (FindingReason::JournalFull, Cause::JournalFull),
+        (FindingReason::DiskFull, Cause::DiskFloor),
     ];
     let of_leader = waits.iter().find_map(|(reason, cause)| {
         let finding = facts.finding(*reason)?;

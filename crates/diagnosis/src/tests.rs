@@ -304,6 +304,11 @@ fn a_follower_with_a_full_journal_is_named_when_writes_need_it() {
     facts.replicas[1].health = ReplicaHealth::Votes;
     facts.follower_findings.push(full(2));
     assert_said(&of_topic(&facts), Cause::JournalFull, &["needs broker 2"]);
+    let no_room = |broker| (broker, finding(FindingReason::DiskFull, "5 bytes are free"));
+    facts.follower_findings = vec![no_room(3)];
+    assert_said(&of_topic(&facts), Cause::Serving, &["takes records"]);
+    facts.follower_findings.push(no_room(2));
+    assert_said(&of_topic(&facts), Cause::DiskFloor, &["needs broker 2"]);
 }
 
 #[test]
