@@ -17,7 +17,10 @@ use super::violation::{Check, Checked, broken};
 use super::world::World;
 
 /// The longest time between two questions at one broker, in microseconds.
-const MOST_PAUSE: u64 = 200 * MS;
+const MOST_PAUSE: u64 = 100 * MS;
+/// The longest wait for an answer. A client must ask a leader that is cut off again, once its
+/// successor has taken records.
+const MOST_PATIENCE: u64 = 200 * MS;
 
 impl World {
     /// Starts a client at each broker.
@@ -43,7 +46,13 @@ async fn ask(link: Link, node: NodeId, groups: Vec<GroupId>, bug: Option<Bug>) -
         let pause = link.chance().within(MS..=MOST_PAUSE);
         link.sleep(pause).await;
         let group = *link.chance().pick(&groups);
-        let Some((acked, end)) = ask_once(&link, node, group, bug).await else {
+        let patience = link.chance().within(MS..=MOST_PATIENCE);
+        let answer = tokio::select! {
+            biased;
+            answer = ask_once(&link, node, group, bug) => answer,
+            () = link.sleep(patience) => None,
+        };
+        let Some((acked, end)) = answer else {
             continue;
         };
         if end < acked {
