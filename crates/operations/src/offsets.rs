@@ -58,8 +58,8 @@ pub struct ElectionWait {
     is_over: AtomicBool,
 }
 
-/// Partitions of one request that are searched or trimmed at once. Each may have to elect or confirm its
-/// leader, or read from disk.
+/// Partitions of one request that are searched or trimmed at once. Each may have to elect or
+/// confirm its leader, or read from disk.
 pub const LOOKUPS_AT_ONCE: usize = 64;
 
 impl Reader {
