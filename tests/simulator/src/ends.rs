@@ -1,25 +1,25 @@
 //! Clients that ask where a partition ends, in the runs that ask for them.
 //!
-//! Each goes to the oldest leader that its broker reaches, which may have been replaced without
-//! knowing it. As in a broker, that one answers once a majority has confirmed it. The answer must
-//! cover all that was acknowledged before the question.
+//! Each asks one broker, which may have been replaced as a leader while it hung or was cut off. As
+//! in the product, it answers once a majority has confirmed it. The answer must cover all that was
+//! acknowledged before the question.
 
-use highwater_consensus::GroupId;
+use highwater_consensus::{GroupId, ShardOperation};
 use highwater_storage::Offset;
+use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::bug::Bug;
 use super::counts::Counter;
 use super::link::{Actor, Link};
 use super::plan::NodeId;
 use super::schedule::MS;
-use super::session::Session;
 use super::violation::{Check, Checked, broken};
 use super::world::World;
 
 /// The longest time between two questions at one broker, in microseconds.
 const MOST_PAUSE: u64 = 100 * MS;
-/// The longest wait for an answer. A client must ask a leader that is cut off again, once its
-/// successor has taken records.
+/// The longest wait for an answer. A client must ask a silent leader again, once its successor has
+/// taken records.
 const MOST_PATIENCE: u64 = 200 * MS;
 
 impl World {
@@ -71,18 +71,25 @@ async fn ask_once(
     group: GroupId,
     bug: Option<Bug>,
 ) -> Option<(Offset, Offset)> {
-    let session = Session::open(link, node).await?;
-    let glance = session.until(move |world| {
-        let leader = world.leader(node, group)?;
-        Some((world.ledger.acked_end(group), world.end_at(leader, group)?))
+    let asking = link.until(move |world| {
+        let asked = world.end_at(node, group).map(|unconfirmed| {
+            let (answer, confirmed) = oneshot::channel();
+            world.operate(node, ShardOperation::ReadIndex { group, answer });
+            (world.ledger.acked_end(group), unconfirmed, confirmed)
+        });
+        Some(asked)
     });
-    let (acked, unconfirmed) = glance.await?;
+    let (acked, unconfirmed, mut confirmed) = asking.await??;
     if unconfirmed < acked {
         link.count(Counter::ReplacedLeadersAsked);
     }
     if bug == Some(Bug::EndNotConfirmed) {
         return Some((acked, unconfirmed));
     }
-    let confirmed = session.at_leader(group, move |world, leader| world.end_at(leader, group));
-    Some((acked, confirmed.await?))
+    let answer = link.until(move |world| match confirmed.try_recv() {
+        Err(TryRecvError::Empty) => None,
+        Ok(Ok(_)) => Some(world.end_at(node, group)),
+        _ => Some(None),
+    });
+    Some((acked, answer.await??))
 }

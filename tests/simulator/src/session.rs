@@ -119,7 +119,7 @@ impl World {
 
     /// Of the brokers that `from` reaches and that believe they lead, the one of the oldest term.
     /// Looking for it starts the election of a sole voter.
-    pub(super) fn leader(&mut self, from: NodeId, group: GroupId) -> Option<NodeId> {
+    fn leader(&mut self, from: NodeId, group: GroupId) -> Option<NodeId> {
         let mut leaders = Vec::new();
         for id in (0..self.plan.nodes).map(NodeId) {
             let process = self.nodes[id.0].process.as_ref();

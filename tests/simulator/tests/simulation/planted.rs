@@ -52,7 +52,7 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::RecoveryReportedEarly, Check::RecoveryIsDurable, 2),
     (Bug::SchemaAppendedAnywhere, Check::SchemaIdGivenOnce, 0),
     (Bug::SchemasFromOwnReplica, Check::SchemaChangesHold, 1),
-    (Bug::EndNotConfirmed, Check::EndIsCurrent, 0),
+    (Bug::EndNotConfirmed, Check::EndIsCurrent, 7),
 ];
 
 #[test]
