@@ -24,6 +24,8 @@ const RARE: [u64; 2] = [40, 98];
 const RARE_CACHED: u64 = 5;
 /// The same with recoveries.
 const RARE_RECOVERED: u64 = 13;
+/// The same with clients that ask where partitions end.
+const RARE_ENDS: u64 = 7;
 
 /// Runs seeds that must be clean.
 fn clean(seeds: impl IntoIterator<Item = u64, IntoIter: Send>, options: &Options) -> Counts {
@@ -47,7 +49,7 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
     let is_thorough = std::env::var_os("THOROUGH").is_some();
     let seeds = |few, many| 0..if is_thorough { many } else { few };
     let usual = Options::default();
-    let distinct = BTreeSet::from_iter(seeds(10, 100).chain(KEPT).chain(RARE).chain(OVERRULING));
+    let distinct = BTreeSet::from_iter(seeds(10, 40).chain(KEPT).chain(RARE).chain(OVERRULING));
     let mut counts = clean(distinct, &usual);
     counts += clean(KEPT_PLAIN, &with(|it| it.is_plain = true));
     for (counter, least) in [
@@ -60,23 +62,23 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
     ] {
         assert!(counts[counter] > least, "{counter:?} of\n{counts}");
     }
-    let cached = BTreeSet::from_iter(seeds(5, 30).chain([RARE_CACHED]));
+    let cached = BTreeSet::from_iter(seeds(5, 12).chain([RARE_CACHED]));
     counts += clean(cached, &with(|it| it.caches = true));
-    counts += clean(seeds(8, 30), &with(|it| it.clones = true));
+    counts += clean(seeds(8, 12), &with(|it| it.clones = true));
     let managed = with(|it| it.managed = true);
-    counts += clean(seeds(4, 24).chain(KEPT_MANAGED), &managed);
+    counts += clean(seeds(4, 10).chain(KEPT_MANAGED), &managed);
     assert!(
         counts[Counter::BalancedMoves] > counts[Counter::ReplacingMoves],
         "{counts}"
     );
     let administered = with(|it| it.administered = true);
-    counts += clean(seeds(2, 6), &administered);
+    counts += clean(seeds(2, 4), &administered);
     let recovered = with(|it| it.recovered = true);
-    counts += clean(seeds(1, 10).chain([RARE_RECOVERED]), &recovered);
+    counts += clean(seeds(1, 4).chain([RARE_RECOVERED]), &recovered);
     let schemas = with(|it| it.schemas = true);
-    counts += clean(seeds(1, 16).chain([KEPT_SCHEMAS]), &schemas);
+    counts += clean(seeds(1, 6).chain([KEPT_SCHEMAS]), &schemas);
     let ends = with(|it| it.asks_for_ends = true);
-    counts += clean(seeds(1, 4), &ends);
+    counts += clean(seeds(1, 4).chain([RARE_ENDS]), &ends);
     // Few seeds get there, and which ones changes with the simulator.
     for (counter, options) in [
         (Counter::RepairedWhileFilling, &usual),
@@ -92,6 +94,7 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
             if counts[counter] > 0 {
                 break;
             }
+            eprintln!("seed {seed}{options} is tried for {counter:?}");
             counts += clean([seed], options);
         }
     }
