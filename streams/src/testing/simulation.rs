@@ -464,6 +464,16 @@ mod tests {
                 }
             }
             simulation.seal(super::Announce::Changes)?;
+            let mut unanswered = Vec::new();
+            for it in &simulation.tasks {
+                it.store.scan(b"join_on-right/2", &mut |key, value| {
+                    unanswered.push([key, value].map(|bytes| bytes.escape_ascii().to_string()));
+                    Ok(())
+                })?;
+            }
+            // Later versions must read this stored form.
+            let value = r"\x80\xb4\xf6\x94\x84e\x01\x03635\xadS6\x8e";
+            assert_eq!(unanswered, [["join_on-right/2/k", value]]);
             simulation.crash()
         });
         assert!(joined.load(Ordering::Relaxed) < LEFTS);
