@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::chunk::{Arrival, Origin};
 use super::input::Decoded;
 use super::timing::Timing;
-use super::{Input, TIMERS_PER_RECORD, Task};
+use super::{Input, Task};
 use crate::Time;
 use crate::error::Result;
 use crate::time::{Bounds, Now};
@@ -50,7 +50,7 @@ impl Task {
 
     /// The watermark at which a step would fire too many timers before the chunk's next event.
     fn crowded_at(&self) -> Time {
-        let (planned, most) = (&self.stage().steps, self.chunk_records * TIMERS_PER_RECORD);
+        let (planned, most) = (&self.stage().steps, self.timers_of_a_pass());
         let direct = self.steps.iter().filter(|it| planned[it.index].is_direct);
         let times = direct.filter_map(|open| open.step.crowded_at(most, open.watermark));
         times.min().unwrap_or(Time::MAX)

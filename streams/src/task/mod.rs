@@ -301,13 +301,18 @@ impl Task {
         ordered.map(Input::frontier).min().unwrap_or(Time::MAX)
     }
 
+    /// The most timers that one step fires in a pass.
+    fn timers_of_a_pass(&self) -> usize {
+        self.chunk_records * TIMERS_PER_RECORD
+    }
+
     /// Returns false if a record has made a step panic.
     fn run_steps(&mut self, store: &Store, now: Now, occasion: Occasion) -> Result<bool> {
         self.fill_sources(now);
         (self.has_due_timers, self.jobs) = (false, Jobs::None);
         self.finished_jobs = self.host.finished_jobs();
         let busy_step = std::mem::take(&mut self.busy_step);
-        let timers = self.chunk_records * TIMERS_PER_RECORD;
+        let timers = self.timers_of_a_pass();
         let (mut frontier, lookups_from) = (self.frontier(), self.lookups_from());
         let plan = Arc::clone(&self.effects.plan);
         let planned = &plan.stages[self.id.stage].steps;
