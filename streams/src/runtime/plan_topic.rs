@@ -19,7 +19,8 @@ const COMMIT_PAUSE: Duration = Duration::from_millis(20);
 
 /// The stored plan, which has no stages if the topic has none.
 pub(super) async fn read(instance: &Instance) -> Result<Plan> {
-    Reading::new(instance).read_on().await
+    let (plan, _) = Reading::new(instance).read_on().await?;
+    Ok(plan)
 }
 
 /// Stores `new` if the stored plan is still `old`. False if another copy has stored a third one.
@@ -39,12 +40,11 @@ pub(super) async fn replace(instance: &Instance, old: &Plan, new: &Plan) -> Resu
     let batch = appended.and_then(|_| builder.finish(instance.settings.compression, None));
     let batch = batch.map_err(|error| highwater_client::Error::Record(error.into()))?;
     loop {
-        let stored = reading.read_on().await?;
+        let (stored, end) = reading.read_on().await?;
         if stored != *old {
             return Ok(stored == *new);
         }
         // Reports of tasks come between too.
-        let end = reading.end.unwrap_or(Offset(0));
         if raw.produce_at(&to, batch.clone(), end).await? {
             return Ok(true);
         }
@@ -57,7 +57,7 @@ struct Reading<'a> {
     instance: &'a Instance,
     topic: String,
     records: Store,
-    end: Option<Offset>,
+    next: StartOffset,
 }
 
 impl<'a> Reading<'a> {
@@ -66,22 +66,22 @@ impl<'a> Reading<'a> {
             instance,
             topic: topics::plan(&instance.settings.name),
             records: Store::default(),
-            end: None,
+            next: StartOffset::Earliest,
         }
     }
 
-    /// Reads to the topic's end, and returns the plan that holds there.
-    async fn read_on(&mut self) -> Result<Plan> {
+    /// Reads to the topic's end, and returns the plan that holds there, and that end.
+    async fn read_on(&mut self) -> Result<(Plan, Offset)> {
         let topic = &self.topic;
-        let start = self.end.map_or(StartOffset::Earliest, StartOffset::Offset);
-        let consumer = self.instance.client.consumer().assign(topic, 0, start);
+        let consumer = self.instance.client.consumer().assign(topic, 0, self.next);
         let mut consumer = consumer.build_batches().await?;
-        self.end = loop {
+        let end = loop {
             match consumer.recv_batch().await? {
                 BatchEvent::Batch { bytes, .. } => self.records.restore(topic, bytes)?,
-                BatchEvent::AtEnd { offset, .. } => break Some(offset),
+                BatchEvent::AtEnd { offset, .. } => break offset,
             };
         };
+        self.next = StartOffset::Offset(end);
         let unreadable = |error: serde_json::Error| {
             Error::Incompatible(format!("the plan in {topic} is unreadable: {error}"))
         };
@@ -92,7 +92,8 @@ impl<'a> Reading<'a> {
                 values.insert(key.to_owned(), value);
             }
         }
-        Plan::from_records(|key| values.get(key)).map_err(unreadable)
+        let plan = Plan::from_records(|key| values.get(key)).map_err(unreadable)?;
+        Ok((plan, end))
     }
 }
 
