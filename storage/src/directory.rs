@@ -88,6 +88,17 @@ pub(crate) struct Deleted {
     pub(crate) gone_since: Option<u64>,
 }
 
+/// What a new segment is for, which decides how far it may fill the disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Down to the floor.
+    Records,
+    /// Records that a group cannot go on without: half of the space below the floor.
+    UrgentRecords,
+    /// Frames without records, such as trims and deletes: even the reserve.
+    Events,
+}
+
 impl std::fmt::Debug for Directory {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Directory")
@@ -135,8 +146,7 @@ impl Directory {
     }
 
     /// Creates a segment file of the size in `spec`, or as small as `least_bytes` if space is
-    /// short. Only produce respects the free space minimum; trims and deletes may also use the
-    /// reserve.
+    /// short.
     ///
     /// # Errors
     /// [`Error::NoSpace`], [`Error::Exhausted`]: nothing is left behind.
@@ -146,15 +156,15 @@ impl Directory {
         directory: &Path,
         spec: SegmentSpec,
         least_bytes: u64,
-        is_produce: bool,
+        purpose: Purpose,
     ) -> Result<ActiveSegment> {
         let mut smaller = spec;
         loop {
-            let created = if is_produce {
-                self.create_for_records(log, directory, smaller)
-            } else {
+            let created = if purpose == Purpose::Events {
                 let is_least = smaller.file_bytes <= least_bytes;
                 self.create_for_events(log, directory, smaller, is_least)
+            } else {
+                self.create_for_records(log, directory, smaller)
             };
             match created {
                 Err(Error::NoSpace { .. }) if smaller.file_bytes > least_bytes => {
@@ -162,8 +172,11 @@ impl Directory {
                     smaller.file_bytes = half.max(least_bytes);
                 }
                 Err(error @ Error::NoSpace { .. }) => {
-                    if is_produce {
+                    if purpose != Purpose::Events {
                         self.gauge.refused(least_bytes, spec.file_bytes);
+                    }
+                    if purpose == Purpose::UrgentRecords && self.fits_below_floor(least_bytes) {
+                        return Ok(self.create_file(log, directory, smaller)?);
                     }
                     return Err(error);
                 }
@@ -173,7 +186,7 @@ impl Directory {
     }
 
     /// Whether a file of `bytes` goes below the floor, but no further than urgent records may.
-    pub(crate) fn fits_below_floor(&self, bytes: u64) -> bool {
+    fn fits_below_floor(&self, bytes: u64) -> bool {
         let free = self.space().free_bytes.saturating_sub(bytes);
         (self.config.urgent_floor_bytes()..self.config.floor_bytes()).contains(&free)
     }

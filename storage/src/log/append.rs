@@ -12,6 +12,7 @@ use std::sync::Arc;
 use super::head::Head;
 use super::log::{Active, Log};
 use super::shared::Frontier;
+use crate::directory::Purpose;
 use crate::error::{Error, Result};
 use crate::frame::{self, EncodedFrame, FrameHeader, FrameKind, NewFrame};
 use crate::journal::{Record, Turn, Written};
@@ -33,13 +34,6 @@ struct Run {
     frames: Range<usize>,
 }
 
-/// How far records may fill the disk.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Bound {
-    Floor,
-    BelowFloor,
-}
-
 impl Log {
     /// Appends frames with contiguous indexes from [`Log::last_index`] + 1 on. They can be read at
     /// once, and are durable when the turn's ticket is done (see [`Log::ticket`] for
@@ -49,7 +43,7 @@ impl Log {
     /// [`Error::NoSpace`], [`Error::Exhausted`]: the log holds what it did. [`Error::Invalid`]: a
     /// frame breaks a rule, nothing changed. Any other poisons the log.
     pub fn append(&mut self, turn: &mut Turn, frames: &[NewFrame]) -> Result<()> {
-        self.append_within(turn, frames, Bound::Floor)
+        self.append_for(turn, frames, Purpose::Records)
     }
 
     /// As [`Log::append`], for records that a group cannot go on without. They may take half of the
@@ -58,10 +52,10 @@ impl Log {
     /// # Errors
     /// As [`Log::append`].
     pub fn append_urgent(&mut self, turn: &mut Turn, frames: &[NewFrame]) -> Result<()> {
-        self.append_within(turn, frames, Bound::BelowFloor)
+        self.append_for(turn, frames, Purpose::UrgentRecords)
     }
 
-    fn append_within(&mut self, turn: &mut Turn, frames: &[NewFrame], bound: Bound) -> Result<()> {
+    fn append_for(&mut self, turn: &mut Turn, frames: &[NewFrame], purpose: Purpose) -> Result<()> {
         self.check_writable()?;
         let headers = self.check_frames(frames)?;
         if frames.is_empty() {
@@ -75,9 +69,9 @@ impl Log {
         if self.active.is_none() && fits_head && frames.iter().all(Head::takes) {
             self.append_to_head(turn, frames);
         } else if self.heads.is_empty() {
-            self.append_to_files(turn, frames, &headers, bound)?;
+            self.append_to_files(turn, frames, &headers, purpose)?;
         } else {
-            self.append_after_heads(turn, frames, bound)?;
+            self.append_after_heads(turn, frames, purpose)?;
         }
         for frame in frames {
             if frame.term > self.last_term() {
@@ -147,7 +141,7 @@ impl Log {
         &mut self,
         turn: &mut Turn,
         frames: &[NewFrame],
-        bound: Bound,
+        purpose: Purpose,
     ) -> Result<()> {
         let mut all = self.head_frames();
         all.extend_from_slice(frames);
@@ -158,7 +152,7 @@ impl Log {
             offset = header.next_offset();
             headers.push(header);
         }
-        self.append_to_files(turn, &all, &headers, bound)?;
+        self.append_to_files(turn, &all, &headers, purpose)?;
         self.heads.clear();
         // A running checkpoint finds the heads' frames in no segment that it synced, so it counts
         // none of them as committed. Its journal holds them from here on, and so must also hold the
@@ -176,14 +170,18 @@ impl Log {
         turn: &mut Turn,
         frames: &[NewFrame],
         headers: &[FrameHeader],
-        bound: Bound,
+        purpose: Purpose,
     ) -> Result<()> {
         if self.spec.write_caching {
             self.directory.note_cached_write()?;
         }
         // Retention cannot make room while a transaction is open, so aborts may go below the floor.
         let has_records = |frame: &NewFrame| !Head::takes(frame) && !frame.is_abort_marker();
-        let runs = self.open_runs(headers, frames.iter().any(has_records), bound)?;
+        let purpose = match frames.iter().any(has_records) {
+            true => purpose,
+            false => Purpose::Events,
+        };
+        let runs = self.open_runs(headers, purpose)?;
         let before = Before {
             segments: self.sealed.len() + usize::from(self.active.is_some()),
             active_end: self.active.as_ref().map(|active| active.segment.end()),
@@ -241,12 +239,7 @@ impl Log {
     }
 
     /// Spreads frames over the active segment and as many new ones as they need, and opens those.
-    fn open_runs(
-        &mut self,
-        headers: &[FrameHeader],
-        is_produce: bool,
-        bound: Bound,
-    ) -> Result<Vec<Run>> {
+    fn open_runs(&mut self, headers: &[FrameHeader], purpose: Purpose) -> Result<Vec<Run>> {
         let generation = self.next_generation;
         let mut runs: Vec<Run> = vec![];
         let mut last_bytes = self.last_file_bytes();
@@ -272,7 +265,7 @@ impl Log {
                 };
                 let (least, wanted) = (file_bytes(None), file_bytes(last_bytes));
                 let spec = self.next_spec(header.index, header.base_offset, wanted);
-                let opened = match self.open_segment(spec, bytes, least, is_produce, bound) {
+                let opened = match self.open_segment(spec, bytes, least, purpose) {
                     Ok(opened) => opened,
                     Err(error) => {
                         self.next_generation = generation;
@@ -308,8 +301,7 @@ impl Log {
         spec: SegmentSpec,
         frame_bytes: u64,
         least_bytes: u64,
-        is_produce: bool,
-        bound: Bound,
+        purpose: Purpose,
     ) -> Result<ActiveSegment> {
         let (log, path) = (self.shared.id(), self.directory_path());
         if let Some(file_bytes) = self.take_prepared(&spec, frame_bytes) {
@@ -319,18 +311,7 @@ impl Log {
                 return Ok(segment);
             }
         }
-        match (self.directory).create_segment(log, &path, spec, least_bytes, is_produce) {
-            Err(Error::NoSpace { .. })
-                if bound == Bound::BelowFloor && self.directory.fits_below_floor(least_bytes) =>
-            {
-                let least = SegmentSpec {
-                    file_bytes: least_bytes,
-                    ..spec
-                };
-                Ok(self.directory.create_file(log, &path, least)?)
-            }
-            created => created,
-        }
+        (self.directory).create_segment(log, &path, spec, least_bytes, purpose)
     }
 
     fn write_run(

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::log::{Log, Sealed};
 use super::shared::Frontier;
 use super::{HardState, MissingFrames};
+use crate::directory::Purpose;
 use crate::error::Result;
 use crate::frame::{EncodedFrame, FrameHeader};
 use crate::segment::{ActiveSegment, Hole, SealedSegment, SegmentSpec, lost_frames};
@@ -146,7 +147,7 @@ impl Log {
             &directory,
             spec,
             spec.file_bytes,
-            false,
+            Purpose::Events,
         )?;
         let sealed = self.write_lost(segment, &directory, &frames(salt))?;
         self.sealed.insert(at, sealed);

@@ -15,7 +15,7 @@ use super::log::{Log, Sealed};
 use super::shared::{Frontier, LogShared};
 use super::{AppliedState, Cleaned, LogSpec};
 use crate::checkpoint::LogStart;
-use crate::directory::Directory;
+use crate::directory::{Directory, Purpose};
 use crate::error::{Error, Result};
 use crate::frame::{FrameHeader, FrameKind, NewFrame};
 use crate::journal::{Record, Turn};
@@ -321,9 +321,9 @@ impl Staging {
         };
         let least = next_file_bytes(None, first, max, bytes);
         let id = self.shared.id();
-        let opened = self
-            .directory
-            .create_segment(id, &self.path(), spec, least, true)?;
+        let opened =
+            self.directory
+                .create_segment(id, &self.path(), spec, least, Purpose::Records)?;
         self.next_generation = spec.generation.next();
         self.active = Some(opened);
         Ok(())
