@@ -24,6 +24,7 @@
 
 mod check;
 mod commit_notices;
+mod idle;
 mod in_sync;
 mod leadership;
 mod log_copy;
@@ -73,6 +74,8 @@ pub(super) struct Group {
     members: Members,
     /// The last membership change, or the replica's starting point if it has applied none.
     members_since: RaftIndex,
+    /// The replica's starting point.
+    opened_at: RaftIndex,
     /// The last index handed out for applying, and its term.
     applied: (RaftIndex, Term),
     /// The offset that the next applied record has.
@@ -152,6 +155,7 @@ impl Group {
             conf_state,
             members,
             members_since: applied.index,
+            opened_at: applied.index,
             applied: (applied.index, applied.term),
             next_offset,
             unapplied: unapplied::Unapplied::default(),
@@ -236,49 +240,6 @@ impl Group {
     fn check_reads(&mut self) -> Result<(), Error> {
         let failure = self.node.mut_store().take_failure();
         failure.map_or(Ok(()), |error| Err(error.into()))
-    }
-
-    /// Whether this replica needs ticks. A quiescent replica does not, nor does a sole voter with
-    /// nothing to send to learners. A learner needs them until its leader has been silent for an
-    /// election timeout: until then it refuses to vote, and others may know of a change that makes
-    /// it a voter.
-    pub(super) fn wants_ticks(&self) -> bool {
-        let raft = &self.node.raft;
-        if self.is_quiescent() {
-            false
-        } else if raft.state == StateRole::Leader {
-            let is_alone = self.members.is_alone(self.replica);
-            !(is_alone || self.is_sole_voter() && self.is_idle())
-        } else if raft.promotable() {
-            !self.is_sole_voter()
-        } else {
-            let has_leader = raft.leader_id != raft::INVALID_ID;
-            has_leader && raft.election_elapsed < self.config.election_ticks as usize
-        }
-    }
-
-    /// Whether a leader has settled and all members have committed its whole log.
-    fn is_idle(&self) -> bool {
-        let raft = &self.node.raft;
-        let last = raft.raft_log.last_index();
-        self.has_settled()
-            && raft
-                .prs()
-                .iter()
-                .all(|(_, progress)| progress.matched == last && progress.committed_index == last)
-    }
-
-    /// Whether a leader has committed and applied its whole log, with no leadership transfer or
-    /// membership change in progress.
-    fn has_settled(&self) -> bool {
-        let raft = &self.node.raft;
-        let last = raft.raft_log.last_index();
-        raft.state == StateRole::Leader
-            && raft.lead_transferee.is_none()
-            && self.conf_state.voters_outgoing.is_empty()
-            && self.unsynced.is_empty()
-            && raft.raft_log.committed == last
-            && self.applied.0.0 == last
     }
 
     /// Whether this replica wins any election by itself.

@@ -11,7 +11,7 @@ use highwater_controller::{CONTROLLER_GROUP, ClusterView, Command};
 use highwater_machines::GroupMachine;
 use highwater_storage::Term;
 use tokio::time::Instant;
-use tracing::{debug, info, warn};
+use tracing::{info, warn};
 
 /// Interval between checks while this broker leads the group.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -43,19 +43,8 @@ impl ControllerMembership {
             if let Ok(Some(status)) = self.shards.status(CONTROLLER_GROUP).await {
                 self.cluster.set_voters(status.members.voters);
             }
-            self.elect_if_sole_voter();
             // The view outlives this task, so the wait ends only by the role or the time.
             drop(tokio::time::timeout(FOLLOWING_INTERVAL, role.wait_for(leads)).await);
-        }
-    }
-
-    /// A leader that hands the only vote to this replica steps down, and a sole voter counts no
-    /// ticks: it campaigns only when it is asked to.
-    fn elect_if_sole_voter(&self) {
-        let group = CONTROLLER_GROUP;
-        let elect = ShardOperation::ElectIfNeeded { group };
-        if let Err(error) = self.shards.operate(group, elect) {
-            debug!(%error, "the controller cannot elect a leader yet");
         }
     }
 

@@ -142,8 +142,7 @@ impl Reassigner {
         let led = image.reassigned().filter_map(|(topic, index, partition)| {
             let here = hosted.replica(topic.id, index)?;
             let partition::PartitionRole::Serving { term } = here.shared.role() else {
-                // A replica that the move has left as the only voter counts no ticks. If it missed
-                // the notice of the leader that removed itself, it still follows that one.
+                // The only voter of a partition that nobody uses has not campaigned since its start.
                 let group = here.group;
                 let elect = ShardOperation::ElectIfNeeded { group };
                 if let Err(error) = self.shards.operate(group, elect) {
