@@ -100,7 +100,7 @@ impl Handovers {
 
     /// Why this broker should lead nothing, if so.
     fn unfit(&self) -> Option<&'static str> {
-        if self.peers.is_full(self.peers.me().broker) {
+        if self.peers.was_full() {
             return Some("the disk has no room for records");
         }
         self.peers.is_clock_wrong().then_some("the clock is wrong")

@@ -142,7 +142,7 @@ impl Reassigner {
         let led = image.reassigned().filter_map(|(topic, index, partition)| {
             let here = hosted.replica(topic.id, index)?;
             let partition::PartitionRole::Serving { term } = here.shared.role() else {
-                // The only voter of a partition that nobody uses has not campaigned since its start.
+                // The only voter of a partition that nobody has used since the start does not lead.
                 let group = here.group;
                 let elect = ShardOperation::ElectIfNeeded { group };
                 if let Err(error) = self.shards.operate(group, elect) {

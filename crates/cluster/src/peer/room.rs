@@ -24,6 +24,11 @@ impl Peers {
         }
     }
 
+    /// Whether this broker's disk is full, or was a moment ago.
+    pub fn was_full(&self) -> bool {
+        self.shared.was_full.load(Ordering::Relaxed)
+    }
+
     /// The peers that are up and have full disks. It takes no lock while there are none.
     pub fn full(&self) -> BTreeSet<BrokerId> {
         if !self.shared.is_peer_full.load(Ordering::Relaxed) {
