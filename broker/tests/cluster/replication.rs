@@ -1,10 +1,12 @@
 //! Records on several brokers.
 
 use highwater_broker::Config;
+use highwater_kit::embedded::Cluster;
 use highwater_kit::until;
-use highwater_proto::{Reason, v1};
+use highwater_proto::{ApiError, Reason, v1};
+use v1::admin_service_client::AdminServiceClient;
 
-use crate::cluster::brokers::{Clients as _, running};
+use crate::cluster::brokers::{Clients as _, named, running};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_outlive_any_one_broker() {
@@ -75,5 +77,42 @@ async fn a_leader_with_room_refuses_records_that_no_majority_could_store() {
     cluster.stop_all(&[2]).await;
     cluster.start_all(&[2]).await;
     assert_eq!(cluster.produce("t", 0, "b").await, 0);
+    cluster.stop_all(&[1, 2, 3]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_without_room_deletes_what_its_leader_has_trimmed() {
+    let mut cluster = running(3).await;
+    cluster.client(1).create("t", 1, 3).await.unwrap();
+    cluster.produce("t", 0, "a").await;
+    let held = async |cluster: &Cluster| {
+        let described = cluster.client(3).describe("t").await.unwrap_or_default();
+        let partition = described.partitions.first();
+        partition.map_or(0..0, |it| it.log_start_offset..it.high_watermark)
+    };
+    until("the record", async || held(&cluster).await.end > 0).await;
+    cluster.stop_all(&[3]).await;
+    // It needs a new file, so the follower gets no further.
+    cluster.produce("t", 0, &"b".repeat(900_000)).await;
+    let trimming = cluster.ask(async |client| {
+        let request = v1::TrimPartitionsRequest {
+            items: vec![v1::TrimItem {
+                partition: Some(named("t", 0)),
+                before_offset: None,
+            }],
+            ..Default::default()
+        };
+        let mut admin = AdminServiceClient::new(client.channel);
+        let mut trimmed = admin.trim_partitions(request).await?.into_inner();
+        let error = trimmed.outcomes.remove(0).error;
+        error.map_or(Ok(()), |error| Err(ApiError::from(error)))
+    });
+    trimming.await;
+    let without_room = |_, config: &mut Config| config.storage.min_free_bytes = 1 << 50;
+    cluster.start_all_with(&[3], without_room).await.unwrap();
+    until("the trim", async || held(&cluster).await.start > 0).await;
+    cluster.stop_all(&[3]).await;
+    cluster.start_all(&[3]).await;
+    until("its end", async || held(&cluster).await.start > 1).await;
     cluster.stop_all(&[1, 2, 3]).await;
 }

@@ -312,9 +312,9 @@ pub trait Machine: Send + 'static {
         Offset(0)
     }
 
-    /// Reports where this replica's log starts, after it was opened or replaced. That can be above
-    /// [`Machine::log_start`]: a log that was copied during a trim lacks the records before the
-    /// trim is applied. It must not enter the replicated state.
+    /// Reports where this replica's log starts, after it was opened, replaced or trimmed ahead.
+    /// That can be above [`Machine::log_start`]: a log that was copied during a trim lacks the
+    /// records before the trim is applied. It must not enter the replicated state.
     fn log_opened(&mut self, _log_start: Offset) {}
 
     /// Reports that the replica stops before entries that may be committed. Readers must not take

@@ -207,6 +207,14 @@ pub enum ShardOperation<M: Machine> {
         /// The group.
         group: GroupId,
     },
+    /// Lets a follower delete records before it has the entry that trims them.
+    TrimAhead {
+        /// The replica.
+        replica: ReplicaId,
+        /// The records below this offset. The group has committed a trim of them, and this replica
+        /// has applied them.
+        below: Offset,
+    },
     /// Makes an unstarted one-voter group elect its only voter, for a reader that needs what was
     /// acknowledged before the last stop. Does nothing to others.
     ElectIfNeeded {
@@ -471,6 +479,7 @@ impl<M: Machine> fmt::Debug for ShardOperation<M> {
             Self::FileCreated { group } => return write!(f, "FileCreated({})", group.0),
             Self::Fetched(read) => return write!(f, "Fetched({})", read.group.0),
             Self::Rewrite { replica, .. } => return write!(f, "Rewrite({})", replica.0),
+            Self::TrimAhead { replica, .. } => return write!(f, "TrimAhead({})", replica.0),
             Self::Fail { replica, .. } => return write!(f, "Fail({})", replica.0),
             Self::Repair { replica, .. } => return write!(f, "Repair({})", replica.0),
         };

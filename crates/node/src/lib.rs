@@ -35,6 +35,7 @@ mod tasks;
 mod timekeeping;
 mod transaction_cleanup;
 mod transaction_upkeep;
+mod trim_ahead;
 mod upkeep;
 
 use std::sync::Arc;

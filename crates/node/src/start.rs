@@ -446,6 +446,9 @@ impl Running {
             peers: self.peers.clone(),
         };
         self.tasks.spawn_until(|stop| room.run(stop));
+        let (store, hosted) = (Arc::clone(&self.store), Arc::clone(&self.hosted));
+        let trimming = super::trim_ahead::run(store, hosted, self.peers.clone());
+        self.tasks.spawn(trimming);
         let timekeeping = Timekeeping {
             clock: Arc::clone(&self.clock),
             store: Arc::clone(&self.store),

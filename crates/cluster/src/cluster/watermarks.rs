@@ -8,14 +8,15 @@ use highwater_machines::{Hosted, HostedPartition, HostedPartitions};
 use highwater_net::ConnectionInfo;
 use highwater_partition::compaction::vouched_offset;
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId};
+use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId};
 use highwater_storage::{Offset, Term};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 use tracing::debug;
+use wire::watermark_service_client::WatermarkServiceClient;
 use wire::watermark_service_server::WatermarkService;
 
-use crate::peer::check_member;
+use crate::peer::{Peers, check_member};
 
 /// Questions in one request: each is looked up, and may wait for a majority.
 pub const MAX_QUESTIONS: usize = 10_000;
@@ -25,6 +26,8 @@ const MAX_DECOMPRESSED_BYTES: usize = 64 << 20;
 const READ_INDEX_LIMIT: Duration = Duration::from_secs(5);
 /// The timeout for an election that the query triggers.
 const LEADER_LIMIT: Duration = Duration::from_secs(2);
+/// How long another broker may take to measure lags.
+const MEASURE_LIMIT: Duration = Duration::from_secs(5);
 
 /// Answers other brokers for the partitions that are led here.
 pub struct Watermarks {
@@ -155,6 +158,30 @@ pub async fn measure_lags(
     });
     // Only a panic, which has been logged, leaves no answers.
     measuring.await.unwrap_or_default()
+}
+
+/// The answers of another broker to at most [`MAX_QUESTIONS`], in order; empty if it does not
+/// respond.
+pub async fn measure_lags_on(
+    peers: &Peers,
+    leader: BrokerId,
+    questions: Vec<wire::LagQuestion>,
+) -> Vec<wire::LagAnswer> {
+    let cluster_id = peers.cluster_id().unwrap_or_default();
+    let request = wire::MeasureLagRequest {
+        cluster_id: bytes::Bytes::copy_from_slice(cluster_id.as_bytes()),
+        partitions: questions,
+        asking_broker_id: peers.me().broker.0,
+    };
+    let calling = async {
+        let channel = peers.channel(leader).ok()?;
+        let answered = WatermarkServiceClient::new(channel)
+            .measure_lag(request)
+            .await;
+        Some(answered.ok()?.into_inner().partitions)
+    };
+    let answered = tokio::time::timeout(MEASURE_LIMIT, calling).await;
+    answered.ok().flatten().unwrap_or_default()
 }
 
 fn measure_lag(

@@ -1,5 +1,7 @@
 //! Executes Raft's effects: writes to the log, sends messages and applies committed entries.
 
+use highwater_storage::Offset;
+
 use super::check::check_write;
 use super::{Consensus, GroupReplica, TurnContext};
 use crate::Error;
@@ -111,6 +113,18 @@ impl<M: Machine> GroupReplica<M> {
         self.is_held_up
             && group.members().votes(self.id)
             && (write.frames.last()).is_some_and(|last| last.index > commit)
+    }
+
+    /// Raises the log's start and tells readers. The replicated state stays as it is.
+    pub(crate) fn trim_ahead(&mut self, below: Offset) {
+        let Consensus::Running(group) = &mut self.consensus else {
+            return;
+        };
+        let log = group.log_mut();
+        log.set_log_start(below);
+        self.machine.log_opened(log.log_start());
+        self.is_unpublished = true;
+        self.publish();
     }
 
     fn apply(&mut self, applicable: Applicable) -> Result<(), Error> {

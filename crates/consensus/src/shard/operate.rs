@@ -94,6 +94,14 @@ impl<M: Machine> Shard<M> {
                 replica.log_mut().into_iter().for_each(Log::roll);
                 Ok(())
             }),
+            ShardOperation::TrimAhead { replica, below } => {
+                if let Some(slot) = self.replicas.slot_of_replica(replica) {
+                    self.with(slot, |replica| {
+                        replica.trim_ahead(below);
+                        Ok(())
+                    });
+                }
+            }
             ShardOperation::ElectIfNeeded { group } => {
                 self.with_group(group, GroupReplica::elect_if_needed);
             }

@@ -9,18 +9,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use highwater_cluster::{MAX_QUESTIONS, measure_lags};
+use highwater_cluster::{MAX_QUESTIONS, measure_lags, measure_lags_on};
 use highwater_coordinator::{self as coordinator, Command};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{BrokerId, TopicIdPartition, lag};
 use tokio::sync::Mutex;
-use wire::watermark_service_client::WatermarkServiceClient;
 
 use super::Coordinators;
 use super::LocalCoordinator;
-
-/// How long a partition's leader may take to answer.
-const LEADER_LIMIT: Duration = Duration::from_secs(5);
 
 /// How far a group is behind in one partition.
 #[derive(Clone, Debug, PartialEq)]
@@ -144,21 +140,7 @@ impl Coordinators {
         if leader == self.partitions.me() {
             return measure_lags(self.partitions.hosted.load(), questions).await;
         }
-        let cluster_id = self.peers.cluster_id().unwrap_or_default();
-        let request = wire::MeasureLagRequest {
-            cluster_id: bytes::Bytes::copy_from_slice(cluster_id.as_bytes()),
-            partitions: questions,
-            asking_broker_id: self.partitions.me().0,
-        };
-        let calling = async {
-            let channel = self.peers.channel(leader).ok()?;
-            let answered = WatermarkServiceClient::new(channel)
-                .measure_lag(request)
-                .await;
-            Some(answered.ok()?.into_inner().partitions)
-        };
-        let answered = tokio::time::timeout(LEADER_LIMIT, calling).await;
-        answered.ok().flatten().unwrap_or_default()
+        measure_lags_on(&self.peers, leader, questions).await
     }
 
     /// The lag computed from an answer; `None` for a deleted topic.

@@ -1,9 +1,11 @@
 //! A follower whose disk is below its floor.
 
+use highwater_storage::Offset;
 use highwater_testscript::{Command, Stage as _};
 
 use super::Cluster;
 use super::node::FLOOR_BYTES;
+use crate::{ReplicaId, ShardOperation};
 
 const DISK_BYTES: u64 = 1 << 30;
 /// Free bytes that leave room only for urgent records.
@@ -78,4 +80,27 @@ fn a_follower_without_room_keeps_no_later_entries_in_memory() {
     assert_eq!(play(cluster, "log 2"), [stored]);
     play(cluster, "settle; tick 1 2; settle");
     assert_eq!(play(cluster, "published 2"), ["2: [#a b]"]);
+}
+
+#[test]
+fn a_follower_without_room_deletes_what_is_trimmed_ahead_and_catches_up() {
+    let cluster = &mut with_free(PLENTY);
+    play(
+        cluster,
+        "propose 1 #a; settle; roll 2; propose 1 #b; settle",
+    );
+    play(cluster, "tick 1 1; settle; roll 2; checkpoint 2");
+    // No room for records, but for a checkpoint.
+    leave_free(cluster, FLOOR_BYTES / 2);
+    play(cluster, "propose 1 #c; settle; propose 1 trim1; settle");
+    let (replica, below) = (ReplicaId(2), Offset(1));
+    let trim = ShardOperation::TrimAhead { replica, below };
+    cluster.running(2).unwrap().inbox.operations.push(trim);
+    let said = play(cluster, "turn 2");
+    assert!(said.iter().any(|it| it == "2: has no records below 1"));
+    play(cluster, "checkpoint 2");
+    assert_eq!(play(cluster, "log 2"), ["2: 3/1 batch at offset 1"]);
+    leave_free(cluster, PLENTY);
+    play(cluster, "tick 2 1; settle; tick 1 2; settle");
+    assert_eq!(play(cluster, "published 2"), ["2: [#a #b #c trim1]"]);
 }
