@@ -169,6 +169,9 @@ fn leaderless(answers: &[Answer]) -> BTreeMap<TopicPartition, Vec<Report<'_>>> {
         }
     }
     partitions.retain(|_, known| {
+        // A failed replica knows no leader, and its broker may receive no metadata any more.
+        let failed = known.iter().filter(|(_, at)| has_failed(at));
+        let failed = BTreeSet::from_iter(failed.map(|(broker, _)| *broker));
         let newest = known.iter().map(|(_, at)| at.epoch).max();
         known.retain(|(_, at)| Some(at.epoch) == newest);
         let placed = known.iter().flat_map(|(_, at)| &at.replica_broker_ids);
@@ -176,9 +179,16 @@ fn leaderless(answers: &[Answer]) -> BTreeMap<TopicPartition, Vec<Report<'_>>> {
         let voters = states.flat_map(|state| &state.voter_broker_ids);
         let placed: BTreeSet<_> = placed.chain(voters).collect();
         let mut holders = answers.iter().filter(|(broker, _)| placed.contains(broker));
-        holders.all(|(broker, _)| known.iter().any(|(by, _)| by == broker))
+        holders
+            .all(|(broker, _)| failed.contains(broker) || known.iter().any(|(by, _)| by == broker))
     });
     partitions
+}
+
+/// Whether a broker reports a failure of its own replica.
+fn has_failed(report: &v1::LeaderlessPartition) -> bool {
+    let state = report.replica.as_ref();
+    state.is_some_and(|state| !state.failure.is_empty())
 }
 
 /// The facts of a partition. What a broker says of its own replica goes before what others say.
@@ -297,10 +307,9 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
 
 /// The lost brokers that report a failure of their own replica.
 fn failed(lost: &[u32], known: &[Report<'_>]) -> Vec<u32> {
-    let failed = known.iter().filter(|(broker, at)| {
-        let state = at.replica.as_ref();
-        lost.contains(broker) && state.is_some_and(|state| !state.failure.is_empty())
-    });
+    let failed = known
+        .iter()
+        .filter(|(broker, at)| lost.contains(broker) && has_failed(at));
     failed.map(|(broker, _)| *broker).collect()
 }
 
@@ -462,6 +471,20 @@ mod tests {
         assert_eq!(survivor(&known), None);
         known[1].0 = 4;
         assert_eq!(survivor(&known), Some((1, vec![2, 3])));
+    }
+
+    #[test]
+    fn a_holder_that_has_missed_a_move_is_waited_for_unless_its_replica_has_failed() {
+        for (failure, is_stuck) in [("", false), ("the data directory failed", true)] {
+            let old = holds(3, 9).map(|state| v1::ReplicaState {
+                failure: failure.to_owned(),
+                ..state
+            });
+            let mut known = answers(&[4], &[(1, Some(v1::ReplicaState::default())), (4, old)]);
+            known[1].1.partitions[0].epoch -= 1;
+            let found = elections(&known).values().any(Election::is_stuck);
+            assert_eq!(found, is_stuck, "{failure}");
+        }
     }
 
     #[test]
