@@ -264,6 +264,14 @@ pub fn voters(wanted: usize, brokers: usize) -> usize {
     largest_odd(wanted.min(brokers))
 }
 
+/// The number of voters that a starting broker waits for: as many as the seeds allow. A seed that
+/// was decommissioned counts only if another broker has come for it.
+pub fn expected_voters(image: &ClusterImage, wanted: usize, seeds: &[BrokerId]) -> usize {
+    let has_joined = |id| image.broker(id).is_some() || image.retired().any(|(_, it)| it == id);
+    let to_come = seeds.iter().filter(|seed| !has_joined(**seed)).count();
+    voters(wanted, seeds.len().min(image.brokers().len() + to_come))
+}
+
 fn largest_odd(most: usize) -> usize {
     if most.is_multiple_of(2) {
         most.saturating_sub(1)

@@ -151,7 +151,9 @@ impl ControllerStart<'_> {
     /// Waits until there are as many voters as the seeds allow, none of them in `replaced`: a
     /// cluster that reports ready must survive the loss of any one broker.
     async fn await_voters(&self, replaced: &[Replaced]) -> Result<(), Error> {
-        let wanted = self.expected_voters();
+        let seeds = Vec::from_iter(self.config.cluster.seeds().iter().map(|seed| seed.broker));
+        let configured = self.config.cluster.controller_voters;
+        let wanted = membership::expected_voters(&self.cluster.image(), configured, &seeds);
         let deadline = Instant::now() + VOTERS_TIMEOUT;
         loop {
             let status = self.shards.status(CONTROLLER_GROUP).await?;
@@ -173,15 +175,6 @@ impl ControllerStart<'_> {
             }
             tokio::time::sleep(VOTERS_PAUSE).await;
         }
-    }
-
-    /// A seed that was decommissioned counts only if another broker has come for it.
-    fn expected_voters(&self) -> usize {
-        let (image, seeds) = (self.cluster.image(), self.config.cluster.seeds());
-        let has_joined = |id| image.broker(id).is_some() || image.retired().any(|(_, it)| it == id);
-        let to_come = seeds.iter().filter(|seed| !has_joined(seed.broker)).count();
-        let brokers = seeds.len().min(image.brokers().len() + to_come);
-        membership::voters(self.config.cluster.controller_voters, brokers)
     }
 
     /// Resumes the replica stored in the data directory.

@@ -480,3 +480,24 @@ fn only_a_rebuild_that_has_begun_and_can_go_on_is_in_progress() {
     assert_eq!(rebuilds(&controller, &[]), 2, "sole replicas stay lost");
     assert_eq!(rebuilds(&controller, &[2]), 1, "one has no majority");
 }
+
+#[test]
+fn a_start_expects_the_votes_of_the_seeds_that_are_not_decommissioned() {
+    let expected = |controller: &Controller, wanted, seeds: &[u32]| {
+        let seeds = Vec::from_iter(seeds.iter().copied().map(BrokerId));
+        crate::membership::expected_voters(controller.image(), wanted, &seeds)
+    };
+    let founder = Controller::of(1);
+    assert_eq!(expected(&founder, 3, &[1, 2, 3]), 3, "two are to come");
+    let mut controller = Controller::of(3);
+    assert_eq!(expected(&controller, 5, &[1, 2, 3]), 3);
+    assert_eq!(expected(&controller, 1, &[1, 2, 3]), 1, "as configured");
+    assert_eq!(expected(&controller, 3, &[1]), 1, "the others are no seeds");
+    controller.done(decommission(2));
+    controller.done(Command::RemoveBroker {
+        broker: BrokerId(2),
+    });
+    assert_eq!(expected(&controller, 3, &[1, 2, 3]), 1, "two are left");
+    controller.done(Command::RegisterBroker(broker(4)));
+    assert_eq!(expected(&controller, 3, &[1, 2, 3]), 3, "one came for it");
+}
