@@ -29,6 +29,7 @@ macro_rules! counters {
 counters! {
     AckedBatches: "batches acknowledged",
     AgedBatches: "batches that went because they were too old",
+    TrimsAhead: "times that a follower without room deleted records before it had their trim",
     Leaders: "leaders elected",
     Retractions: "times that a leader's proposals were taken back",
     OverruledProposals: "times that a leader proposed and followed its successor in one turn",

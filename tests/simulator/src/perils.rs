@@ -6,7 +6,9 @@ use highwater_consensus::ShardOperation;
 use highwater_storage::fs::{CrashMode, Fault, FsOperation};
 
 use super::chance::Chance;
+use super::counts::Counter;
 use super::plan::{NodeId, Peril};
+use super::process::Process;
 use super::schedule::{MS, SECOND};
 use super::violation::{Check, Checked, Happened, broken};
 use super::world::{Event, World};
@@ -253,10 +255,27 @@ impl World {
     }
 
     pub(super) fn end_shortage(&mut self, id: NodeId) {
+        self.trim_ahead(id);
         self.note(format_args!("{id} has room again"));
         let node = &mut self.nodes[id.0];
         node.disk.end_shortage();
         node.is_full = false;
+    }
+
+    /// The replicas of a broker without room learn where their leaders' logs start.
+    fn trim_ahead(&mut self, id: NodeId) {
+        let hosted = |id: NodeId| self.nodes[id.0].process.as_ref().map(Process::hosted);
+        let trims = (hosted(id).into_iter().flatten()).filter_map(|(group, here)| {
+            let (leader, _) = self.leader_of(*group)?;
+            let start = hosted(leader)?.get(group)?.shared.log_start();
+            let (replica, below) = (here.replica, start.min(here.shared.high_watermark()));
+            (below > here.shared.log_start())
+                .then_some(ShardOperation::TrimAhead { replica, below })
+        });
+        for trim in Vec::from_iter(trims) {
+            self.counts.add(Counter::TrimsAhead, 1);
+            self.operate(id, trim);
+        }
     }
 
     /// The brokers that `node` looks for a leader on are taken for gone.
