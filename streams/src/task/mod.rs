@@ -10,10 +10,13 @@
 
 mod chunk;
 mod effects;
+mod failures;
+mod firing;
 mod gather;
 mod hold;
 mod input;
 mod outbox;
+mod pass;
 mod progress;
 mod seal;
 mod step;
@@ -30,11 +33,12 @@ pub(crate) use self::effects::{Counts, Quarantine, Tolerance};
 pub(crate) use self::input::{Decoded, Input, NULL_VALUE, Source, check_state_key, read_records};
 use self::outbox::Outbox;
 pub(crate) use self::outbox::{Batch, Limits, StateLog, TopicWriter};
+use self::pass::Outlet;
+pub(crate) use self::pass::Pass;
 pub(crate) use self::progress::Progress;
 pub(crate) use self::seal::Commit;
 use self::seal::Sealed;
-use self::step::Outlet;
-pub(crate) use self::step::{Announce, Jobs, Occasion, Pass, Setup, Step};
+pub(crate) use self::step::{Announce, Jobs, Occasion, Setup, Step};
 use crate::Time;
 use crate::error::{Result, catch_panic};
 use crate::host::Host;

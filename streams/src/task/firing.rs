@@ -1,0 +1,70 @@
+//! Time in a pass: the timers that a step may fire, and the watermark that it hands on.
+
+use std::time::Duration;
+
+use super::{Origin, Pass};
+use crate::Time;
+use crate::time::{Expiry, Timers};
+
+impl Pass<'_> {
+    /// Subtracts a grace period from the watermark of the next steps, and returns the result.
+    pub(crate) fn hold_back(&mut self, grace: Duration) -> Time {
+        self.forward = self.watermark.held_back(grace);
+        self.forward
+    }
+
+    /// Keeps the watermark of the next steps where it is, because older events are held here.
+    pub(crate) fn hold(&mut self) {
+        self.forward = Time::MIN;
+        self.is_idle = false;
+    }
+
+    /// Keeps the watermark of the next steps at or below this one.
+    pub(crate) fn hold_at(&mut self, watermark: Time) {
+        self.forward = self.forward.min(watermark);
+        self.is_idle = false;
+    }
+
+    /// The next key that may have expired, and the time of that. The end of a bounded run expires
+    /// no more, because a later run continues.
+    pub(crate) fn expire<K>(&mut self, expiry: &mut Expiry<K>) -> Option<(Time, K)> {
+        let until = self.watermark.min(self.reached);
+        let (due, _, key) = self.fire(&mut expiry.timers, until)?;
+        Some((due, key))
+    }
+
+    /// The next timer that is due at or before `until`, unless enough have fired for one pass.
+    pub(crate) fn fire<T>(
+        &mut self,
+        timers: &mut Timers<T>,
+        until: Time,
+    ) -> Option<(Time, u64, T)> {
+        self.begin(Origin::NONE);
+        let next = timers.next_due();
+        if next.is_some_and(|due| due <= until) && self.may_fire() {
+            return timers.pop(until);
+        }
+        self.is_idle &= next.is_none();
+        None
+    }
+
+    /// Counts a due timer, or work like it. If this refuses it, another pass follows.
+    pub(crate) fn may_fire(&mut self) -> bool {
+        self.is_cut_short |= self.timers_left == 0 || self.store.read_bytes() >= self.read_limit;
+        self.timers_left = self.timers_left.saturating_sub(1);
+        !self.is_cut_short
+    }
+
+    /// Whether [`Pass::may_fire`] has left something to the next pass.
+    pub(crate) fn has_fired_enough(&self) -> bool {
+        self.is_cut_short
+    }
+
+    /// The step's watermark just before an event, as far as it is known within a chunk.
+    pub(crate) fn watermark_at(&self, origin: Origin) -> Time {
+        let arrival = origin
+            .arrival(self.arrivals)
+            .filter(|_| self.step().is_direct);
+        arrival.map_or(self.before, |arrival| arrival.watermark)
+    }
+}
