@@ -263,7 +263,8 @@ impl Input {
 
     /// Whether records may be on their way, so that the other inputs have to wait.
     pub(super) fn is_awaited(&self) -> bool {
-        let is_coming = !self.is_caught_up || self.fetching.is_some();
+        // A task that fires timers or waits for calls does not look into the batches that arrive.
+        let is_coming = !self.is_caught_up || !self.batches.is_empty() || self.fetching.is_some();
         self.head.is_none() && is_coming && !self.has_ended()
     }
 

@@ -1,5 +1,8 @@
 //! All tasks of an app, over topics in memory.
 
+#[cfg(test)]
+mod restarts;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
