@@ -114,8 +114,8 @@ impl<W> Context<'_, W> {
     }
 
     /// Has [`Process::on_clock_timer`] called for this key at the first commit after the clock has
-    /// reached `time`. The end of the input does not fire it. Otherwise it is like
-    /// [`Context::wake_at`].
+    /// reached `time`, or after the timers that its task is firing then. The end of the input does
+    /// not fire it. Otherwise it is like [`Context::wake_at`].
     pub fn wake_at_clock(&mut self, time: Time) {
         self.wish(By::Clock, time, true);
     }
@@ -248,7 +248,7 @@ impl<K: Key, V: Value, P: Process<K, V>> Step for Processor<K, V, P> {
             self.call(pass, event.map(|_, value| Cause::Event(value)), watermark)?;
         }
         let watermark = pass.watermark;
-        for (by, until) in [(By::Clock, pass.now.wall), (By::Watermark, watermark)] {
+        for (by, until) in [(By::Clock, pass.clock), (By::Watermark, watermark)] {
             while let Some((due, _, key)) = pass.fire(&mut self.alarms[by as usize].timers, until) {
                 self.wake(pass, by, (due, key), watermark)?;
             }

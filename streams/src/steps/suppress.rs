@@ -91,7 +91,7 @@ impl<K: Key, V: Value + Stored> Step for ForInterval<K, V> {
         } else if pass.watermark == Time::MAX {
             Time::MAX
         } else {
-            pass.now.wall
+            pass.clock
         };
         if pass.before < Time::MAX {
             self.earliest = pass.before;

@@ -141,6 +141,9 @@ pub(crate) struct Task {
     /// The last step that has due timers or enough calls. Those before it fire no timers, so that
     /// it gets no further events.
     busy_step: usize,
+    /// Timers by the clock are due up to this. It stands still while timers are due, so that those
+    /// which repeat cannot keep earlier steps and the inputs waiting.
+    clock: Time,
     /// The most records, and a quarter of the timers, in one pass.
     chunk_records: usize,
     jobs: Jobs,
@@ -201,6 +204,7 @@ impl Task {
             watermark_rose_at: opening.now.wall,
             has_due_timers: true,
             busy_step: 0,
+            clock: opening.now.wall,
             chunk_records: CHUNK_RECORDS,
             jobs: Jobs::None,
             finished_jobs: 0,
@@ -313,6 +317,9 @@ impl Task {
     /// Returns false if a record has made a step panic.
     fn run_steps(&mut self, store: &Store, now: Now, occasion: Occasion) -> Result<bool> {
         self.fill_sources(now);
+        if !self.has_due_timers {
+            self.clock = now.wall;
+        }
         (self.has_due_timers, self.jobs) = (false, Jobs::None);
         self.finished_jobs = self.host.finished_jobs();
         let busy_step = std::mem::take(&mut self.busy_step);
@@ -329,6 +336,7 @@ impl Task {
             let mut pass = Pass {
                 store,
                 now,
+                clock: self.clock,
                 occasion,
                 before: std::mem::replace(&mut open.watermark, watermark),
                 watermark,

@@ -33,6 +33,8 @@ pub(super) struct Outlet {
 pub(crate) struct Pass<'a> {
     pub(crate) store: &'a Store,
     pub(crate) now: Now,
+    /// Timers by the clock are due up to this.
+    pub(crate) clock: Time,
     pub(crate) occasion: Occasion,
     /// The step's watermark before this chunk. It decides which events are late.
     pub(crate) before: Time,

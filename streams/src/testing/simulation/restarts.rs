@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Simulation;
 use crate::error::Result;
 use crate::task::Announce;
-use crate::{App, Topic, at};
+use crate::{App, Context, Process, Topic, at};
 
 fn topic(name: &str) -> Topic<u32, u32> {
     Topic::json(name).disorder(Duration::ZERO)
@@ -37,4 +37,46 @@ fn a_commit_before_a_task_reads_its_backlog_lets_no_rows_pass_its_events() {
         simulation.seal(Announce::Changes)
     });
     assert_eq!(driver.output(&out).take(), [(0, 1)]);
+}
+
+/// Passes events on, and then wakes each second.
+struct Tick;
+
+impl Process<u32, u32> for Tick {
+    type State = ();
+    type Out = u32;
+
+    fn on_event(&self, key: &u32, _: u32, state: &mut Option<()>, context: &mut Context<'_, u32>) {
+        context.emit(*key);
+        self.on_clock_timer(key, state, context);
+    }
+
+    fn on_clock_timer(&self, _: &u32, _: &mut Option<()>, context: &mut Context<'_, u32>) {
+        context.wake_at_clock(context.clock() + Duration::from_secs(1));
+    }
+}
+
+#[test]
+fn repeating_timers_of_later_steps_do_not_keep_a_task_from_its_input() {
+    let (app, input) = (App::new("app"), topic("in"));
+    let tick = |events: crate::Stream<_, _>, name| events.process(Tick).named(name);
+    ["a", "b", "c"].into_iter().fold(app.stream(&input), tick);
+    let driver = app.test();
+    for key in 0..3 {
+        driver.input(&input).send(key, 0, at("10:00"));
+    }
+    driver.commit();
+    for key in 3..6 {
+        driver.input(&input).send(key, 0, at("10:00"));
+    }
+    driver.crash();
+    let position = driver.run(|simulation| {
+        for _ in 0..100 {
+            simulation.now.wall = simulation.now.wall + Duration::from_secs(1);
+            pass(simulation)?;
+            simulation.seal(Announce::Changes)?;
+        }
+        Ok(simulation.tasks[0].task.inputs[0].position)
+    });
+    assert_eq!(position, 6);
 }
