@@ -51,7 +51,6 @@ pub(crate) fn for_interval<K: Key, V: Value + Stored>(input: Edge, interval: Dur
             interval,
             held: Cache::new(setup, 0),
             timers: Timers::new(),
-            has_run: false,
             earliest: Time::MIN,
         };
         step.held.scan(setup.store, |key, (due, sequence, _)| {
@@ -67,7 +66,6 @@ struct ForInterval<K, V> {
     /// With the timer, which runs by the clock, and the time of the change.
     held: Cache<K, (Time, u64, Time), Option<V>>,
     timers: Timers<K>,
-    has_run: bool,
     /// The last watermark before the end of a bounded run. It has advanced while changes were held,
     /// and must not make them late.
     earliest: Time,
@@ -85,10 +83,7 @@ impl<K: Key, V: Value + Stored> Step for ForInterval<K, V> {
                 *entry = Some(((due, sequence, event.time), event.value));
             })?;
         }
-        // The first pass only tells this step and those after it the restored watermark.
-        let until = if !std::mem::replace(&mut self.has_run, true) {
-            Time::MIN
-        } else if pass.watermark == Time::MAX {
+        let until = if pass.watermark == Time::MAX {
             Time::MAX
         } else {
             pass.clock

@@ -18,6 +18,7 @@ mod input;
 mod outbox;
 mod pass;
 mod progress;
+mod resume;
 mod seal;
 mod step;
 mod timing;
@@ -36,6 +37,7 @@ pub(crate) use self::outbox::{Batch, Limits, StateLog, TopicWriter};
 use self::pass::Outlet;
 pub(crate) use self::pass::Pass;
 pub(crate) use self::progress::Progress;
+use self::resume::Holds;
 pub(crate) use self::seal::Commit;
 use self::seal::Sealed;
 pub(crate) use self::step::{Announce, Jobs, Occasion, Setup, Step};
@@ -115,6 +117,8 @@ struct OpenStep {
     index: usize,
     step: Box<dyn Step>,
     watermark: Time,
+    /// Its last pass has left timers.
+    is_cut_short: bool,
 }
 
 pub(crate) struct Task {
@@ -153,6 +157,8 @@ pub(crate) struct Task {
     has_ended: bool,
     is_stopping: bool,
     sealed: Sealed,
+    /// As the state log has them.
+    holds: Holds,
 }
 
 impl Task {
@@ -172,6 +178,7 @@ impl Task {
                     index,
                     step: build(&Setup::new(planned, opening.store))?,
                     watermark: Time::MIN,
+                    is_cut_short: false,
                 }),
             }
             let events = planned.last_readers.iter().map(|_| None).collect();
@@ -182,7 +189,7 @@ impl Task {
             });
         }
         let is_ordered = |input: &Input| planned_steps[input.step].needs.is_ordered();
-        Ok(Self {
+        let task = Self {
             id,
             steps,
             outlets,
@@ -211,8 +218,10 @@ impl Task {
             has_ended: false,
             is_stopping: false,
             sealed: Sealed::default(),
+            holds: Holds::new(),
             inputs,
-        })
+        };
+        task.resume(opening)
     }
 
     fn stage(&self) -> &Stage {
@@ -366,7 +375,8 @@ impl Task {
                 Ok(result) => result?,
                 Err(cause) => return pass.blame(cause).map(|()| false),
             }
-            if pass.has_fired_enough() {
+            open.is_cut_short = pass.has_fired_enough();
+            if open.is_cut_short {
                 pass.hold();
                 (self.busy_step, self.has_due_timers) = (open.index, true);
             } else if pass.jobs == Jobs::Enough {

@@ -98,6 +98,7 @@ impl Task {
             cache.flush(&mut log)?;
         }
         let unwritable = |error| Error::step("read", error);
+        self.flush_holds(&mut log).map_err(unwritable)?;
         if !log.changes.is_empty() && self.stage().time_matters() && self.fill.is_none() {
             let text = self.watermark.as_millis().to_string();
             log.write(WATERMARK_KEY, Some(text.as_bytes()))

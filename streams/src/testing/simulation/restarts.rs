@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Simulation;
 use crate::error::Result;
 use crate::task::Announce;
-use crate::{App, Context, Process, Topic, at};
+use crate::{App, Context, Process, Topic, Tumbling, at};
 
 fn topic(name: &str) -> Topic<u32, u32> {
     Topic::json(name).disorder(Duration::ZERO)
@@ -79,4 +79,41 @@ fn repeating_timers_of_later_steps_do_not_keep_a_task_from_its_input() {
         Ok(simulation.tasks[0].task.inputs[0].position)
     });
     assert_eq!(position, 6);
+}
+
+#[test]
+fn a_restart_amid_timers_opens_no_window_again_behind_them() {
+    let (app, [input, out]) = (App::new("app"), ["in", "out"].map(topic));
+    let (minute, hour) = (Duration::from_mins(1), Duration::from_hours(1));
+    let sorted = app.stream(&input).sort_by_time();
+    let held = sorted.latest().at_most_every(hour).changes().map(|_| 0);
+    let counts = held.merge(&sorted).window(Tumbling::of(minute)).count();
+    counts.map(|_| 0).to(&out);
+    let driver = app.test();
+    driver.input(&input).send(0, 0, at("10:00"));
+    for _ in 0..20 {
+        driver.input(&input).send(1, 0, at("10:05"));
+    }
+    let ends = || Vec::from_iter(driver.output(&out).take_timed().iter().map(|it| it.2));
+    assert_eq!(ends(), [at("10:00:59.999")]);
+    driver.input(&input).send(1, 0, at("10:07"));
+    driver.crash();
+    driver.run(|simulation| {
+        pass(simulation)?;
+        pass(simulation)?;
+        simulation.seal(Announce::Changes)
+    });
+    // Later versions must read this stored form.
+    let holds = || driver.stored().into_iter().find(|it| it.0 == b"/holds");
+    let stored = holds().unwrap().1.escape_ascii().to_string();
+    assert_eq!(stored, r"\x01\x0csort_by_time\xc0\x83\x9b\x95\x84e");
+
+    driver.run(|simulation| {
+        simulation.now.wall = simulation.now.wall + hour;
+        simulation.crash()?;
+        pass(simulation)?;
+        pass(simulation)
+    });
+    assert_eq!(ends(), [at("10:05:59.999"); 2]);
+    assert_eq!((driver.late(), holds()), (vec![], None));
 }
