@@ -1,6 +1,8 @@
 //! All tasks of an app, over topics in memory.
 
 #[cfg(test)]
+mod interruptions;
+#[cfg(test)]
 mod restarts;
 
 use std::collections::BTreeMap;
@@ -264,21 +266,25 @@ impl Simulation {
 
     /// Ends the inputs stage by stage.
     pub(super) fn finish(&mut self) -> Result<()> {
-        loop {
+        self.settle()?;
+        while self.end_complete_inputs() {
             self.settle()?;
-            let unfinished = self.tasks.iter().filter(|task| !task.is_finished);
-            let unfinished: Vec<_> = unfinished.map(|task| task.id.stage).collect();
-            if unfinished.is_empty() {
-                return Ok(());
-            }
-            for simulated in &mut self.tasks {
-                simulated.task.end_at(|topic| {
-                    let mut writers = self.plan.writers_of(topic);
-                    let is_complete = writers.all(|stage| !unfinished.contains(&stage));
-                    is_complete.then(|| self.topics.end(topic, simulated.id.partition))
-                });
-            }
         }
+        Ok(())
+    }
+
+    /// Ends the inputs whose writers have finished, and returns whether any task has not.
+    fn end_complete_inputs(&mut self) -> bool {
+        let unfinished = self.tasks.iter().filter(|task| !task.is_finished);
+        let unfinished: Vec<_> = unfinished.map(|task| task.id.stage).collect();
+        for simulated in &mut self.tasks {
+            simulated.task.end_at(|topic| {
+                let mut writers = self.plan.writers_of(topic);
+                let is_complete = writers.all(|stage| !unfinished.contains(&stage));
+                is_complete.then(|| self.topics.end(topic, simulated.id.partition))
+            });
+        }
+        !unfinished.is_empty()
     }
 }
 
