@@ -167,22 +167,27 @@ impl<'a> Routes<'a> {
 
     /// The places whose events reach one of `ends`.
     fn leading_to(&self, ends: &[Place<'a>]) -> BTreeSet<Place<'a>> {
-        let (mut pending, mut found) = (ends.to_vec(), BTreeSet::new());
-        while let Some(place) = pending.pop() {
-            let last = self.links.iter().filter(|(_, to)| *to == place);
-            pending.extend(last.map(|(from, _)| *from).filter(|it| found.insert(*it)));
-        }
-        found
+        let reversed = self.links.iter().map(|(from, to)| (*to, *from));
+        follow(&reversed, ends, |_| true)
     }
 
     /// The places that events reach from one, through those that `passes` lets them.
     fn behind(&self, from: Place<'a>, passes: impl Fn(Place<'a>) -> bool) -> BTreeSet<Place<'a>> {
-        let (mut pending, mut reached) = (vec![from], BTreeSet::new());
-        while let Some(place) = pending.pop() {
-            let next = self.links.iter().filter(|(from, _)| *from == place);
-            let next = next.map(|(_, to)| *to);
-            pending.extend(next.filter(|to| reached.insert(*to) && passes(*to)));
-        }
-        reached
+        follow(&self.links.iter().copied(), &[from], passes)
     }
+}
+
+/// The places that links lead to from `starts`, and on from those that `passes` accepts.
+fn follow<'a>(
+    links: &(impl Iterator<Item = (Place<'a>, Place<'a>)> + Clone),
+    starts: &[Place<'a>],
+    passes: impl Fn(Place<'a>) -> bool,
+) -> BTreeSet<Place<'a>> {
+    let (mut pending, mut reached) = (starts.to_vec(), BTreeSet::new());
+    while let Some(place) = pending.pop() {
+        let next = links.clone().filter(|(from, _)| *from == place);
+        let next = next.map(|(_, to)| to);
+        pending.extend(next.filter(|to| reached.insert(*to) && passes(*to)));
+    }
+    reached
 }
