@@ -32,6 +32,16 @@ pub(super) fn is_lookup(node: &Node) -> bool {
     matches!(node.rows, Rows::LooksUp | Rows::LooksUpVersions) && !node.wants_history
 }
 
+/// Whether a step that needs old records takes them at an input. A lookup takes only rows.
+fn takes_old_records(node: &Node, input: usize) -> bool {
+    input == 1 || !is_lookup(node)
+}
+
+/// Whether old records can pass a node on their way to a later step.
+fn lets_pass(node: &Node) -> bool {
+    !node.is_keyed || node.rows == Rows::Passes
+}
+
 /// The new steps that need old records. Those before a new step that wants history want it too, and
 /// one that delays rows needs them for any new step behind it.
 pub(super) fn wanting(nodes: &mut [Node], old: &stored::Plan) -> BTreeSet<String> {
@@ -82,10 +92,9 @@ pub(super) fn wanting(nodes: &mut [Node], old: &stored::Plan) -> BTreeSet<String
         if is_needed[index] && has_past[index] && node.rows == Rows::Delays && is_new(node) {
             steps.insert(node.name.clone());
         }
-        let passes = is_needed[index] && (!node.is_keyed || node.rows == Rows::Passes);
-        if passes || (node.is_keyed && steps.contains(&node.name)) {
-            for edge in node.inputs.iter().skip(usize::from(is_lookup(node))) {
-                is_needed[edge.from.node] = true;
+        if (is_needed[index] && lets_pass(node)) || (node.is_keyed && steps.contains(&node.name)) {
+            for (input, edge) in node.inputs.iter().enumerate() {
+                is_needed[edge.from.node] |= takes_old_records(node, input);
             }
         }
     }
@@ -129,7 +138,7 @@ pub(super) fn step_that_would_repeat<'a>(
         };
         let origin = origin_among(false);
         let is_old = node.is_keyed && old.state.contains_key(&node.name);
-        if let Some(origin) = origin.filter(|_| is_old && node.rows != Rows::Passes) {
+        if let Some(origin) = origin.filter(|_| is_old && !lets_pass(node)) {
             return Some((origin, node.name.as_str()));
         }
         let is_filled = filled.contains(&node.name) && !is_lookup(node);
@@ -161,9 +170,8 @@ impl<'a> Route<'a> {
             if !node.is_keyed || !fill.steps.contains(&node.name) {
                 continue;
             }
-            let skipped = usize::from(is_lookup(node));
-            let mut runs = false;
-            for (input, source) in sources(placed, index).into_iter().skip(skipped) {
+            let (inputs, mut runs) = (sources(placed, index).into_iter(), false);
+            for (input, source) in inputs.filter(|(input, _)| takes_old_records(node, *input)) {
                 let keeps_rows = match node.rows {
                     Rows::LooksUp | Rows::LooksUpVersions => input == 1,
                     rows => matches!(rows, Rows::Derives | Rows::Delays),
@@ -188,15 +196,15 @@ impl<'a> Route<'a> {
         for (index, Placed { node, .. }) in self.placed.iter().enumerate() {
             let is_in = |steps: &BTreeSet<String>| node.is_keyed && steps.contains(&node.name);
             let wants = |input: usize| {
-                (is_in(&self.fill.steps) && (input == 1 || !is_lookup(node)))
-                    || (is_in(&self.fill.added) && node.rows == Rows::Passes)
+                (is_in(&self.fill.steps) && takes_old_records(node, input))
+                    || (is_in(&self.fill.added) && lets_pass(node))
             };
             let inputs = sources(self.placed, index).into_iter();
             let mut unwanted = inputs.filter(|(input, _)| !wants(*input));
             let topic = unwanted.find_map(|(_, source)| topics[source]);
             let target = node.target.as_ref().map(|target| &*target.name);
-            let keeps = node.is_keyed && node.rows != Rows::Passes;
-            let taker = (target.filter(|_| !node.is_move)).or(keeps.then_some(&*node.name));
+            let keeper = (!lets_pass(node)).then_some(&*node.name);
+            let taker = target.filter(|_| !node.is_move).or(keeper);
             if let Some(found) = topic.zip(taker) {
                 return Some(found);
             }
@@ -212,8 +220,9 @@ impl<'a> Route<'a> {
         for (index, Placed { node, .. }) in self.placed.iter().enumerate() {
             let inputs = sources(self.placed, index);
             let gets = inputs.iter().any(|(_, source)| all[*source]);
-            let passes = !node.is_keyed || node.rows == Rows::Passes;
-            all.push((gets && passes) || (node.is_move && self.roles.contains_key(&index)));
+            all.push(
+                (gets && lets_pass(node)) || (node.is_move && self.roles.contains_key(&index)),
+            );
         }
         all
     }
