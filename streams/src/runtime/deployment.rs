@@ -7,7 +7,8 @@ use std::time::Duration;
 use highwater_client::{Admin, GroupCommits, NewTopic, StartOffset, TopicDescription, TopicId};
 use highwater_streams_plan::{self as stored, topics};
 
-use super::{Instance, MAX_WRITE_BYTES, leftovers, plan_topic, published, superseded};
+use super::plan_topic::Reading;
+use super::{Instance, MAX_WRITE_BYTES, leftovers, published, superseded};
 use crate::Start;
 use crate::error::{Error, Result};
 use crate::task::Limits;
@@ -43,31 +44,29 @@ impl Deployment {
     /// plan of a copy that has run already, and must not replace that of a later program.
     pub(super) async fn new(instance: &Instance, last: Option<&stored::Plan>) -> Result<Self> {
         loop {
-            if let Some(last) = last {
-                superseded::wait_to_plan(instance, last).await?;
-            }
             if let Some(deployment) = Self::attempt(instance, last).await? {
                 return Ok(deployment);
             }
         }
     }
 
-    /// `None` if another copy has stored a plan meanwhile.
+    /// `None` if another copy has stored a plan meanwhile, or after a wait for a later program.
     async fn attempt(instance: &Instance, last: Option<&stored::Plan>) -> Result<Option<Self>> {
         let (admin, app) = (instance.client.admin(), &instance.settings.name);
         let mut existing = catalog(&admin).await?;
-        let (mut old, mut commits) = (stored::Plan::default(), GroupCommits::default());
+        let (mut reading, mut commits) = (Reading::new(instance), GroupCommits::default());
         if existing.contains_key(&topics::plan(app)) {
             // The offsets go first, so that none is of a plan that another copy stores meanwhile.
             commits = leftovers::fetch_commits(instance).await?;
-            old = plan_topic::read(instance).await?;
+            reading.read_on().await?;
             // Another copy may have created topics and stored its plan in the meantime.
             existing = catalog(&admin).await?;
         }
-        if last.is_some_and(|last| superseded::difference_in_state(last, &old).is_some()) {
+        if last.is_some_and(|last| superseded::stays_out(instance, last, &reading.plan)) {
+            tokio::time::sleep(superseded::PLAN_INTERVAL).await;
             return Ok(None);
         }
-        let read = old.clone();
+        let mut old = reading.plan.clone();
         update_past(instance, &mut old, &commits, &existing);
         let sizes = existing
             .iter()
@@ -88,7 +87,7 @@ impl Deployment {
         let found = found_topics(instance, &plan, &existing);
         topics.extend(found.iter().map(|name| (name.clone(), existing[name])));
         if stored != old {
-            if !plan_topic::replace(instance, &read, &stored).await? {
+            if !reading.replace(&stored).await? {
                 return Ok(None);
             }
             drop_watermarks(&admin, &plan, &existing).await?;

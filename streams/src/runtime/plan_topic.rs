@@ -19,61 +19,71 @@ const COMMIT_PAUSE: Duration = Duration::from_millis(20);
 
 /// The stored plan, which has no stages if the topic has none.
 pub(super) async fn read(instance: &Instance) -> Result<Plan> {
-    let (plan, _) = Reading::new(instance).read_on().await?;
-    Ok(plan)
+    let mut reading = Reading::new(instance);
+    reading.read_on().await?;
+    Ok(reading.plan)
 }
 
-/// Stores `new` if the stored plan is still `old`. False if another copy has stored a third one.
-pub(super) async fn replace(instance: &Instance, old: &Plan, new: &Plan) -> Result<bool> {
-    let (mut reading, raw) = (Reading::new(instance), RawClient::new(&instance.client));
-    let to = protocol::TopicPartition {
-        topic: reading.topic.clone(),
-        ..Default::default()
-    };
-    let mut builder = BatchBuilder::new();
-    let appended = builder.append(&NewRecord {
-        timestamp_ms: wall_clock().as_millis(),
-        key: Some(PLAN_KEY.as_bytes()),
-        value: Some(json(new).as_bytes()),
-        headers: &[],
-    });
-    let batch = appended.and_then(|_| builder.finish(instance.settings.compression, None));
-    let batch = batch.map_err(|error| highwater_client::Error::Record(error.into()))?;
-    loop {
-        let (stored, end) = reading.read_on().await?;
-        if stored != *old {
-            return Ok(stored == *new);
-        }
-        // Reports of tasks come between too.
-        if raw.produce_at(&to, batch.clone(), end).await? {
-            return Ok(true);
-        }
-        tokio::time::sleep(COMMIT_PAUSE).await;
-    }
-}
-
-/// The last value of each key, as far as the topic is read.
-struct Reading<'a> {
+/// The topic as far as it is read.
+pub(super) struct Reading<'a> {
     instance: &'a Instance,
     topic: String,
+    /// The last value of each key.
     records: Store,
-    next: StartOffset,
+    /// The plan that these make up.
+    pub(super) plan: Plan,
+    /// `None` until it is read.
+    end: Option<Offset>,
 }
 
 impl<'a> Reading<'a> {
-    fn new(instance: &'a Instance) -> Self {
+    pub(super) fn new(instance: &'a Instance) -> Self {
         Self {
             instance,
             topic: topics::plan(&instance.settings.name),
             records: Store::default(),
-            next: StartOffset::Earliest,
+            plan: Plan::default(),
+            end: None,
         }
     }
 
-    /// Reads to the topic's end, and returns the plan that holds there, and that end.
-    async fn read_on(&mut self) -> Result<(Plan, Offset)> {
+    /// Stores `new` if the stored plan is still the one that was read. False if another copy has
+    /// stored a third one.
+    pub(super) async fn replace(mut self, new: &Plan) -> Result<bool> {
+        let (instance, old) = (self.instance, self.plan.clone());
+        let raw = RawClient::new(&instance.client);
+        let to = protocol::TopicPartition {
+            topic: self.topic.clone(),
+            ..Default::default()
+        };
+        let mut builder = BatchBuilder::new();
+        let appended = builder.append(&NewRecord {
+            timestamp_ms: wall_clock().as_millis(),
+            key: Some(PLAN_KEY.as_bytes()),
+            value: Some(json(new).as_bytes()),
+            headers: &[],
+        });
+        let batch = appended.and_then(|_| builder.finish(instance.settings.compression, None));
+        let batch = batch.map_err(|error| highwater_client::Error::Record(error.into()))?;
+        // Reports of tasks come between too.
+        while self.plan == old {
+            let end = self.end.unwrap_or(Offset(0));
+            if raw.produce_at(&to, batch.clone(), end).await? {
+                return Ok(true);
+            }
+            self.read_on().await?;
+            if self.end == Some(end) {
+                tokio::time::sleep(COMMIT_PAUSE).await;
+            }
+        }
+        Ok(self.plan == *new)
+    }
+
+    /// Reads to the topic's end.
+    pub(super) async fn read_on(&mut self) -> Result<()> {
         let topic = &self.topic;
-        let consumer = self.instance.client.consumer().assign(topic, 0, self.next);
+        let next = self.end.map_or(StartOffset::Earliest, StartOffset::Offset);
+        let consumer = self.instance.client.consumer().assign(topic, 0, next);
         let mut consumer = consumer.build_batches().await?;
         let end = loop {
             match consumer.recv_batch().await? {
@@ -81,7 +91,7 @@ impl<'a> Reading<'a> {
                 BatchEvent::AtEnd { offset, .. } => break offset,
             };
         };
-        self.next = StartOffset::Offset(end);
+        self.end = Some(end);
         let unreadable = |error: serde_json::Error| {
             Error::Incompatible(format!("the plan in {topic} is unreadable: {error}"))
         };
@@ -92,8 +102,8 @@ impl<'a> Reading<'a> {
                 values.insert(key.to_owned(), value);
             }
         }
-        let plan = Plan::from_records(|key| values.get(key)).map_err(unreadable)?;
-        Ok((plan, end))
+        self.plan = Plan::from_records(|key| values.get(key)).map_err(unreadable)?;
+        Ok(())
     }
 }
 

@@ -5,13 +5,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_client::Reason;
 use highwater_streams_plan::{Plan, Stage, TaskReport, TaskStatus};
 
 use super::assignment::Assignment;
 use super::session::Session;
 use super::{Instance, plan_topic};
-use crate::error::{Error, Result};
+use crate::error::Result;
 
 /// How often a copy that waits for a later program reads the stored plan again.
 pub(super) const PLAN_INTERVAL: Duration = Duration::from_secs(2);
@@ -57,31 +56,21 @@ pub(super) async fn start_tasks(
     Ok(waits)
 }
 
-/// Waits while the stored plan has other state than `own`. A plan that the copy made then would
-/// count as the later one, and take the tasks. Moved topics do not count, since a copy of the same
-/// program may have added one.
-pub(super) async fn wait_to_plan(instance: &Instance, own: &Plan) -> Result<()> {
-    loop {
-        let stored = match plan_topic::read(instance).await {
-            // The app was deleted, and planning begins it anew.
-            Err(Error::Client(error)) if error.reason() == Reason::UnknownTopicOrPartition => {
-                Plan::default()
-            }
-            stored => stored?,
-        };
-        let note = difference_in_state(own, &stored).map(|difference| {
-            format!(
-                "topics have changed, and this copy stays out of the group, because {}",
-                reason(&difference)
-            )
-        });
-        instance.board().absence.clone_from(&note);
-        let Some(note) = note else {
-            return Ok(());
-        };
+/// Whether the stored plan has other state than `own`, which the copy then reports. A plan that it
+/// made would count as the later one, and take the tasks. Moved topics do not count, since a copy
+/// of the same program may have added one.
+pub(super) fn stays_out(instance: &Instance, own: &Plan, stored: &Plan) -> bool {
+    let note = difference_in_state(own, stored).map(|difference| {
+        format!(
+            "topics have changed, and this copy stays out of the group, because {}",
+            reason(&difference)
+        )
+    });
+    instance.board().absence.clone_from(&note);
+    if let Some(note) = &note {
         instance.warn("absent", note);
-        tokio::time::sleep(PLAN_INTERVAL).await;
     }
+    note.is_some()
 }
 
 /// How the stored plan differs from `own` in what it keeps between steps and starts.
@@ -95,7 +84,7 @@ fn difference(own: &Plan, stored: &Plan) -> Option<String> {
 }
 
 /// How the stored plan differs from `own` in its steps with state or their types.
-pub(super) fn difference_in_state(own: &Plan, stored: &Plan) -> Option<String> {
+fn difference_in_state(own: &Plan, stored: &Plan) -> Option<String> {
     let mut used = own.state.iter().filter(|(_, state)| state.is_used);
     let state = used.find_map(|(step, own)| match stored.state.get(step)? {
         state if !state.is_used => Some(format!("lacks the step `{step}`")),
