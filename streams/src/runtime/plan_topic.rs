@@ -134,3 +134,52 @@ impl PlanWriter {
         Ok(self.producer.flush().await?)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use highwater_broker::Broker;
+    use highwater_client::{Client, NewTopic};
+
+    use super::*;
+    use crate::runtime::{Settings, Until};
+    use crate::topology::Graph;
+
+    #[tokio::test]
+    async fn of_copies_that_have_read_the_same_plan_only_the_first_replaces_it() {
+        let broker = Broker::builder().in_memory().start().await.unwrap();
+        let instance = Instance {
+            client: Client::connect(broker.address()).await.unwrap(),
+            settings: Settings::new("app"),
+            graph: Graph::default(),
+            until: Until::Stopped,
+            started: Instant::now(),
+            stop: Default::default(),
+            board: Default::default(),
+        };
+        let (admin, topic) = (instance.client.admin(), NewTopic::new("app-plan"));
+        admin.create_topic(topic.partitions(1)).await.unwrap();
+        let plan = |topic: &str| Plan {
+            everywhere: [topic.to_owned()].into(),
+            ..Plan::default()
+        };
+        let reading = async || {
+            let mut reading = Reading::new(&instance);
+            reading.read_on().await.unwrap();
+            reading
+        };
+        let (first, other, same) = (reading().await, reading().await, reading().await);
+
+        let report = TaskReport {
+            status: Default::default(),
+            notes: Vec::new(),
+        };
+        let writer = PlanWriter::new(&instance).unwrap();
+        writer.write_tasks(&[report]).await.unwrap();
+        assert!(first.replace(&plan("a")).await.unwrap());
+        assert!(!other.replace(&plan("b")).await.unwrap());
+        assert!(same.replace(&plan("a")).await.unwrap());
+        assert_eq!(read(&instance).await.unwrap(), plan("a"));
+    }
+}
