@@ -42,25 +42,36 @@ fn lets_pass(node: &Node) -> bool {
     !node.is_keyed || node.rows == Rows::Passes
 }
 
-/// The new steps that need old records. Those before a new step that wants history want it too, and
-/// one that delays rows needs them for any new step behind it.
-pub(super) fn wanting(nodes: &mut [Node], old: &stored::Plan) -> BTreeSet<String> {
-    let is_new = |node: &Node| node.is_keyed && !old.state.contains_key(&node.name);
-    // Whether a step behind the node wants history, and then whether such a step is new.
-    let mut wanted: Vec<Option<bool>> = vec![None; nodes.len()];
+/// The steps before one that wants history want it too, if the same upgrade adds them. That holds
+/// for earlier upgrades as well, whose fills may be open and must go on as they began.
+fn spread_history(nodes: &mut [Node], old: &stored::Plan) {
+    // The epoch of the fill that a step has begun with, and one for all new steps.
+    let upgrade_of = |name: &String| {
+        let has_begun = |it: &&stored::Fill| it.steps.contains(name) && it.added.contains(name);
+        match old.state.contains_key(name) {
+            true => old.fills.iter().rfind(has_begun).map(|fill| fill.epoch),
+            false => Some(u64::MAX),
+        }
+    };
+    // The upgrades in which a step behind the node wants history.
+    let mut wanted = vec![BTreeSet::new(); nodes.len()];
     for (index, node) in nodes.iter_mut().enumerate().rev() {
-        // A step that an earlier upgrade has filled must plan as it did then.
-        let was_filled = old.fills.iter().any(|fill| fill.steps.contains(&node.name));
-        node.wants_history |=
-            wanted[index].is_some_and(|by_new| was_filled || (by_new && is_new(node)));
-        let own = match node.is_keyed {
-            true => node.wants_history.then(|| is_new(node)),
-            false => wanted[index],
-        };
+        let mut own = std::mem::take(&mut wanted[index]);
+        if node.is_keyed {
+            let upgrade = upgrade_of(&node.name);
+            node.wants_history |= upgrade.is_some_and(|it| own.contains(&it));
+            own = BTreeSet::from_iter(upgrade.filter(|_| node.wants_history));
+        }
         for edge in &node.inputs {
-            wanted[edge.from.node] = wanted[edge.from.node].max(own);
+            wanted[edge.from.node].extend(own.iter().copied());
         }
     }
+}
+
+/// The new steps that need old records. One that delays rows needs them for any new step behind it.
+pub(super) fn wanting(nodes: &mut [Node], old: &stored::Plan) -> BTreeSet<String> {
+    let is_new = |node: &Node| node.is_keyed && !old.state.contains_key(&node.name);
+    spread_history(nodes, old);
     // Whether the app has read something that a node stems from.
     let mut has_past: Vec<bool> = Vec::new();
     let mut steps = BTreeSet::new();

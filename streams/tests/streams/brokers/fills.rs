@@ -279,3 +279,26 @@ async fn old_records_reach_no_older_step_through_a_new_one_behind_a_moved_topic(
     let reason = "`versioned` would reach step `count` a second time";
     cluster.assert_refused(new, reason).await;
 }
+
+#[tokio::test]
+async fn a_new_lookup_before_an_older_step_with_history_gets_its_rows_after_a_restart() {
+    let program = |works: Option<bool>| {
+        let app = app();
+        let (mut events, rows) = (app.stream(&text("in")), app.table(&text("rows")));
+        rows.to(&Topic::text("copy"));
+        if let Some(works) = works {
+            let rows = rows.map(move |_, _| assert!(works, "a bad release"));
+            events = events.with_table(&rows, |event, row| row.map(|()| event));
+        }
+        events.count().from_history().to(&Topic::json("out"));
+        app.unreadable(OnUnreadable::Stop)
+    };
+    let cluster = cluster_with_rows(1, &["a"]).await;
+    cluster.run(program(None)).await;
+    cluster
+        .assert_refused(program(Some(false)), "a bad release")
+        .await;
+    cluster.send(&["a"]).await;
+    cluster.run(program(Some(true))).await;
+    assert_eq!(cluster.shown("out").await, "a=1");
+}
