@@ -253,7 +253,7 @@ impl<'a> Route<'a> {
         }
         let role = match node.rows {
             _ if !node.is_keyed => FillRole::Run,
-            _ if self.fill.steps.contains(&node.name) => return Ok(false),
+            _ if self.fill.steps.contains(&node.name) && !is_lookup(node) => return Ok(false),
             Rows::Passes => FillRole::Run,
             _ if added.contains(&node.name) => return Ok(false),
             Rows::Aggregates if keeps_rows => FillRole::GiveRows,

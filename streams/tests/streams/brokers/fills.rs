@@ -302,3 +302,16 @@ async fn a_new_lookup_before_an_older_step_with_history_gets_its_rows_after_a_re
     cluster.run(program(Some(true))).await;
     assert_eq!(cluster.shown("out").await, "a=1");
 }
+
+#[tokio::test]
+async fn no_history_passes_a_lookup_that_comes_back() {
+    let (cluster, app) = (cluster_with_rows(1, &["a"]).await, app());
+    cluster.send(&["a"]).await;
+    cluster.run(lookups(&["first"])).await;
+    cluster.run(lookups(&[])).await;
+    let (events, rows) = (app.stream(&text("in")), app.table(&text("rows")));
+    let found = events.with_table(&rows, |_, row| row.cloned());
+    found.named("first").count().from_history();
+    let reason = "step `count` cannot get old events, because step `first` before it";
+    cluster.assert_refused(app, reason).await;
+}
