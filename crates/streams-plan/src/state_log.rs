@@ -6,7 +6,7 @@
 //! of the task itself: any other that begins with '/'
 //! ```
 
-use crate::Plan;
+use crate::{Plan, StepState};
 
 /// The task's watermark in milliseconds since 1970, as text. A task begins with it if none of its
 /// inputs has one, as after an upgrade that has put a moved topic before its steps.
@@ -22,21 +22,30 @@ pub enum Owner {
 }
 
 /// `None` if the plan does not tell, because a program of 0.1.1 wrote the step last.
-pub fn owner(plan: &Plan, mut key: &[u8]) -> Option<Owner> {
-    if let Some(numbered) = key.strip_prefix(b"/part/") {
-        key = split(numbered, b'/')?.1;
-    }
-    let (step, rest) = split(key, b'/')?;
+pub fn owner(plan: &Plan, key: &[u8]) -> Option<Owner> {
+    let (step, rest) = split_step(key)?;
     if step.is_empty() {
         return Some(Owner::Task);
     }
-    let state = plan.state.get(str::from_utf8(step).ok()?)?;
+    let state = step_of(plan, key)?;
     let store = rest.first()?.checked_sub(b'0')?;
     let key = rest.get(2..);
     if !state.paired_stores.as_ref()?.contains(&store) {
         return Some(Owner::Key(key.map(Vec::from)));
     }
     Some(Owner::Key(second_of_pair(key?)))
+}
+
+/// The step whose entry has this key.
+pub fn step_of<'a>(plan: &'a Plan, key: &[u8]) -> Option<&'a StepState> {
+    plan.state.get(str::from_utf8(split_step(key)?.0).ok()?)
+}
+
+fn split_step(mut key: &[u8]) -> Option<(&[u8], &[u8])> {
+    if let Some(numbered) = key.strip_prefix(b"/part/") {
+        key = split(numbered, b'/')?.1;
+    }
+    split(key, b'/')
 }
 
 fn split(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
@@ -60,7 +69,6 @@ fn second_of_pair(pair: &[u8]) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::StepState;
 
     #[test]
     fn each_form_of_key_has_its_owner() {

@@ -7,7 +7,7 @@ use highwater_client::{
 };
 use highwater_proto::batch::Record;
 use highwater_streams_plan as stored;
-use highwater_streams_plan::state_log::{Owner, owner};
+use highwater_streams_plan::state_log::{Owner, owner, step_of};
 
 use super::deployment::Catalog;
 use super::{Delivery, Instance};
@@ -251,7 +251,7 @@ fn gets_first_moved_topic(plan: &Plan, old: &stored::Stage) -> bool {
 }
 
 /// Whether the producers place keys by another rule, to judge by the first entries of each task. A
-/// few stray keys do not count.
+/// few stray keys do not count. A step may run in fewer tasks than its stage has.
 async fn is_misplaced(
     instance: &Instance,
     old: &stored::Plan,
@@ -267,9 +267,12 @@ async fn is_misplaced(
             && let BatchEvent::Batch { bytes, .. } = consumer.recv_batch().await?
         {
             read_records(log, bytes, |record| {
-                if let Some(Owner::Key(Some(key))) = record.key.and_then(|key| owner(old, &key)) {
+                if let Some(entry) = &record.key
+                    && let Some(Owner::Key(Some(key))) = owner(old, entry)
+                    && let Some(step) = step_of(old, entry)
+                {
                     keys += 1;
-                    misplaced += usize::from(partition_of_key(&key, tasks) != partition);
+                    misplaced += usize::from(partition_of_key(&key, step.partitions) != partition);
                 }
                 Ok(())
             })?;

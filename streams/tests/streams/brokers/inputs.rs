@@ -134,3 +134,25 @@ async fn an_empty_partition_that_holds_time_back_is_named_with_the_setting() {
     let is_advice = |it: &String| it.contains("in/0 has had no event") && it.contains("idle_after");
     until(&mut copy, |status| status.notes.iter().any(is_advice)).await;
 }
+
+#[tokio::test]
+async fn an_input_may_grow_while_its_stage_merges_a_wider_topic() {
+    let program = || {
+        let app = app();
+        let events = app.stream(&text("in"));
+        events.count().to(&Topic::json("out"));
+        events
+            .merge(&app.stream(&text("wide")))
+            .to(&Topic::text("all"));
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.create("wide", 3).await;
+    cluster.send(&["a", "b", "c", "d"]).await;
+    cluster.run(program()).await;
+    let admin = cluster.client.admin();
+    admin.add_partitions("in", 2).await.unwrap();
+    cluster.send(&["a"]).await;
+    cluster.run(program()).await;
+    assert_eq!(cluster.shown("out").await, "a=2 b=1 c=1 d=1");
+}
