@@ -25,10 +25,12 @@ use self::program::{Author, BUG, Bug, INPUTS, KEYS, Op, Program, Written};
 use super::{Cluster, app, pair, until};
 
 /// Each takes seconds. Add those that show a fault.
-const SEEDS: [u64; 3] = [102, 103, 104];
+const SEEDS: [u64; 3] = [52, 55, 102];
 /// The one refusal of the program that ran last, after an input has grown. Only removing a step
 /// gets past it.
 const STILL_FILLING: &str = "a new step still needs its old rows";
+/// Some rows have a time that is this much older, which is about two rounds.
+const STALE_MS: u64 = 25;
 
 /// Why a life ends early.
 enum End {
@@ -205,19 +207,22 @@ impl Life {
                 self.sent += 1;
                 let (id, key) = (self.sent, random.random_range(0..KEYS));
                 let value = (op == Op::Events || random.random_ratio(5, 6)).then_some(id);
+                let is_stale = op == Op::Rows && random.random_ratio(1, 6);
+                let time = id.saturating_sub(if is_stale { STALE_MS } else { 0 });
                 let (key_text, value_text) = (key.to_string(), id.to_string());
                 let partition = partition_of_key(key_text.as_bytes(), self.partitions[topic]);
                 let mut record = Record::to(topic).partition(partition).key(&key_text);
                 if value.is_some() {
                     record = record.value(&value_text);
                 }
-                let record = record.timestamp_ms(self.first_time_ms + id.cast_signed());
+                let record = record.timestamp_ms(self.first_time_ms + time.cast_signed());
                 drop(self.cluster.producer.send(record).await.unwrap());
                 let way = format!("{topic}/{partition}");
                 self.oracle.sent(
                     topic,
                     Event {
                         id,
+                        time: Some(time),
                         key,
                         value,
                         way,

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::program::{
-    KEYS, Op, Program, Step, Written, deduplicated, group_of, joined, passes_filter,
+    KEYS, Op, Program, Step, Written, deduplicated, group_of, joined, joined_on, passes_filter,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,11 +16,17 @@ type Known<T> = Result<T, Open>;
 type Row = Known<Option<u64>>;
 /// A key without an entry has no row.
 type Rows = BTreeMap<u64, Row>;
+/// The time and the row of each key's newest change. A key without an entry may have any.
+type Newest = BTreeMap<u64, (u64, Option<u64>)>;
+/// What the oracle keeps for a step.
+type State = [Rows; 3];
 
 #[derive(Clone)]
 pub(super) struct Event {
-    /// Rises with the time.
+    /// Rises with each record.
     pub(super) id: u64,
+    /// `None` if it depends on arrival.
+    pub(super) time: Option<u64>,
     pub(super) key: u64,
     /// `None` deletes a row.
     pub(super) value: Option<u64>,
@@ -44,6 +50,12 @@ struct Flow {
     changes: BTreeMap<u64, Change>,
     /// Also the old rows, as a new lookup, join or `regroup` gets them.
     all_rows: Rows,
+    /// Of the changes, and of all old ones too.
+    newest: [Newest; 2],
+    /// Old changes may not reach a new step.
+    is_cut_off: bool,
+    /// What a lookup gets of a versioned table.
+    versions: Option<Box<Self>>,
 }
 
 impl Flow {
@@ -61,6 +73,9 @@ impl Flow {
             all_events: Ok(Vec::new()),
             changes,
             all_rows,
+            newest: Default::default(),
+            is_cut_off: false,
+            versions: None,
         }
     }
 
@@ -69,8 +84,34 @@ impl Flow {
         Self {
             events: Err(Open),
             changes: sure(&open_rows()),
+            newest: [Newest::new(), self.newest[1].clone()],
+            versions: self.versions.map(|it| Box::new(it.in_part())),
             ..self
         }
+    }
+
+    /// For a table whose changes are these events.
+    fn timed(self, events: [&Known<Vec<Event>>; 2]) -> Self {
+        Self {
+            newest: events.map(newest_values),
+            ..self
+        }
+    }
+
+    fn cut_off(self) -> Self {
+        Self {
+            all_rows: open_rows(),
+            is_cut_off: true,
+            ..self
+        }
+    }
+
+    fn add_one(&mut self) {
+        let changed = self.changes.values_mut().map(|change| &mut change.row);
+        let rows = changed.chain(self.all_rows.values_mut()).flatten();
+        let newest = self.newest.iter_mut().flatten().map(|(_, (_, row))| row);
+        rows.chain(newest).flatten().for_each(|row| *row += 1);
+        self.versions.iter_mut().for_each(|it| it.add_one());
     }
 
     fn each(&self, change: impl Fn(Event) -> Option<Event>) -> Self {
@@ -115,6 +156,17 @@ fn last_values(events: &Known<Vec<Event>>) -> Rows {
     events.iter().map(last).collect()
 }
 
+fn newest_values(events: &Known<Vec<Event>>) -> Newest {
+    let newest = |key| {
+        let own = events.iter().flatten().filter(|event| event.key == key);
+        let own: Option<BTreeSet<_>> = own.map(|it| Some((it.time?, it.value))).collect();
+        let mut own = own?;
+        let last = own.pop_last()?;
+        own.iter().all(|it| it.0 < last.0).then_some((key, last))
+    };
+    (0..KEYS).filter_map(newest).collect()
+}
+
 fn merge(left: &Flow, right: &Flow) -> Flow {
     let [left, right] = [(left, '<'), (right, '>')].map(|(flow, side)| {
         flow.each(|mut event| {
@@ -156,8 +208,8 @@ struct Expected {
 #[derive(Default)]
 pub(super) struct Oracle {
     inputs: BTreeMap<String, Input>,
-    /// The rows of both sides of each step that a program has had.
-    states: BTreeMap<String, [Rows; 2]>,
+    /// Of each step that a program has had.
+    states: BTreeMap<String, State>,
     last: Option<Program>,
     expected: BTreeMap<String, Expected>,
     newest: u64,
@@ -212,7 +264,7 @@ impl Oracle {
     fn abandon(&mut self, name: &str) {
         self.expected.remove(name);
         self.states
-            .insert(name.to_owned(), [open_rows(), open_rows()]);
+            .insert(name.to_owned(), [(); 3].map(|()| open_rows()));
         if let Some(input) = self.inputs.get_mut(name) {
             input.is_behind = true;
         }
@@ -247,17 +299,23 @@ impl Oracle {
             Op::Merge => merge(&inputs[0], &inputs[1]),
             Op::Map => {
                 let mut flow = inputs[0].clone();
-                let changed = flow.changes.values_mut().map(|change| &mut change.row);
-                for row in changed.chain(flow.all_rows.values_mut()) {
-                    *row = row.map(|row| Some(row? + 1));
-                }
+                flow.add_one();
                 flow
             }
             Op::Deduplicate => deduplicate(&mut state[0], &inputs[0], meeting),
-            Op::Lookup => look_up(&mut state[1], inputs, meeting, self.checked),
-            Op::Count => count(&mut state[0], &inputs[0], meeting),
+            Op::Lookup => look_up(state, inputs, meeting, self.checked),
+            Op::Count => count(state, &inputs[0], meeting),
             Op::Latest => latest(&inputs[0], meeting),
-            Op::Join | Op::Regroup => derive(step.op, state, inputs, meeting),
+            Op::Join | Op::JoinOn | Op::Regroup => derive(step.op, state, inputs, meeting),
+            Op::AtMostEvery => delay(&mut state[0], &inputs[0], meeting),
+            Op::ExpireAfter => pass(&inputs[0], meeting),
+            Op::Versioned => {
+                let versions = pass(&inputs[0], meeting);
+                Flow {
+                    versions: Some(Box::new(versions.clone())),
+                    ..by_time(state, &versions)
+                }
+            }
         }
     }
 
@@ -287,11 +345,9 @@ impl Oracle {
         self.checked = self.newest;
         for step in program.unwrap().steps().filter(|step| step.has_output) {
             let (expected, written) = (expected.remove(&step.name).unwrap(), &written[&step.name]);
-            let checked = match step.op {
-                Op::Map | Op::Count | Op::Latest | Op::Join | Op::Regroup => {
-                    expected.check_table(written)
-                }
-                _ => expected.check_stream(step.op, written),
+            let checked = match step.op.gives_table() {
+                true => expected.check_table(written),
+                false => expected.check_stream(step.op, written),
             };
             checked.map_err(|problem| format!("`{}` {problem}", step.name))?;
         }
@@ -346,7 +402,7 @@ fn read(input: &mut Input, step: &Step) -> Flow {
         Ok(input.records.clone()),
     );
     let flow = match step.op {
-        Op::Rows => Flow::table(sure(&last_values(&new)), last_values(&all)),
+        Op::Rows => Flow::table(sure(&last_values(&new)), last_values(&all)).timed([&new, &all]),
         _ => Flow::stream(new, all),
     };
     match std::mem::take(&mut input.is_behind) {
@@ -381,6 +437,7 @@ fn deduplicate(seen: &mut Rows, input: &Flow, meeting: Meeting) -> Flow {
         let before = seen.insert(event.key, Ok(Some(0))).transpose()?;
         Ok(before.is_none().then(|| Event {
             value: Some(deduplicated(event.key)),
+            time: None,
             way: event.id.to_string(),
             ..event
         }))
@@ -390,8 +447,17 @@ fn deduplicate(seen: &mut Rows, input: &Flow, meeting: Meeting) -> Flow {
 }
 
 /// `checked` is the id of the last record of earlier rounds.
-fn look_up(rows: &mut Rows, inputs: &[Flow], meeting: Meeting, checked: u64) -> Flow {
-    let (events, table) = (meeting.events(&inputs[0]), &inputs[1]);
+fn look_up(state: &mut State, inputs: &[Flow], meeting: Meeting, checked: u64) -> Flow {
+    let (mut events, mut table) = (meeting.events(&inputs[0]), inputs[1].clone());
+    let is_versioned = table.versions.is_some();
+    if let Some(mut versions) = table.versions.take() {
+        // Events may have waited in it.
+        if meeting.is_back {
+            (events, *versions) = (Err(Open), versions.clone().in_part());
+        }
+        table = by_time(state, &versions);
+    }
+    let rows = &mut state[2];
     if meeting.is_new {
         rows.clone_from(&table.all_rows);
     } else if meeting.is_back {
@@ -409,7 +475,7 @@ fn look_up(rows: &mut Rows, inputs: &[Flow], meeting: Meeting, checked: u64) -> 
             all.iter().any(|it| it.key == key && it.id <= checked)
         })
     };
-    let gets_old_rows = meeting.is_new || meeting.is_back;
+    let gets_old_rows = meeting.is_new || meeting.is_back || is_versioned;
     let found = (0..KEYS).map(|key| {
         let is_open = table.changes.contains_key(&key) || (gets_old_rows && has_old_events(key));
         (
@@ -427,9 +493,11 @@ fn look_up(rows: &mut Rows, inputs: &[Flow], meeting: Meeting, checked: u64) -> 
     }
 }
 
-fn count(counts: &mut Rows, input: &Flow, meeting: Meeting) -> Flow {
-    let mut changed = Rows::new();
-    match meeting.events(input) {
+/// `times` has the time of each key's newest event, as long as they have come in order.
+fn count([counts, times, _]: &mut State, input: &Flow, meeting: Meeting) -> Flow {
+    let (events, mut changed) = (meeting.events(input), Rows::new());
+    let (last, mut newest) = (last_values(&events), newest_values(&events));
+    match events {
         Err(Open) => changed = open_rows(),
         Ok(events) => {
             for Event { key, .. } in events {
@@ -439,23 +507,127 @@ fn count(counts: &mut Rows, input: &Flow, meeting: Meeting) -> Flow {
         }
     }
     counts.extend(changed.clone());
-    Flow::table(sure(&changed), counts.clone())
+    for (key, last) in last {
+        let time = last
+            .and(newest.remove(&key).ok_or(Open))
+            .map(|(time, _)| time);
+        let time = time
+            .ok()
+            .filter(|time| row_of(times, key).is_ok_and(|it| it < Some(*time)));
+        times.insert(key, time.map(Some).ok_or(Open));
+    }
+    let newest = |rows: &Rows| {
+        let timed = |(key, row): (&u64, &Row)| Some((*key, (times[key].ok()??, row.ok()?)));
+        rows.iter().filter_map(timed).collect()
+    };
+    Flow {
+        newest: [newest(&changed), newest(counts)],
+        ..Flow::table(sure(&changed), counts.clone())
+    }
 }
 
 /// Behind a moved topic it may lack old rows for a new step, or get them as changes.
 fn latest(input: &Flow, meeting: Meeting) -> Flow {
-    let changed = last_values(&meeting.events(input));
+    let (events, all) = (meeting.events(input), &input.all_events);
+    let flow = Flow::table(sure(&last_values(&events)), last_values(all)).timed([&events, all]);
     match meeting {
-        _ if meeting.has_history => Flow::table(sure(&changed), changed),
-        _ if !meeting.is_moved => Flow::table(sure(&changed), last_values(&input.all_events)),
-        _ if meeting.is_new => Flow::table(sure(&open_rows()), open_rows()),
-        _ => Flow::table(sure(&changed), open_rows()),
+        _ if meeting.has_history || !meeting.is_moved => flow,
+        _ if meeting.is_new => flow.in_part().cut_off(),
+        _ => flow.cut_off(),
+    }
+}
+
+/// The changes of a new step that gets the old rows too, or only may get them.
+fn with_old_rows(input: &Flow, gets_them: bool) -> Flow {
+    let mut flow = input.clone();
+    for (key, row) in &input.all_rows {
+        let own = input.changes.get(key);
+        let row = own.filter(|it| it.row != *row).map_or(*row, |_| Err(Open));
+        let is_sure = (gets_them && row != Ok(None)) || own.is_some_and(|it| it.is_sure);
+        let is_sure = is_sure && row.is_ok();
+        flow.changes.insert(*key, Change { row, is_sure });
+    }
+    let [new, all] = &mut flow.newest;
+    new.retain(|key, newest| all.get(key) == Some(newest));
+    if gets_them && !input.is_cut_off {
+        new.clone_from(all);
+    }
+    flow
+}
+
+/// What `expire_after` and `versioned` get. Behind a moved topic that is as for [`latest`].
+fn pass(input: &Flow, meeting: Meeting) -> Flow {
+    let flow = match meeting {
+        _ if meeting.has_history => with_old_rows(input, true),
+        _ if !meeting.is_moved => input.clone(),
+        _ if meeting.is_new => with_old_rows(input, false).cut_off(),
+        _ => input.clone().cut_off(),
+    };
+    Flow {
+        versions: None,
+        ..flow
+    }
+}
+
+/// `held` is open if the step was removed halfway, and otherwise empty.
+fn delay(held: &mut Rows, input: &Flow, meeting: Meeting) -> Flow {
+    let flow = match meeting.is_new {
+        true => with_old_rows(input, meeting.has_history),
+        false => input.clone().cut_off(),
+    };
+    let mut changes = flow.changes;
+    changes.extend(sure(&std::mem::take(held)));
+    Flow::table(changes, flow.all_rows)
+}
+
+/// Lets the newest change win. The time that the step has for a key lies between `least` and
+/// `most`, because old changes may have passed it on their way to a new step.
+fn by_time([least, most, _]: &mut State, input: &Flow) -> Flow {
+    let (mut flow, [new, all]) = (Flow::table(BTreeMap::new(), Rows::new()), &input.newest);
+    let raise = |bound: Row, time| bound.map(|bound| bound.max(Some(time)));
+    for key in 0..KEYS {
+        let (low, high) = (row_of(least, key), row_of(most, key));
+        let has_change = input.changes.contains_key(&key);
+        match new.get(&key).copied() {
+            Some((time, _)) if low.is_ok_and(|low| Some(time) < low) => {}
+            Some(newest @ (time, _))
+                if high.is_ok_and(|high| high < Some(time)) && all.get(&key) == Some(&newest) =>
+            {
+                flow.newest[0].insert(key, newest);
+                flow.changes
+                    .extend(sure(&Rows::from([(key, Ok(newest.1))])));
+                least.insert(key, raise(low, time));
+            }
+            _ if has_change => flow.changes.extend(sure(&Rows::from([(key, Err(Open))]))),
+            _ => {}
+        }
+        if let Some(&(time, row)) = all.get(&key) {
+            let is_newest = high.is_ok_and(|high| high <= Some(time));
+            flow.newest[1].extend(is_newest.then_some((key, (time, row))));
+            flow.all_rows
+                .insert(key, is_newest.then_some(row).ok_or(Open));
+            most.insert(key, raise(high, time));
+        } else if has_change || input.all_rows.contains_key(&key) {
+            flow.all_rows.insert(key, Err(Open));
+            most.insert(key, Err(Open));
+        }
+    }
+    if input.is_cut_off {
+        flow.cut_off()
+    } else {
+        flow
     }
 }
 
 /// A join of tables or a `regroup`.
-fn derive(op: Op, state: &mut [Rows; 2], inputs: &[Flow], meeting: Meeting) -> Flow {
-    let result = |[left, right]: &[Rows; 2], key| -> Row {
+fn derive(op: Op, state: &mut State, inputs: &[Flow], meeting: Meeting) -> Flow {
+    let result = |[left, right, _]: &State, key| -> Row {
+        if op == Op::JoinOn {
+            let Some(row) = row_of(left, key)? else {
+                return Ok(None);
+            };
+            return Ok(joined_on(row, row_of(right, row % KEYS)?));
+        }
         if op == Op::Join {
             return Ok(joined(row_of(left, key)?, row_of(right, key)?));
         }
@@ -464,14 +636,21 @@ fn derive(op: Op, state: &mut [Rows; 2], inputs: &[Flow], meeting: Meeting) -> F
         Ok(rows?.into_iter().flatten().reduce(|sum, row| sum + row))
     };
     let (before, mut touched) = (state.clone(), BTreeSet::new());
-    for (rows, input) in state.iter_mut().zip(inputs) {
+    for (side, input) in inputs.iter().enumerate() {
         let mut changes = input.changes.clone();
         if meeting.is_new {
             changes = sure(&input.all_rows);
         }
         for (key, change) in changes {
-            apply(rows, key, change);
-            touched.insert(if op == Op::Join { key } else { group_of(key) });
+            apply(&mut state[side], key, change);
+            let refers = |left: &u64| {
+                row_of(&state[0], *left).map_or(true, |row| row.is_some_and(|it| it % KEYS == key))
+            };
+            match (op, side) {
+                (Op::Regroup, _) => touched.extend([group_of(key)]),
+                (Op::JoinOn, 1) => touched.extend((0..KEYS).filter(refers)),
+                _ => touched.extend([key]),
+            }
         }
     }
     let changes = touched.into_iter().map(|key| {
@@ -480,7 +659,7 @@ fn derive(op: Op, state: &mut [Rows; 2], inputs: &[Flow], meeting: Meeting) -> F
         (key, Change { row, is_sure })
     });
     // Rows that have passed an older join are not given again.
-    let all_rows = match op == Op::Join && !meeting.is_new {
+    let all_rows = match op != Op::Regroup && !meeting.is_new {
         true => open_rows(),
         false => (0..KEYS).map(|key| (key, result(state, key))).collect(),
     };

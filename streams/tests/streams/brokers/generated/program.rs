@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::iter::successors;
 use std::time::Duration;
 
 use highwater_streams::aggregate::sum;
@@ -18,6 +19,8 @@ pub(super) const INPUTS: [(&str, Op); 4] = [
 ];
 /// What a bad release fails with.
 pub(super) const BUG: &str = "a bad release";
+/// Nothing expires or is late, and `at_most_every` holds its changes until a run ends.
+const LONG: Duration = Duration::from_hours(24);
 
 /// The value of a record in a step's output: that of an event, and a row.
 pub(super) type Written = (u64, Option<u64>);
@@ -38,6 +41,10 @@ pub(super) enum Op {
     Latest,
     Join,
     Regroup,
+    JoinOn,
+    AtMostEvery,
+    ExpireAfter,
+    Versioned,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,7 +55,7 @@ enum Kind {
 
 impl Op {
     /// Those that a release adds, as often as it does.
-    const NEW: [Self; 14] = [
+    const NEW: [Self; 21] = [
         Self::SameKey,
         Self::KeyByValue,
         Self::Filter,
@@ -63,6 +70,13 @@ impl Op {
         Self::Latest,
         Self::Join,
         Self::Regroup,
+        Self::Regroup,
+        Self::JoinOn,
+        Self::JoinOn,
+        Self::AtMostEvery,
+        Self::ExpireAfter,
+        Self::Versioned,
+        Self::Versioned,
     ];
 
     /// What it takes, and what it gives.
@@ -77,17 +91,31 @@ impl Op {
             Self::Merge => (&[Stream, Stream], Stream),
             Self::Lookup => (&[Stream, Table], Stream),
             Self::Count | Self::Latest => (&[Stream], Table),
-            Self::Map | Self::Regroup => (&[Table], Table),
-            Self::Join => (&[Table, Table], Table),
+            Self::Map | Self::Regroup | Self::AtMostEvery | Self::ExpireAfter | Self::Versioned => {
+                (&[Table], Table)
+            }
+            Self::Join | Self::JoinOn => (&[Table, Table], Table),
         }
     }
 
+    pub(super) fn gives_table(self) -> bool {
+        self.kinds().1 == Kind::Table
+    }
+
     pub(super) fn has_state(self) -> bool {
-        self.takes_history() || matches!(self, Self::Lookup | Self::Join | Self::Regroup)
+        self.takes_history()
+            || matches!(
+                self,
+                Self::Lookup | Self::Join | Self::JoinOn | Self::Regroup
+            )
     }
 
     fn takes_history(self) -> bool {
         matches!(self, Self::Deduplicate | Self::Count | Self::Latest)
+            || matches!(
+                self,
+                Self::AtMostEvery | Self::ExpireAfter | Self::Versioned
+            )
     }
 }
 
@@ -103,6 +131,11 @@ pub(super) fn deduplicated(key: u64) -> u64 {
 pub(super) fn joined(left: Option<u64>, right: Option<u64>) -> Option<u64> {
     left.or(right)?;
     Some(left.map_or(0, |row| 1 + row * 3) + right.map_or(0, |row| 1 + row * 7))
+}
+
+/// Its result has no row for an even left row without a partner.
+pub(super) fn joined_on(left: u64, right: Option<u64>) -> Option<u64> {
+    joined(Some(left), right).filter(|_| right.is_some() || left % 2 == 1)
 }
 
 pub(super) fn group_of(key: u64) -> u64 {
@@ -144,6 +177,26 @@ impl Program {
         all
     }
 
+    /// An `expire_after` that is no step: it becomes part of a `count`, and cannot follow
+    /// `versioned`.
+    fn misplaced_expiry(&self) -> Option<usize> {
+        let input = |step: &Step| self.0.iter().find(|it| it.name == step.inputs[0]).unwrap();
+        self.0.iter().position(|step| {
+            let mut before = successors(Some(step), |it| {
+                Some(input(it)).filter(|it| it.op == Op::Map)
+            });
+            step.op == Op::ExpireAfter
+                && (input(step).op == Op::Count || before.any(|it| input(it).op == Op::Versioned))
+        })
+    }
+
+    fn without_misplaced_expiry(mut self) -> Self {
+        while let Some(index) = self.misplaced_expiry() {
+            remove(&mut self, index);
+        }
+        self
+    }
+
     pub(super) fn build(&self, app: App, bug: Option<&Bug>) -> App {
         let mut built = Built::default();
         for step in self.steps() {
@@ -180,7 +233,7 @@ struct Built<'a> {
 impl<'a> Built<'a> {
     /// Returns what the step's output gets.
     fn add(&mut self, app: &App, step: &'a Step) -> Stream<u64, Written> {
-        if step.op.kinds().1 == Kind::Table {
+        if step.op.gives_table() {
             let table = self.table(app, step);
             let results = table.changes().map(|row| (0, row));
             self.tables.insert(&step.name, table);
@@ -200,7 +253,7 @@ impl<'a> Built<'a> {
             Op::Filter => input(0).filter(|value| passes_filter(*value)),
             Op::Merge => input(0).merge(input(1)).named(name),
             Op::Deduplicate => {
-                let firsts = input(0).deduplicate(Duration::from_hours(24)).named(name);
+                let firsts = input(0).deduplicate(LONG).named(name);
                 if step.wants_history {
                     firsts.from_history();
                 }
@@ -226,6 +279,12 @@ impl<'a> Built<'a> {
                 let groups = input(0).regroup(|key, row| (group_of(*key), *row));
                 groups.aggregate(sum(|row: &u64| *row))
             }
+            Op::JoinOn => {
+                input(0).join_on(input(1), |row| row % KEYS, |l, r| joined_on(*l, r.copied()))
+            }
+            Op::AtMostEvery => input(0).at_most_every(LONG),
+            Op::ExpireAfter => input(0).expire_after(LONG),
+            Op::Versioned => input(0).versioned(LONG),
             Op::Map => return input(0).map(|_, row| row + 1),
             _ => return app.table(&Topic::json(&step.name)),
         };
@@ -263,7 +322,7 @@ impl Author {
         for _ in 0..self.random.random_range(2..6) {
             self.add(&mut program);
         }
-        program
+        program.without_misplaced_expiry()
     }
 
     pub(super) fn next(&mut self, last: &Program) -> Program {
@@ -285,7 +344,7 @@ impl Author {
                 self.add(&mut program);
             }
         }
-        program
+        program.without_misplaced_expiry()
     }
 
     pub(super) fn bug(&mut self, program: &Program) -> Option<Bug> {
