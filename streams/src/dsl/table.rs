@@ -205,6 +205,9 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// [`Stream::with_table`] then uses the value as of each event's time, once the watermark has
     /// passed it. Events more than `history` behind the watermark go to the late topic, and so do
     /// such changes unless they are the newest of their key.
+    ///
+    /// Call it before an aggregate or a join. Their results have the time of the event that caused
+    /// them, so behind them it drops the result of each event that is out of order.
     pub fn versioned(&self, history: Duration) -> Self {
         let newest = self.updates.add(versioned::table::<K, V>(
             self.updates.movable(true),
