@@ -198,10 +198,11 @@ def start(job: Callable[[], None]) -> None:
     def run() -> None:
         try:
             job()
-        except Exception as error:
+        finally:
+            # `flush` raises a bare KafkaError, which `except Exception` would miss.
             traceback.print_exc()
-            say("ended", error)
-        os._exit(1)
+            say("ended", sys.exc_info()[1])
+            os._exit(1)
 
     threading.Thread(target=run).start()
 
