@@ -1,13 +1,14 @@
 //! Expiry by age, with clocks that are wrong and records that carry old times.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::join_all;
 use highwater_broker::fs::{Fs, MemoryFs};
 use highwater_broker::{Broker, BrokerBuilder, Clock};
 use highwater_client::{Client, NewTopic, Record, StartOffset};
 use highwater_kit::embedded::start_brokers;
-use highwater_kit::{PATIENCE, eventually};
+use highwater_kit::{PATIENCE, eventually, until};
 use highwater_proto::v1;
 use highwater_tests::workload::api::Api;
 use v1::cluster_service_client::ClusterServiceClient;
@@ -297,4 +298,32 @@ async fn a_clock_that_is_set_back_refuses_no_records_for_good() {
     }
     drop((client, producer));
     join_all(brokers.into_iter().map(Broker::shutdown)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_time_of_day_ends_no_transaction() {
+    let clock = Clock::default();
+    let broker = broker(&clock, &memory()).start().await.unwrap();
+    let client = client_of(&broker).await;
+    let (admin, topic) = (client.admin(), NewTopic::new("t").partitions(1));
+    admin.create_topic(topic).await.unwrap();
+    let producer = async |id, timeout| {
+        let producer = client.producer().transaction_timeout(timeout);
+        producer.transactional(id).await.unwrap()
+    };
+    let long = producer("long", Duration::from_mins(4)).await;
+    let short = producer("short", Duration::from_millis(300)).await;
+    let open = long.transaction().await.unwrap();
+    let sent = open.send(Record::to("t").value("kept")).await;
+    sent.unwrap().await.unwrap();
+
+    // Too little to be doubted, as between the clocks of two leaders.
+    clock.set_on_ms(i64::from(4 * MINUTE_MS + 10_000));
+    let witness = short.transaction().await.unwrap();
+    let sent = witness.send(Record::to("t").value("aborted")).await;
+    drop(sent.unwrap().await);
+    let is_over = async || admin.open_transactions().await.unwrap().len() < 2;
+    until("the short timeout", is_over).await;
+    open.commit().await.unwrap();
+    broker.shutdown().await;
 }

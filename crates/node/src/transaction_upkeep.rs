@@ -1,5 +1,9 @@
 //! Brings the transactions of the coordinators that are led here to an end: delivers markers,
 //! aborts what has timed out, and settles parallel commits whose request is gone.
+//!
+//! Ages go by the monotonic clock alone, because the time that a transaction has stored is that of
+//! an earlier leader's clock, which may have been wrong. Followers keep them too, so that a change
+//! of leader does not extend a timeout.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -70,9 +74,14 @@ impl TransactionUpkeep {
 
     /// Starts the delivery of markers for the decided transactions of a coordinator.
     fn deliver(self: &Arc<Self>, coordinator: &HostedCoordinator, work: &mut Work) {
-        for (owner, transaction) in led(coordinator, |phase| matches!(phase, Phase::Prepare(_))) {
-            let tracked = Tracked::new(transaction, work.tracked.remove(&owner));
-            self.follow(coordinator, owner, tracked, work);
+        if !coordinator.partition.shared.role().is_serving() {
+            return;
+        }
+        let is_decided = |phase| matches!(phase, Phase::Prepare(_));
+        for (owner, transaction) in coordinator.view.transactions.unfinished(is_decided) {
+            let mut tracked = Tracked::new(transaction, work.tracked.remove(&owner));
+            self.follow(coordinator, &owner, &mut tracked, &mut work.tasks);
+            work.tracked.insert(owner, tracked);
         }
     }
 
@@ -81,57 +90,47 @@ impl TransactionUpkeep {
             return;
         }
         let mut before = std::mem::take(&mut work.tracked);
+        let (mut open, mut oldest) = (0, Duration::ZERO);
         for coordinator in coordinators {
             // After a restart, no client may come to wake it.
             coordinator.partition.elect_if_needed();
-            for (owner, transaction) in led(coordinator, Phase::is_unfinished) {
-                let tracked = Tracked::new(transaction, before.remove(&owner));
-                self.follow(coordinator, owner, tracked, work);
+            let leads = coordinator.partition.shared.role().is_serving();
+            let transactions = &coordinator.view.transactions;
+            for (owner, transaction) in transactions.unfinished(Phase::is_unfinished) {
+                let mut tracked = Tracked::new(transaction, before.remove(&owner));
+                if leads {
+                    self.follow(coordinator, &owner, &mut tracked, &mut work.tasks);
+                    (open, oldest) = (open + 1, oldest.max(tracked.since.elapsed()));
+                } else {
+                    tracked.give_up();
+                }
+                work.tracked.insert(owner, tracked);
             }
         }
-        before.into_values().for_each(Tracked::give_up);
-        let oldest = work.tracked.values().map(|tracked| self.age(tracked)).max();
-        self.metrics
-            .oldest_seconds
-            .set(oldest.unwrap_or_default().as_secs_f64());
-        self.metrics
-            .open
-            .set(work.tracked.len().try_into().unwrap_or(i64::MAX));
+        before.values_mut().for_each(Tracked::give_up);
+        self.metrics.oldest_seconds.set(oldest.as_secs_f64());
+        self.metrics.open.set(open);
     }
 
     /// Starts the task that a transaction needs, if it needs one and has none.
     fn follow(
         self: &Arc<Self>,
         coordinator: &HostedCoordinator,
-        owner: Owner,
-        mut tracked: Tracked,
-        work: &mut Work,
+        owner: &Owner,
+        tracked: &mut Tracked,
+        tasks: &mut JoinSet<()>,
     ) {
-        let transaction = Arc::clone(&tracked.transaction);
+        let (transaction, age) = (Arc::clone(&tracked.transaction), tracked.since.elapsed());
         let is_due = match transaction.phase {
-            Phase::Ongoing => self.age(&tracked).as_millis() >= u128::from(transaction.timeout_ms),
-            Phase::Staging => tracked.since.elapsed() >= STAGING_GRACE,
+            Phase::Ongoing => age.as_millis() >= u128::from(transaction.timeout_ms),
+            Phase::Staging => age >= STAGING_GRACE,
             _ => true,
         };
         if is_due && tracked.task.as_ref().is_none_or(AbortHandle::is_finished) {
             let advancing =
                 Arc::clone(self).advance(coordinator.clone(), owner.clone(), transaction);
-            tracked.task = Some(work.tasks.spawn(advancing));
+            tracked.task = Some(tasks.spawn(advancing));
         }
-        work.tracked.insert(owner, tracked);
-    }
-
-    /// The time of day carries the age over leader changes. The monotonic clock ends a transaction
-    /// even if the time of day is in doubt.
-    fn age(&self, tracked: &Tracked) -> Duration {
-        let ms = self
-            .clock
-            .now()
-            .map_or(0, |now| now.0.saturating_sub(tracked.transaction.since_ms));
-        tracked
-            .since
-            .elapsed()
-            .max(Duration::from_millis(ms.try_into().unwrap_or(0)))
     }
 
     async fn advance(
@@ -178,7 +177,7 @@ impl Tracked {
     /// Continues `before` if that is about the same phase of the same transaction.
     fn new(transaction: Arc<Transaction>, before: Option<Self>) -> Self {
         let key = |of: &Transaction| (of.number, of.phase);
-        if let Some(before) = before {
+        if let Some(mut before) = before {
             if key(&before.transaction) == key(&transaction) {
                 return Self {
                     transaction,
@@ -195,22 +194,15 @@ impl Tracked {
     }
 
     /// Stops a task that would otherwise keep trying.
-    fn give_up(self) {
-        if let Some(task) = self.task.filter(|_| self.transaction.phase.is_ending()) {
+    fn give_up(&mut self) {
+        if let Some(task) = self
+            .task
+            .take()
+            .filter(|_| self.transaction.phase.is_ending())
+        {
             task.abort();
         }
     }
-}
-
-/// The unfinished transactions of a coordinator, if it is led here.
-fn led(
-    coordinator: &HostedCoordinator,
-    is_wanted: fn(Phase) -> bool,
-) -> Vec<(Owner, Arc<Transaction>)> {
-    if !coordinator.partition.shared.role().is_serving() {
-        return Vec::new();
-    }
-    coordinator.view.transactions.unfinished(is_wanted)
 }
 
 /// The next coordinator that decides a transaction.
