@@ -202,3 +202,19 @@ async fn without_a_majority_a_request_that_has_no_timeout_is_answered_too() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_hears_no_others_sends_clients_on_and_answers_the_next() {
+    let mut brokers = cluster().await;
+    let mut client = Connection::to(&brokers[0]).await;
+    for other in brokers.split_off(1) {
+        other.shutdown().await;
+    }
+    eventually(async || {
+        client.send(12, MetadataRequest::default()).await;
+        client.frame().await.is_none().then_some(())
+    })
+    .await;
+    let metadata = Connection::to(&brokers[0]).await.all_metadata().await;
+    assert_eq!(metadata.brokers.len(), 3);
+}

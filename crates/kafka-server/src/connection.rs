@@ -25,6 +25,7 @@ use tonic::transport::server::Connected as _;
 use tracing::{debug, info};
 
 use super::call::Call;
+use super::cut_off::{self, Asking};
 use super::dispatch::{self, Answering, Request, SERVED};
 use super::frames::{self, Disconnect, Head, unless_stalled};
 use super::port::Port;
@@ -163,6 +164,7 @@ impl Connection {
         let (authenticator, authorizer) =
             (&self.operations.authenticator, &self.operations.authorizer);
         let mut sasl = Sasl::new(authenticator, authorizer, &self.origin).await?;
+        let mut asking = Asking::default();
         loop {
             sasl.check()?;
             let was_busy = self.window.available_permits() < self.window_bytes as usize;
@@ -176,7 +178,7 @@ impl Connection {
             let Ok(place) = in_flight.reserve().await else {
                 return Ok(());
             };
-            place.send(self.begin(&mut input, &mut sasl).await?);
+            place.send(self.begin(&mut input, &mut sasl, &mut asking).await?);
         }
     }
 
@@ -185,6 +187,7 @@ impl Connection {
         &self,
         input: &mut Input,
         sasl: &mut Sasl<'_>,
+        asking: &mut Asking,
     ) -> Result<Answering<'_>, Disconnect> {
         let operations = &*self.operations;
         let limits = &operations.config.requests;
@@ -214,6 +217,7 @@ impl Connection {
             arrived + limits.timeout(),
         );
         call.count_connection(&self.origin)?;
+        asking.admit(head.api, arrived, || self.may_be_cut_off(&call))?;
         let request = Request {
             header,
             body,
@@ -248,6 +252,11 @@ impl Connection {
                 .answered(Some(method), arrived.elapsed());
             response
         }))
+    }
+
+    fn may_be_cut_off(&self, call: &Call) -> bool {
+        let overview = self.operations.cluster.overview(&call.caller);
+        cut_off::may_be(&overview.brokers, overview.controller)
     }
 
     /// Waits until quotas let the next request be read.

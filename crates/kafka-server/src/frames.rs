@@ -44,6 +44,8 @@ pub(super) enum Disconnect {
     Stalled,
     #[error("the request took longer than requests.timeout_ms; it may have been carried out")]
     TimedOut,
+    #[error("this broker may be cut off from the others, so the client should ask one of them")]
+    CutOff,
     #[error("{0}")]
     Quota(String),
     #[error("the client is not logged in: {}", .0.message)]

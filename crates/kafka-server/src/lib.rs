@@ -17,6 +17,7 @@ mod config_entries;
 mod configs;
 mod connection;
 mod consumer_groups;
+mod cut_off;
 mod dispatch;
 mod fetch;
 mod fetch_session;

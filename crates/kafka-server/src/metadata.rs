@@ -16,7 +16,7 @@ use highwater_proto::{ApiError, BrokerId, Reason};
 use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
-use super::{ids, items, offsets_topic};
+use super::{cut_off, ids, items, offsets_topic};
 
 /// How long a request waits for the topics that it creates. The client asks again for the rest.
 const CREATION_WAIT: Duration = Duration::from_secs(3);
@@ -88,16 +88,16 @@ pub(super) async fn describe(
     }
 }
 
-/// The brokers that clients may keep their connections to. Without a controller, it may be this
-/// broker that is cut off, and a client that forgot the others would stay with it.
+/// The brokers that clients may keep their connections to. If it is this broker that is cut off, a
+/// client that forgot the others would stay with it.
 fn listed(
     brokers: &[BrokerMetadata],
     controller: Option<BrokerId>,
     silence: impl Fn(BrokerId) -> Duration,
 ) -> Vec<BrokerMetadata> {
-    let has_controller = (brokers.iter()).any(|it| Some(it.id) == controller && it.is_up);
+    let is_sure = !cut_off::may_be(brokers, controller);
     let is_gone =
-        |it: &BrokerMetadata| has_controller && !it.is_up && silence(it.id) >= LISTED_WHILE_SILENT;
+        |it: &BrokerMetadata| is_sure && !it.is_up && silence(it.id) >= LISTED_WHILE_SILENT;
     let kept = brokers.iter().filter(|it| it.port != 0 && !is_gone(it));
     kept.cloned().collect()
 }
@@ -314,15 +314,21 @@ mod tests {
     }
 
     #[test]
-    fn only_a_broker_with_a_controller_leaves_silent_ones_out() {
-        let brokers = brokers();
+    fn only_a_broker_with_a_controller_and_a_majority_leaves_silent_ones_out() {
         let silence = |id: BrokerId| LISTED_WHILE_SILENT * id.0 / 3;
-        let ids = |controller: Option<u32>| {
-            let listed = listed(&brokers, controller.map(BrokerId), silence);
+        let ids = |others_up: &[u32], controller: Option<u32>| {
+            let [one, ..] = brokers();
+            let others = others_up.iter().map(|id| BrokerMetadata {
+                id: BrokerId(*id),
+                ..one.clone()
+            });
+            let all = Vec::from_iter(brokers().into_iter().chain(others));
+            let listed = listed(&all, controller.map(BrokerId), silence);
             Vec::from_iter(listed.iter().map(|broker| broker.id.0))
         };
-        assert_eq!(ids(Some(1)), [1, 2]);
-        assert_eq!(ids(Some(3)), [1, 2, 3]);
-        assert_eq!(ids(None), [1, 2, 3]);
+        assert_eq!(ids(&[4], Some(1)), [1, 2, 4]);
+        assert_eq!(ids(&[4], Some(3)), [1, 2, 3, 4]);
+        assert_eq!(ids(&[4], None), [1, 2, 3, 4]);
+        assert_eq!(ids(&[], Some(1)), [1, 2, 3]);
     }
 }
