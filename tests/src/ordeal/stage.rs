@@ -114,13 +114,15 @@ impl Stage {
         name_seeds(&mut cluster, brokers)?;
         (1..=brokers).try_for_each(|broker| cluster.spawn(broker))?;
         cluster.wait_ready()?;
-        let grpc = (1..=brokers).map(|broker| cluster.broker(broker).address().to_string());
-        let (grpc, admin) = (Vec::from_iter(grpc).join(","), secrets.admin()?);
-        let operator = Operator::new(&options.highwater, &grpc, &admin, &folder)?;
+        let address = |broker| cluster.broker(broker).address().to_string();
+        let grpc = |last| Vec::from_iter((1..=last).map(address)).join(",");
+        let admin = secrets.admin()?;
+        let operator = Operator::new(&options.highwater, &grpc(brokers), &admin, &folder)?;
         let access = Access {
             login: secrets.create_user(&operator)?,
             kafka: Vec::from_iter((1..=brokers).map(kafka)).join(","),
-            grpc,
+            // The plain writer reaches only the brokers that it is given, and the spare may lead.
+            grpc: grpc(spare),
         };
         Ok(Self {
             audit: Audit::new(&access.grpc, &admin)?,
