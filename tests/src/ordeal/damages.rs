@@ -211,7 +211,11 @@ pub(super) fn controller(stage: &mut Stage) -> Result<Suffered> {
     let back_since = Instant::now();
     stage.start(broker)?;
     let reasons = ["CONTROLLER_REPLICA_REPLACED"];
-    let named = stage.until_named(back_since, Some(broker), &reasons)?;
+    let named = match what {
+        // The bit may be in a segment that is needed no more, or behind the end of a recycled one.
+        "flipped" => stage.glimpse(back_since, broker, &reasons)?,
+        _ => stage.until_named(back_since, Some(broker), &reasons)?,
+    };
     Ok(Suffered {
         what: format!("broker {broker}, {what}"),
         named,
