@@ -83,10 +83,12 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
     for (counter, options) in [
         (Counter::RepairedWhileFilling, &usual),
         (Counter::OverruledProposals, &usual),
+        (Counter::TrimsAhead, &usual),
         (Counter::RaisedByVouching, &administered),
         (Counter::RefusedOldBrokers, &administered),
         (Counter::RefusedFeatures, &administered),
         (Counter::AbandonedBatches, &recovered),
+        (Counter::RecoveriesAmidMoves, &recovered),
         (Counter::RereadRegistries, &schemas),
         (Counter::ReplacedLeadersAsked, &ends),
     ] {
