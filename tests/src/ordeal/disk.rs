@@ -83,7 +83,9 @@ impl Disk {
         let mut find = Command::new("find");
         // A socket has no such flag.
         find.arg(self.data_dir()).args(["-type", "f,d"]);
-        run(find.args(["-exec", "chattr", "-f", flag, "{}", "+"]))
+        find.args(["-exec", "chattr", "-f", flag, "{}", "+"]);
+        // The broker may delete a file during the first pass, which leaves no folder writable.
+        run(&mut find).or_else(|_| run(&mut find))
     }
 
     fn free_bytes(&self) -> Result<u64> {
