@@ -26,7 +26,7 @@ pub(super) struct Sessions<K, S> {
     /// The sessions of a key, ascending and disjoint, and their states.
     states: Cache<K, Vec<Span>, Vec<S>>,
     timers: Timers<K>,
-    /// By sequence number. An entry is void unless its session needs a preview.
+    /// Each is due by the end of its session, and void unless that needs a preview.
     to_preview: Timers<K>,
     /// The starts that sessions with early results no longer have.
     withdrawn: Vec<Event<K, Time>>,
@@ -46,8 +46,7 @@ impl<K: Key, S: Stored> Sessions<K, S> {
             for span in spans {
                 open.timers.restore(span.end, span.sequence, key.clone());
                 if span.needs_preview {
-                    open.to_preview
-                        .restore(Time::MIN, span.sequence, key.clone());
+                    (open.to_preview).restore(span.end, span.sequence, key.clone());
                 }
             }
         })?;

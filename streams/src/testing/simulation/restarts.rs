@@ -5,7 +5,10 @@ use std::time::Duration;
 use super::Simulation;
 use crate::error::Result;
 use crate::task::Announce;
-use crate::{App, Context, Process, Topic, Tumbling, at};
+use crate::{App, Context, Process, Session, Stream, Topic, Tumbling, at};
+
+const MINUTE: Duration = Duration::from_mins(1);
+const HOUR: Duration = Duration::from_hours(1);
 
 fn topic(name: &str) -> Topic<u32, u32> {
     Topic::json(name).disorder(Duration::ZERO)
@@ -59,7 +62,7 @@ impl Process<u32, u32> for Tick {
 #[test]
 fn repeating_timers_of_later_steps_do_not_keep_a_task_from_its_input() {
     let (app, input) = (App::new("app"), topic("in"));
-    let tick = |events: crate::Stream<_, _>, name| events.process(Tick).named(name);
+    let tick = |events: Stream<_, _>, name| events.process(Tick).named(name);
     ["a", "b", "c"].into_iter().fold(app.stream(&input), tick);
     let driver = app.test();
     for key in 0..3 {
@@ -81,14 +84,17 @@ fn repeating_timers_of_later_steps_do_not_keep_a_task_from_its_input() {
     assert_eq!(position, 6);
 }
 
+/// Writes to `out` for each minute with an event, or with a change that was held for an hour.
+fn hold_before_a_window(events: &Stream<u32, u32>, out: &Topic<u32, u32>) {
+    let held = events.latest().at_most_every(HOUR).changes().map(|_| 0);
+    let counts = held.merge(events).window(Tumbling::of(MINUTE)).count();
+    counts.map(|_| 0).to(out);
+}
+
 #[test]
 fn a_restart_amid_timers_opens_no_window_again_behind_them() {
     let (app, [input, out]) = (App::new("app"), ["in", "out"].map(topic));
-    let (minute, hour) = (Duration::from_mins(1), Duration::from_hours(1));
-    let sorted = app.stream(&input).sort_by_time();
-    let held = sorted.latest().at_most_every(hour).changes().map(|_| 0);
-    let counts = held.merge(&sorted).window(Tumbling::of(minute)).count();
-    counts.map(|_| 0).to(&out);
+    hold_before_a_window(&app.stream(&input).sort_by_time(), &out);
     let driver = app.test();
     driver.input(&input).send(0, 0, at("10:00"));
     for _ in 0..20 {
@@ -109,11 +115,39 @@ fn a_restart_amid_timers_opens_no_window_again_behind_them() {
     assert_eq!(stored, r"\x01\x0csort_by_time\xc0\x83\x9b\x95\x84e");
 
     driver.run(|simulation| {
-        simulation.now.wall = simulation.now.wall + hour;
+        simulation.now.wall = simulation.now.wall + HOUR;
         simulation.crash()?;
         pass(simulation)?;
         pass(simulation)
     });
     assert_eq!(ends(), [at("10:05:59.999"); 2]);
     assert_eq!((driver.late(), holds()), (vec![], None));
+}
+
+#[test]
+fn a_restart_leaves_open_sessions_and_the_windows_behind_them_alone() {
+    let (app, [input, out]) = (App::new("app"), ["in", "out"].map(topic));
+    let sessions = Session::with_gap(MINUTE).allowed_lateness(MINUTE);
+    let counts = app.stream(&input).window(sessions).count();
+    hold_before_a_window(&counts.named("sessions").map(|_| 0), &out);
+    let driver = app.test();
+    driver.input(&input).send(0, 0, at("10:00"));
+    driver.input(&input).send(1, 0, at("10:05"));
+    assert_eq!(driver.output(&out).take(), [(0, 0)]);
+    driver.run(|simulation| {
+        simulation.now.wall = simulation.now.wall + HOUR;
+        simulation.crash()?;
+        pass(simulation)?;
+        let it = &mut simulation.tasks[0];
+        let commit = it.task.seal(&it.store, simulation.now, Announce::Nothing)?;
+        let commit = commit.unwrap();
+        assert!(commit.output.is_empty(), "a window has closed twice");
+        assert!(
+            !commit
+                .changes
+                .iter()
+                .any(|it| it.0.starts_with(b"sessions"))
+        );
+        Ok(())
+    });
 }
