@@ -146,8 +146,8 @@ pub(crate) struct Task {
     /// it gets no further events.
     busy_step: usize,
     /// Timers by the clock are due up to this. It stands still while timers are due, so that those
-    /// which repeat cannot keep earlier steps and the inputs waiting.
-    clock: Time,
+    /// which repeat cannot keep earlier steps and the inputs waiting. See [`resume`] for `None`.
+    clock: Option<Time>,
     /// The most records, and a quarter of the timers, in one pass.
     chunk_records: usize,
     jobs: Jobs,
@@ -211,7 +211,7 @@ impl Task {
             watermark_rose_at: opening.now.wall,
             has_due_timers: true,
             busy_step: 0,
-            clock: opening.now.wall,
+            clock: None,
             chunk_records: CHUNK_RECORDS,
             jobs: Jobs::None,
             finished_jobs: 0,
@@ -327,7 +327,7 @@ impl Task {
     fn run_steps(&mut self, store: &Store, now: Now, occasion: Occasion) -> Result<bool> {
         self.fill_sources(now);
         if !self.has_due_timers {
-            self.clock = now.wall;
+            self.clock = self.clock.and(Some(now.wall));
         }
         (self.has_due_timers, self.jobs) = (false, Jobs::None);
         self.finished_jobs = self.host.finished_jobs();
@@ -345,7 +345,7 @@ impl Task {
             let mut pass = Pass {
                 store,
                 now,
-                clock: self.clock,
+                clock: self.clock.unwrap_or(Time::MIN),
                 occasion,
                 before: std::mem::replace(&mut open.watermark, watermark),
                 watermark,
@@ -387,6 +387,7 @@ impl Task {
             pass.finish(entered.elapsed());
         }
         self.end_chunk();
+        self.start_clock(now);
         Ok(true)
     }
 

@@ -2,9 +2,13 @@
 //!
 //! These follow from the task's watermark, except behind a step whose timers were cut short. So a
 //! commit stores the watermark that each such step has handed on.
+//!
+//! That is missing after a change of the number of tasks, and where an upgrade makes timers due. So
+//! the task's clock starts only when no step is cut short any more.
 
 use super::{Occasion, Opening, StateLog, Task};
 use crate::error::Result;
+use crate::time::Now;
 use crate::{BoxError, Time};
 
 /// Its value is [`Holds`] in postcard. No step has an empty name, so no cache uses this key.
@@ -28,10 +32,17 @@ impl Task {
                 self.outlets[index].watermark = self.watermark.min(*watermark);
             }
         }
-        (self.has_due_timers, self.busy_step, self.clock) = (true, usize::MAX, Time::MIN);
+        self.busy_step = usize::MAX;
         self.run_steps(store, now, Occasion::Chunk)?;
-        (self.has_due_timers, self.clock) = (true, now.wall);
+        self.has_due_timers = true;
         Ok(self)
+    }
+
+    /// After a pass: lets timers by the clock fire, once all steps have their watermarks.
+    pub(super) fn start_clock(&mut self, now: Now) {
+        if self.clock.is_none() && !self.steps.iter().any(|open| open.is_cut_short) {
+            (self.has_due_timers, self.clock) = (true, Some(now.wall));
+        }
     }
 
     /// While the task fills, the holds of the other steps stay.

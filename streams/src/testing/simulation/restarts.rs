@@ -91,8 +91,7 @@ fn hold_before_a_window(events: &Stream<u32, u32>, out: &Topic<u32, u32>) {
     counts.map(|_| 0).to(out);
 }
 
-#[test]
-fn a_restart_amid_timers_opens_no_window_again_behind_them() {
+fn restart_amid_timers(keeps_holds: bool) {
     let (app, [input, out]) = (App::new("app"), ["in", "out"].map(topic));
     hold_before_a_window(&app.stream(&input).sort_by_time(), &out);
     let driver = app.test();
@@ -113,6 +112,9 @@ fn a_restart_amid_timers_opens_no_window_again_behind_them() {
     let holds = || driver.stored().into_iter().find(|it| it.0 == b"/holds");
     let stored = holds().unwrap().1.escape_ascii().to_string();
     assert_eq!(stored, r"\x01\x0csort_by_time\xc0\x83\x9b\x95\x84e");
+    if !keeps_holds {
+        driver.store(b"/holds", &[0]);
+    }
 
     driver.run(|simulation| {
         simulation.now.wall = simulation.now.wall + HOUR;
@@ -120,8 +122,21 @@ fn a_restart_amid_timers_opens_no_window_again_behind_them() {
         pass(simulation)?;
         pass(simulation)
     });
-    assert_eq!(ends(), [at("10:05:59.999"); 2]);
-    assert_eq!((driver.late(), holds()), (vec![], None));
+    assert_eq!(ends(), [at("10:05:59.999")]);
+    driver.finish();
+    assert_eq!(ends(), [at("10:07:59.999"); 2]);
+    assert_eq!(driver.late(), []);
+    assert!(!keeps_holds || holds().is_none());
+}
+
+#[test]
+fn a_restart_amid_timers_opens_no_window_again_behind_them() {
+    restart_amid_timers(true);
+}
+
+#[test]
+fn due_timers_without_a_stored_hold_open_no_window_again() {
+    restart_amid_timers(false);
 }
 
 #[test]
