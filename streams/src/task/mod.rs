@@ -261,6 +261,7 @@ impl Task {
     /// Processes one chunk of up to `most` records.
     pub(crate) fn work(&mut self, store: &Store, most: usize, now: Now) -> Result<Worked> {
         self.chunk_records = most;
+        self.advance_clock(now);
         let mut consumed = 0;
         if !self.has_due_timers {
             let before = (self.watermark, self.has_ended);
@@ -284,6 +285,13 @@ impl Task {
             true if self.has_due_timers => Worked::Something(most),
             true => Worked::Something(consumed),
         })
+    }
+
+    /// It stops with the input, or timers that repeat would keep a bounded run from its end.
+    fn advance_clock(&mut self, now: Now) {
+        if !self.has_due_timers && !self.has_ended {
+            self.clock = self.clock.and(Some(now.wall));
+        }
     }
 
     /// Puts the chunk and the task's watermark into the outlets of the sources.
@@ -326,9 +334,6 @@ impl Task {
     /// Returns false if a record has made a step panic.
     fn run_steps(&mut self, store: &Store, now: Now, occasion: Occasion) -> Result<bool> {
         self.fill_sources(now);
-        if !self.has_due_timers {
-            self.clock = self.clock.and(Some(now.wall));
-        }
         (self.has_due_timers, self.jobs) = (false, Jobs::None);
         self.finished_jobs = self.host.finished_jobs();
         let busy_step = std::mem::take(&mut self.busy_step);

@@ -57,6 +57,7 @@ impl Task {
             // They are left to `work`, which the owner does not call while the store is congested.
             self.busy_step = usize::MAX;
         }
+        self.advance_clock(now);
         self.run_steps(store, now, Occasion::Commit(announce))?;
         let (state, changes) = self.flush_state(now)?;
         let (output, watermarks) = (self.effects.outbox.take(), self.output_watermarks());

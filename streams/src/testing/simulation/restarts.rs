@@ -84,6 +84,26 @@ fn repeating_timers_of_later_steps_do_not_keep_a_task_from_its_input() {
     assert_eq!(position, 6);
 }
 
+#[test]
+fn repeating_timers_do_not_keep_a_bounded_run_from_its_end() {
+    let (app, input) = (App::new("app"), topic("in"));
+    app.stream(&input).process(Tick);
+    let driver = app.test();
+    for key in 0..20 {
+        driver.input(&input).send(key, 0, at("10:00"));
+    }
+    driver.run(|simulation| {
+        for _ in 0..20 {
+            simulation.end_complete_inputs();
+            (0..10).try_for_each(|_| pass(simulation))?;
+            simulation.now.wall = simulation.now.wall + Duration::from_secs(1);
+            simulation.seal(Announce::Changes)?;
+        }
+        assert!(simulation.tasks[0].is_finished);
+        Ok(())
+    });
+}
+
 /// Writes to `out` for each minute with an event, or with a change that was held for an hour.
 fn hold_before_a_window(events: &Stream<u32, u32>, out: &Topic<u32, u32>) {
     let held = events.latest().at_most_every(HOUR).changes().map(|_| 0);
