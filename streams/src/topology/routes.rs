@@ -134,16 +134,11 @@ impl<'a> Routes<'a> {
         found
     }
 
-    /// Whether only this plan leads from a place to one that `other` has too. An output behind a
-    /// step with state gets the results of that step, so only the step counts.
+    /// Whether only this plan leads from a place to one that `other` has too.
     fn leads_further(&self, other: &Self, from: Place<'a>) -> bool {
         let (own, others) = (self.behind(from, |_| true), other.behind(from, |_| true));
-        let direct = self.behind(from, |place| !matches!(place, Place::Step(..)));
-        own.difference(&others).any(|place| {
-            self.is_taker(*place)
-                && (matches!(place, Place::Step(..)) || direct.contains(place))
-                && other.links.iter().any(|(_, to)| to == place)
-        })
+        own.difference(&others)
+            .any(|place| self.is_taker(*place) && other.links.iter().any(|(_, to)| to == place))
     }
 
     /// Whether only steps without state lie between two places.

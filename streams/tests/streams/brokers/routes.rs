@@ -147,3 +147,30 @@ async fn no_further_step_reads_a_moved_topic_that_still_gets_old_records() {
     cluster.run(program(Some(true), true)).await;
     assert_eq!(cluster.shown("out").await, "a=1");
 }
+
+#[tokio::test]
+async fn an_output_neither_misses_nor_repeats_the_events_of_a_step_that_goes_or_comes() {
+    let program = |only_firsts: bool, works: bool| {
+        let app = app();
+        let mut events = app.stream(&text("in")).key_by(String::clone);
+        events.fold((), move |(), _| assert!(works, "a bad release"));
+        if only_firsts {
+            events = events.deduplicate(minutes(1));
+        }
+        events.to(&Topic::text("out"));
+        app.unreadable(OnUnreadable::Stop)
+    };
+    for only_firsts in [true, false] {
+        let cluster = Cluster::new(1).await;
+        cluster.send(&["a"]).await;
+        let bad = program(only_firsts, false);
+        cluster.assert_refused(bad, "a bad release").await;
+        let changed = program(!only_firsts, true);
+        let started = changed.run_to_end_on(&cluster.client).await;
+        cluster.run(program(only_firsts, true)).await;
+        assert_eq!(cluster.records("out").await.len(), 1);
+        let error = started.unwrap_err().to_string();
+        assert!(error.contains("leads its events to other steps"), "{error}");
+        cluster.run(program(!only_firsts, true)).await;
+    }
+}
