@@ -162,6 +162,9 @@ pub struct Fill {
     pub epoch: u64,
     /// The steps that need the records.
     pub steps: BTreeSet<String>,
+    /// Those of them that begin with history. Any other lookup takes only the rows.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub with_history: BTreeSet<String>,
     /// All steps with state, and all moved topics, that the upgrade has added.
     pub added: BTreeSet<String>,
 }

@@ -42,28 +42,28 @@ fn lets_pass(node: &Node) -> bool {
     !node.is_keyed || node.rows == Rows::Passes
 }
 
-/// The steps before one that wants history want it too, if the same upgrade adds them. That holds
-/// for earlier upgrades as well, whose fills may be open and must go on as they began.
-fn spread_history(nodes: &mut [Node], old: &stored::Plan) {
-    // The epoch of the fill that a step has begun with, and one for all new steps.
-    let upgrade_of = |name: &String| {
-        let has_begun = |it: &&stored::Fill| it.steps.contains(name) && it.added.contains(name);
-        match old.state.contains_key(name) {
-            true => old.fills.iter().rfind(has_begun).map(|fill| fill.epoch),
-            false => Some(u64::MAX),
-        }
-    };
-    // The upgrades in which a step behind the node wants history.
-    let mut wanted = vec![BTreeSet::new(); nodes.len()];
+/// The new steps before a new one that wants history want it too. For an older step the program has
+/// no say: its last fill may be open and must go on as it began, and one that comes back has none.
+fn settle_history(nodes: &mut [Node], old: &stored::Plan) {
+    // Whether a new step behind the node wants history.
+    let mut is_wanted = vec![false; nodes.len()];
     for (index, node) in nodes.iter_mut().enumerate().rev() {
-        let mut own = std::mem::take(&mut wanted[index]);
-        if node.is_keyed {
-            let upgrade = upgrade_of(&node.name);
-            node.wants_history |= upgrade.is_some_and(|it| own.contains(&it));
-            own = BTreeSet::from_iter(upgrade.filter(|_| node.wants_history));
-        }
+        let name = &node.name;
+        let spreads = match old.state.get(name) {
+            _ if !node.is_keyed => is_wanted[index],
+            None => {
+                node.wants_history |= is_wanted[index];
+                node.wants_history
+            }
+            Some(state) => {
+                let last = old.fills.iter().rfind(|fill| fill.steps.contains(name));
+                node.wants_history =
+                    state.is_used && last.is_some_and(|fill| fill.with_history.contains(name));
+                false
+            }
+        };
         for edge in &node.inputs {
-            wanted[edge.from.node].extend(own.iter().copied());
+            is_wanted[edge.from.node] |= spreads;
         }
     }
 }
@@ -71,7 +71,7 @@ fn spread_history(nodes: &mut [Node], old: &stored::Plan) {
 /// The new steps that need old records. One that delays rows needs them for any new step behind it.
 pub(super) fn wanting(nodes: &mut [Node], old: &stored::Plan) -> BTreeSet<String> {
     let is_new = |node: &Node| node.is_keyed && !old.state.contains_key(&node.name);
-    spread_history(nodes, old);
+    settle_history(nodes, old);
     // Whether the app has read something that a node stems from.
     let mut has_past: Vec<bool> = Vec::new();
     let mut steps = BTreeSet::new();

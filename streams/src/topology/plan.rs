@@ -135,9 +135,12 @@ impl Plan {
         let Given { old, filled, .. } = given;
         let formats = old.stages.iter().map(|stage| stage.format);
         let newest = formats.chain(old.fills.iter().map(|fill| fill.epoch)).max();
+        let nodes = placed.iter().map(|placed| &placed.node);
+        let with_history = nodes.filter(|node| node.wants_history && filled.contains(&node.name));
         let fill = stored::Fill {
             epoch: newest.unwrap_or(0) + 1,
             steps: filled.clone(),
+            with_history: with_history.map(|node| node.name.clone()).collect(),
             added: fills::added(placed, old),
         };
         let route = Route::new(placed, &fill);

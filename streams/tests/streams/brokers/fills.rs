@@ -315,3 +315,45 @@ async fn no_history_passes_a_lookup_that_comes_back() {
     let reason = "step `count` cannot get old events, because step `first` before it";
     cluster.assert_refused(app, reason).await;
 }
+
+/// Looks up the events of `in` in `rows`, which a bad release fails to read.
+fn lookup(wants_history: bool, works: bool) -> App {
+    let app = app();
+    let rows = app.table(&text("rows")).map(move |_, row| {
+        assert!(works, "a bad release");
+        row.clone()
+    });
+    let events = app.stream(&text("in"));
+    let found = events.with_table(&rows, |_, row| row.cloned());
+    if wants_history {
+        found.from_history();
+    }
+    found.to(&Topic::text("out"));
+    app.unreadable(OnUnreadable::Stop)
+}
+
+#[tokio::test]
+async fn the_fill_of_a_lookup_goes_on_as_it_began_whatever_the_next_program_wants() {
+    for (wants_history, expected) in [(false, "b=row"), (true, "a=row b=row")] {
+        let cluster = cluster_with_rows(1, &["a", "b"]).await;
+        cluster.send(&["a"]).await;
+        cluster.run(lookups(&[])).await;
+        let bad = lookup(wants_history, false);
+        cluster.assert_refused(bad, "a bad release").await;
+        cluster.send(&["b"]).await;
+        cluster.run(lookup(!wants_history, true)).await;
+        assert_eq!(cluster.shown("out").await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_lookup_that_began_with_history_gets_all_rows_when_it_comes_back() {
+    let cluster = cluster_with_rows(1, &["a"]).await;
+    cluster.run(lookups(&[])).await;
+    cluster.run(lookup(true, true)).await;
+    cluster.send_to("rows", "a", "new", at("09:30")).await;
+    cluster.run(lookups(&[])).await;
+    cluster.send(&["a"]).await;
+    cluster.run(lookup(true, true)).await;
+    assert_eq!(cluster.shown("out").await, "a=new");
+}
