@@ -284,7 +284,8 @@ fn fault(who: &str, error: &Error) -> End {
 /// The report, if a seed shows a fault.
 async fn fault_of(seed: u64) -> Option<String> {
     let mut life = Life::new(seed).await;
-    let fault = match tokio::time::timeout(PATIENCE, life.live()).await {
+    // A life has up to six rounds, and shares its thread with three others.
+    let fault = match tokio::time::timeout(PATIENCE * 6, life.live()).await {
         Ok(Ok(()) | Err(End::StillFilling)) => return None,
         Ok(Err(End::Fault(fault))) => fault,
         Err(_) => "it does not end".to_owned(),
