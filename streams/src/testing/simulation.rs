@@ -1,10 +1,5 @@
 //! All tasks of an app, over topics in memory.
 
-#[cfg(test)]
-mod interruptions;
-#[cfg(test)]
-mod restarts;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -290,6 +285,9 @@ impl Simulation {
 
 #[cfg(test)]
 mod tests {
+    mod interruptions;
+    mod restarts;
+
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Duration;

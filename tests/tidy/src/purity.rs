@@ -190,7 +190,8 @@ fn pure_files_touch_no_clock_disk_network_or_randomness() {
             sources.iter().any(|(name, _)| name.starts_with(pure)),
             "{pure} is gone: PURE must follow"
         );
-        for (name, text) in sources.iter().filter(|(name, _)| name.starts_with(pure)) {
+        let is_pure = |name: &str| name.starts_with(pure) && !name.contains("/tests/");
+        for (name, text) in sources.iter().filter(|(name, _)| is_pure(name)) {
             for (line, content) in before_tests(text) {
                 if !is_comment(content) && IMPURE.iter().any(|word| content.contains(word)) {
                     wrong.push(format!("{name}:{line}: {}", content.trim()));

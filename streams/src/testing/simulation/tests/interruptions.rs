@@ -13,7 +13,7 @@ use rand::prelude::*;
 use tokio::runtime::{Builder, Runtime};
 
 use self::program::{KEYS, Program, SPAN, topic};
-use super::Simulation;
+use super::super::Simulation;
 use crate::error::Result;
 use crate::host::Host;
 use crate::task::{Announce, TopicWriter, Worked};

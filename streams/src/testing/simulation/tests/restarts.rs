@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Simulation;
+use super::super::Simulation;
 use crate::error::Result;
 use crate::task::Announce;
 use crate::{App, Context, Process, Session, Stream, Topic, Tumbling, at};
