@@ -15,7 +15,7 @@ use crate::line::Line;
 
 /// The key of the error detail that names the coordinator's broker.
 const HINT: &str = "coordinator_broker_id";
-/// How many consecutive hints are followed without backoff; brokers may point at each other.
+/// How many consecutive hints are followed; brokers may point at each other.
 const HINTS_AT_ONCE: u32 = 2;
 
 /// What one broker lists, and the coordinators that it does not lead.
@@ -96,11 +96,11 @@ impl Cluster {
             let backoff = self.settings.backoff.within(time);
             let mut next = self.coordinators.get(group);
             let mut hints = 0;
-            let mut failed = None;
+            let mut failed_at = HashMap::new();
             for failures in 1.. {
                 let address = match next.take() {
                     Some(address) => address,
-                    None => self.address_behind(failed.as_deref()).await?,
+                    None => self.least_recently_failed(&failed_at).await?,
                 };
                 let left = give_up_at.saturating_duration_since(Instant::now());
                 let (wait, limit) = repeat.share_with_wait(left, wait);
@@ -123,12 +123,12 @@ impl Cluster {
                 let left = give_up_at.saturating_duration_since(Instant::now());
                 let hinted = tokio::time::timeout(left, self.hinted(&error)).await;
                 next = hinted.ok().flatten().filter(|hinted| *hinted != address);
-                failed = Some(address);
+                failed_at.insert(address, failures);
                 if next.is_some() && hints < HINTS_AT_ONCE {
                     hints += 1;
                     continue;
                 }
-                hints = 0;
+                (next, hints) = (None, 0);
                 let wait = backoff.wait_after(&error, failures, crate::random::number());
                 if Instant::now() + wait > give_up_at {
                     return Err(Error::Api(error));
@@ -198,14 +198,14 @@ impl Cluster {
         Err(ApiError::new(Reason::CoordinatorNotAvailable, problem).into())
     }
 
-    /// The broker that answered last, or the next one after `failed`.
-    async fn address_behind(&self, failed: Option<&str>) -> Result<String, Error> {
-        let addresses = self.own_addresses().await?;
-        let failed = addresses
-            .iter()
-            .position(|address| Some(address.as_str()) == failed);
-        let place = failed.map_or(0, |place| (place + 1) % addresses.len());
-        let address = addresses.into_iter().nth(place);
+    /// The broker that answered last, unless it has failed. Each gets its turn, whatever the hints
+    /// say: brokers that are cut off together name a coordinator among themselves.
+    async fn least_recently_failed(
+        &self,
+        failed_at: &HashMap<String, u32>,
+    ) -> Result<String, Error> {
+        let addresses = self.own_addresses().await?.into_iter();
+        let address = addresses.min_by_key(|address| failed_at.get(address).copied());
         address.ok_or_else(|| Error::config("addresses", "at least one is needed"))
     }
 
@@ -251,5 +251,35 @@ mod tests {
             }
         });
         assert_eq!(asked.await.unwrap(), "127.0.0.1:1");
+    }
+
+    #[tokio::test]
+    async fn brokers_that_are_cut_off_together_do_not_keep_a_client_from_the_others() {
+        let elsewhere = |broker| ApiError::new(Reason::NotCoordinator, "ask it").with(HINT, broker);
+        let leaderless = ApiError::new(Reason::CoordinatorNotAvailable, "one is being elected");
+        // Broker 1 comes behind broker 3, and names it.
+        for of_third in [leaderless, elsewhere(1)] {
+            let cluster = Cluster::new(Vec::new(), Settings::default());
+            let brokers = (1..=3).map(|id| v1::Broker {
+                broker_id: id,
+                host: "127.0.0.1".into(),
+                port: id,
+                ..Default::default()
+            });
+            let metadata = v1::ClusterMetadata {
+                brokers: brokers.collect(),
+                ..Default::default()
+            };
+            cluster.heard("127.0.0.1:1", &[], metadata).unwrap();
+            let time = Duration::from_secs(30);
+            let asked = cluster.ask_coordinator("group", Repeat::Safe, time, |line| {
+                std::future::ready(match line.address() {
+                    "127.0.0.1:1" => Err(elsewhere(3)),
+                    "127.0.0.1:3" => Err(of_third.clone()),
+                    other => Ok(other.to_owned()),
+                })
+            });
+            assert_eq!(asked.await.unwrap(), "127.0.0.1:2");
+        }
     }
 }
