@@ -156,6 +156,8 @@ impl Cluster {
                 listed => return listed,
             };
             failures += 1;
+            // A broker that is cut off answers, but knows of no leaders.
+            self.begin_with_next_broker();
             let wait = self
                 .settings
                 .backoff
@@ -281,5 +283,18 @@ mod tests {
             });
             assert_eq!(asked.await.unwrap(), "127.0.0.1:2");
         }
+    }
+
+    #[tokio::test]
+    async fn a_listing_that_one_broker_cannot_complete_is_asked_of_another() {
+        let addresses = ["127.0.0.1:1", "127.0.0.1:2"].map(str::to_owned);
+        let cluster = Cluster::new(addresses.into(), Settings::default());
+        let listed = cluster.ask_all_coordinators(|line| async move {
+            Ok(tonic::Response::new(match line.address() {
+                "127.0.0.1:1" => (vec![], vec![v1::ElsewhereCoordinated::default()]),
+                _ => (vec!["group"], vec![]),
+            }))
+        });
+        assert_eq!(listed.await.unwrap(), ["group"]);
     }
 }

@@ -181,6 +181,13 @@ impl Cluster {
         Ok(self.addresses_to_ask())
     }
 
+    /// Lets the next request begin with another broker than the one that answered last.
+    pub(crate) fn begin_with_next_broker(&self) {
+        if let Some(next) = self.addresses_to_ask().get(1) {
+            self.set_answered(next);
+        }
+    }
+
     fn set_answered(&self, address: &str) {
         let mut answered = self.answered.lock().unwrap_or_else(PoisonError::into_inner);
         if answered.as_deref() != Some(address) {
