@@ -218,3 +218,18 @@ async fn a_broker_that_hears_no_others_sends_clients_on_and_answers_the_next() {
     let metadata = Connection::to(&brokers[0]).await.all_metadata().await;
     assert_eq!(metadata.brokers.len(), 3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_controllers_side_leaves_dead_brokers_out_however_many_they_are() {
+    let mut brokers = start_brokers(3, |builder| {
+        builder.configure(|config| config.cluster.controller_voters = 1)
+    })
+    .await;
+    let mut client = Connection::to(&brokers[0]).await;
+    until_up(&mut client, 3).await;
+    assert_eq!(client.all_metadata().await.controller_id, 1);
+    for other in brokers.split_off(1) {
+        other.shutdown().await;
+    }
+    eventually(async || (client.all_metadata().await.brokers.len() == 1).then_some(())).await;
+}

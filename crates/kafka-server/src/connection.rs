@@ -25,7 +25,7 @@ use tonic::transport::server::Connected as _;
 use tracing::{debug, info};
 
 use super::call::Call;
-use super::cut_off::{self, Asking};
+use super::cut_off::Asking;
 use super::dispatch::{self, Answering, Request, SERVED};
 use super::frames::{self, Disconnect, Head, unless_stalled};
 use super::port::Port;
@@ -217,7 +217,9 @@ impl Connection {
             arrived + limits.timeout(),
         );
         call.count_connection(&self.origin)?;
-        asking.admit(head.api, arrived, || self.may_be_cut_off(&call))?;
+        asking.admit(head.api, arrived, || {
+            operations.cluster.partitions.may_be_cut_off()
+        })?;
         let request = Request {
             header,
             body,
@@ -252,11 +254,6 @@ impl Connection {
                 .answered(Some(method), arrived.elapsed());
             response
         }))
-    }
-
-    fn may_be_cut_off(&self, call: &Call) -> bool {
-        let overview = self.operations.cluster.overview(&call.caller);
-        cut_off::may_be(&overview.brokers, overview.controller)
     }
 
     /// Waits until quotas let the next request be read.

@@ -7,22 +7,12 @@
 use std::time::Duration;
 
 use highwater_kafka::ApiKey;
-use highwater_operations::BrokerMetadata;
-use highwater_proto::BrokerId;
 use tokio::time::Instant;
 
 use super::frames::Disconnect;
 
 /// Longer than the election of a controller takes.
 const PATIENCE: Duration = Duration::from_secs(3);
-
-/// Whether the brokers that this one does not hear may be going on without it.
-pub(super) fn may_be(brokers: &[BrokerMetadata], controller: Option<BrokerId>) -> bool {
-    let up = || brokers.iter().filter(|broker| broker.is_up);
-    let has_controller = up().any(|broker| Some(broker.id) == controller);
-    let (heard, all) = (up().count(), brokers.len());
-    2 * heard < all || (heard < all && !has_controller)
-}
 
 /// Since when a connection has asked for leaders while the broker may be cut off.
 #[derive(Default)]

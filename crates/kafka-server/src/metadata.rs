@@ -16,7 +16,7 @@ use highwater_proto::{ApiError, BrokerId, Reason};
 use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
-use super::{cut_off, ids, items, offsets_topic};
+use super::{ids, items, offsets_topic};
 
 /// How long a request waits for the topics that it creates. The client asks again for the rest.
 const CREATION_WAIT: Duration = Duration::from_secs(3);
@@ -41,9 +41,8 @@ pub(super) async fn describe(
         _ => HashMap::new(),
     };
     let mut metadata = cluster.overview(&call.caller);
-    let listed = listed(&metadata.brokers, metadata.controller, |id| {
-        cluster.silence(id)
-    });
+    let may_be_cut_off = cluster.partitions.may_be_cut_off();
+    let listed = listed(&metadata.brokers, may_be_cut_off, |id| cluster.silence(id));
     metadata.brokers.retain(|broker| answers(cluster, broker));
     let brokers = &metadata.brokers;
     let describe = |topic: TopicMetadata| MetadataResponseTopic {
@@ -92,12 +91,11 @@ pub(super) async fn describe(
 /// client that forgot the others would stay with it.
 fn listed(
     brokers: &[BrokerMetadata],
-    controller: Option<BrokerId>,
+    may_be_cut_off: bool,
     silence: impl Fn(BrokerId) -> Duration,
 ) -> Vec<BrokerMetadata> {
-    let is_sure = !cut_off::may_be(brokers, controller);
     let is_gone =
-        |it: &BrokerMetadata| is_sure && !it.is_up && silence(it.id) >= LISTED_WHILE_SILENT;
+        |it: &BrokerMetadata| !may_be_cut_off && !it.is_up && silence(it.id) >= LISTED_WHILE_SILENT;
     let kept = brokers.iter().filter(|it| it.port != 0 && !is_gone(it));
     kept.cloned().collect()
 }
@@ -314,21 +312,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_broker_with_a_controller_and_a_majority_leaves_silent_ones_out() {
+    fn a_broker_that_may_be_cut_off_leaves_no_silent_ones_out() {
         let silence = |id: BrokerId| LISTED_WHILE_SILENT * id.0 / 3;
-        let ids = |others_up: &[u32], controller: Option<u32>| {
-            let [one, ..] = brokers();
-            let others = others_up.iter().map(|id| BrokerMetadata {
-                id: BrokerId(*id),
-                ..one.clone()
-            });
-            let all = Vec::from_iter(brokers().into_iter().chain(others));
-            let listed = listed(&all, controller.map(BrokerId), silence);
+        let ids = |may_be_cut_off| {
+            let listed = listed(&brokers(), may_be_cut_off, silence);
             Vec::from_iter(listed.iter().map(|broker| broker.id.0))
         };
-        assert_eq!(ids(&[4], Some(1)), [1, 2, 4]);
-        assert_eq!(ids(&[4], Some(3)), [1, 2, 3, 4]);
-        assert_eq!(ids(&[4], None), [1, 2, 3, 4]);
-        assert_eq!(ids(&[], Some(1)), [1, 2, 3]);
+        assert_eq!(ids(false), [1, 2]);
+        assert_eq!(ids(true), [1, 2, 3]);
     }
 }

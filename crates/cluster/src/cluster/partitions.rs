@@ -61,6 +61,23 @@ impl Partitions {
         self.leaders.controller(&image, self.cluster.role())
     }
 
+    /// Whether the brokers that this one does not hear may be going on without it. A controller
+    /// counts only with a majority of its voters, because it does not announce that it steps down.
+    pub fn may_be_cut_off(&self) -> bool {
+        let is_up = |replica: &ReplicaAssignment| self.leaders.is_up(replica.broker);
+        if self
+            .cluster
+            .image()
+            .controller_replicas()
+            .all(|it| is_up(&it))
+        {
+            return false;
+        }
+        let voters = self.cluster.voters();
+        let heard = voters.iter().filter(|it| is_up(it)).count();
+        2 * heard <= voters.len() || self.controller().is_none()
+    }
+
     /// The broker that leads a partition, as far as is known.
     pub fn leader_of_partition(&self, place: TopicIdPartition) -> Option<BrokerId> {
         let image = self.cluster.image();
