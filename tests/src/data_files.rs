@@ -102,6 +102,22 @@ pub fn flip_bit(path: &Path, share: f64) -> io::Result<usize> {
     Ok(position)
 }
 
+/// Flips a bit in each frame of a segment, so that it is damaged wherever its log begins and ends.
+///
+/// # Errors
+/// When the file cannot be read or written.
+pub fn flip_bits_of_frames(segment: &Path) -> io::Result<()> {
+    const HEADER_BYTES: usize = 4096;
+    /// Less than any frame has.
+    const DISTANCE: usize = 16;
+    let mut bytes = fs::read(segment)?;
+    let end = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+    for position in (HEADER_BYTES..end).step_by(DISTANCE) {
+        bytes[position] ^= 0x10;
+    }
+    fs::write(segment, bytes)
+}
+
 fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
     fs::read_dir(folder)?
         .map(|entry| Ok(entry?.path()))

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::disks_lost::{GROUPS_TOPIC, lose, replace};
 use super::naming::Named;
 use super::stage::{PATIENCE, Stage, Suffered};
-use crate::data_files::{FileKind, files, flip_bit};
+use crate::data_files::{FileKind, files, flip_bit, flip_bits_of_frames};
 use crate::stamp::Place;
 use crate::workload::places;
 
@@ -198,24 +198,16 @@ pub(super) fn controller(stage: &mut Stage) -> Result<Suffered> {
     stage.cluster.terminate(broker)?;
     let data_dir = stage.cluster.broker(broker).data_dir().to_owned();
     let segments = files(&data_dir, FileKind::Controller)?;
-    let what = match segments.first() {
-        Some(segment) if stage.random.random_bool(0.5) => {
-            flip_bit(segment, 0.5)?;
-            "flipped"
-        }
-        _ => {
-            fs::remove_dir_all(data_dir.join("controller"))?;
-            "removed"
-        }
+    let what = if !segments.is_empty() && stage.random.random_bool(0.5) {
+        segments.iter().try_for_each(|it| flip_bits_of_frames(it))?;
+        "flipped"
+    } else {
+        fs::remove_dir_all(data_dir.join("controller"))?;
+        "removed"
     };
     let back_since = Instant::now();
     stage.start(broker)?;
-    let reasons = ["CONTROLLER_REPLICA_REPLACED"];
-    let named = match what {
-        // The bit may be in a segment that is needed no more, or behind the end of a recycled one.
-        "flipped" => stage.glimpse(back_since, broker, &reasons)?,
-        _ => stage.until_named(back_since, Some(broker), &reasons)?,
-    };
+    let named = stage.until_named(back_since, Some(broker), &["CONTROLLER_REPLICA_REPLACED"])?;
     Ok(Suffered {
         what: format!("broker {broker}, {what}"),
         named,
