@@ -106,8 +106,9 @@ async fn wait(admin: &Admin, what: &str, broker: u32) -> Result<(), Failure> {
             tell(&format!(
                 "waiting: nothing moves off broker {broker}. A replica needs a leader, and another \
                  broker that is up and has room; it waits for one that is down if that keeps its \
-                 racks apart. Start or decommission the brokers that are down. See: highwater \
-                 cluster health\n"
+                 racks apart. Without replicas, the broker still stays while one that is down has \
+                 not heard of a change of the controller's voters. Start or decommission the \
+                 brokers that are down. See: highwater cluster health\n"
             ));
         }
         progress.draw(summary(&moves));
