@@ -8,6 +8,9 @@
 //! Where an upgrade or a topic that has grown would change either, the input is moved instead.
 //! A topic that has grown is moved for all later steps too, since its old records stay in place.
 //! If that would part steps that share a state log, their stage gets all its inputs moved.
+//!
+//! A task has one watermark, which never falls. So if a step depends on time, an upgrade joins no
+//! two stages of the stored plan, nor one of them with a stage whose time begins with the history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +20,9 @@ use super::routes::{Place, Routes};
 use super::sharing::{self, Reader};
 use super::{Edge, Node, Port, Reading, Work, fills};
 use crate::topic::TopicSettings;
+
+/// Stands for the stages that an upgrade with history adds. No stage has this name.
+const HISTORY: &str = "";
 
 /// A node whose inputs refer to other placed nodes of the same stage.
 pub(super) struct Placed {
@@ -65,6 +71,10 @@ struct Planner<'a> {
     moves: Vec<Move>,
     /// Those of the stored plan.
     routes: Option<Routes<'a>>,
+    /// A step depends on the watermark.
+    uses_time: bool,
+    /// A new step begins with history.
+    has_history: bool,
 }
 
 pub(super) fn place(nodes: &[Node], given: Given<'_>) -> Vec<Placed> {
@@ -87,6 +97,8 @@ fn attempt<'a>(nodes: &'a [Node], given: Given<'a>, detached: BTreeSet<&'a str>)
         placed: Vec::new(),
         moves: Vec::new(),
         routes: Routes::new(given.old),
+        uses_time: nodes.iter().any(|node| node.uses_time),
+        has_history: (nodes.iter()).any(|it| it.wants_history && given.filled.contains(&it.name)),
     };
     let (mut indexes, mut behind_moves) = (Vec::new(), BTreeMap::new());
     for (index, node) in nodes.iter().enumerate() {
@@ -198,7 +210,8 @@ impl<'a> Planner<'a> {
         state.filter(|_| node.is_keyed).map(|state| &*state.stage)
     }
 
-    /// The stage of the stored plan, if it has state, that a stage continues.
+    /// The stage of the stored plan that a stage continues, if its state or its time matters, or
+    /// else [`HISTORY`]. Stages with different homes stay apart.
     fn home_of_stage(&self, stage: usize) -> Option<&'a str> {
         let old = self.given.old;
         let members = || self.placed.iter().filter(|placed| placed.stage == stage);
@@ -207,10 +220,13 @@ impl<'a> Planner<'a> {
             let stage = stages.find(|it| it.inputs.iter().any(|input| input.topic == topic))?;
             let mut states = old.state.values();
             let has_state = states.any(|state| state.is_used && state.stage == stage.name);
-            has_state.then_some(&*stage.name)
+            (has_state || self.uses_time).then_some(&*stage.name)
         };
+        let readings = || members().filter_map(|placed| placed.node.reading());
+        let is_moved = || readings().any(|reading| reading.moved_format.is_some());
         (members().find_map(|placed| self.home_of_state(&placed.node)))
-            .or_else(|| members().find_map(|placed| of_input(&placed.node.reading()?.topic.name)))
+            .or_else(|| readings().find_map(|reading| of_input(&reading.topic.name)))
+            .or_else(|| (self.uses_time && self.has_history && is_moved()).then_some(HISTORY))
     }
 
     /// Joins stages whose steps have their state in one log, as when a join between them is gone.

@@ -18,6 +18,7 @@ mod stored_format;
 mod time;
 mod traffic;
 mod upgrades;
+mod watermarks;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
