@@ -24,6 +24,11 @@ const ALIGNMENT_SLACK: Duration = Duration::from_secs(1);
 impl Task {
     /// Fills the chunk with up to `most` records, and returns how many it consumed.
     pub(super) fn gather(&mut self, most: usize, now: Now) -> Result<usize> {
+        for input in &mut self.inputs {
+            if let Timing::Moved(moved) = &mut input.timing {
+                moved.forget_silent_strangers(now);
+            }
+        }
         let known_to_steps = self.watermark;
         let (mut consumed, mut has_skipped_poison) = (0, false);
         let mut crowded_at = None;
@@ -137,7 +142,7 @@ impl Task {
                 frontier,
             } => {
                 if let Timing::Moved(moved) = &mut input.timing {
-                    moved.observe(sender, mark, frontier);
+                    moved.observe(sender, mark, frontier, now);
                 }
                 if mark.is_idle {
                     let watermark = self.bounds(now).unlimited();

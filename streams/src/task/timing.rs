@@ -5,6 +5,8 @@
 //! sender also reports its *frontier*: it has read all records older than this, of those that were
 //! there when it started. After these it is `Time::MAX`, and events are handled as they arrive.
 
+use std::time::Duration;
+
 use highwater_streams_plan::HoldReason;
 
 use super::{Progress, StateLog};
@@ -15,6 +17,10 @@ use crate::topic::Clock;
 use crate::topology::{Plan, PlannedStep, Reading};
 use crate::{BoxError, Time};
 
+/// How long a sender that the plan does not have counts after its last mark. It may be a task of a
+/// grown input, which this copy plans for sooner, or one of an earlier program, which is gone.
+const STRANGER_SILENCE: Duration = Duration::from_secs(15);
+
 pub(super) enum Timing {
     Partition(PartitionTime),
     /// The highest reading of the clock.
@@ -24,6 +30,9 @@ pub(super) enum Timing {
 
 pub(super) struct Moved {
     pub(super) senders: Senders,
+    /// The number of senders in the plan, and until when further ones count.
+    planned: usize,
+    strangers_until: Option<Duration>,
     /// By sender. Empty unless a lookup depends on the order of this input.
     frontiers: Vec<Time>,
     /// The lowest of them.
@@ -50,6 +59,8 @@ impl Timing {
             }
             return Ok(Self::Moved(Moved {
                 senders: Senders::new(load(store, "watermarks", &topic.name)?, senders),
+                planned: senders as usize,
+                strangers_until: None,
                 frontier: lowest(&frontiers),
                 frontiers,
                 has_new_marks: false,
@@ -112,7 +123,10 @@ impl Timing {
 }
 
 impl Moved {
-    pub(super) fn observe(&mut self, sender: u16, mark: Mark, frontier: Time) {
+    pub(super) fn observe(&mut self, sender: u16, mark: Mark, frontier: Time, now: Now) {
+        if usize::from(sender) >= self.planned {
+            self.strangers_until = Some(now.elapsed + STRANGER_SILENCE);
+        }
         self.has_new_marks |= self.senders.observe(sender, mark);
         if !self.frontiers.is_empty() {
             let index = usize::from(sender);
@@ -120,6 +134,18 @@ impl Moved {
             self.frontiers.resize(count, Time::MIN);
             self.has_new_frontiers |= self.frontiers[index] != frontier;
             self.frontiers[index] = frontier;
+            self.frontier = lowest(&self.frontiers);
+        }
+    }
+
+    pub(super) fn forget_silent_strangers(&mut self, now: Now) {
+        if self
+            .strangers_until
+            .take_if(|until| *until <= now.elapsed)
+            .is_some()
+        {
+            self.senders.truncate(self.planned);
+            self.frontiers.truncate(self.planned);
             self.frontier = lowest(&self.frontiers);
         }
     }

@@ -148,6 +148,12 @@ impl Senders {
         old != mark
     }
 
+    /// Forgets all senders but the first `count`.
+    pub(crate) fn truncate(&mut self, count: usize) {
+        self.senders.truncate(count);
+        self.bounds = Self::combine(&self.senders);
+    }
+
     /// Lets the watermark rise to `watermark`, after an idle mark from `sent_at` was observed.
     pub(crate) fn allow(&mut self, sender: u16, mut watermark: Time, sent_at: Time, now: Now) {
         if sent_at + STALE_AFTER < now.wall {

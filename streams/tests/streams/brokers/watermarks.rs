@@ -1,6 +1,7 @@
 //! What upgrades do to the time of steps.
 
-use highwater_streams::{App, Stream, Topic, Tumbling, at};
+use highwater_client::Record;
+use highwater_streams::{App, OnUnreadable, Stream, Topic, Tumbling, at};
 
 use super::{Cluster, app};
 use crate::fixture::{Texts, minutes, text};
@@ -54,4 +55,36 @@ async fn history_is_not_late_in_a_window_whose_results_look_up_an_older_table() 
     cluster.run(program(false)).await;
     cluster.run(program(true)).await;
     assert_eq!(cluster.shown("out").await, "a=1");
+}
+
+#[tokio::test]
+async fn no_step_waits_for_a_task_that_only_the_last_program_had() {
+    let program = |input: &str, works: bool| {
+        let app = app();
+        let events = app.stream(&text(input)).rekey(|_, _| "all".to_owned());
+        let counts = events
+            .window(Tumbling::of(minutes(1)))
+            .fold(0_u64, move |count, _| {
+                assert!(works, "a bad release");
+                *count += 1;
+            });
+        counts.map(|window| window.value).to(&Topic::json("out"));
+        app.unreadable(OnUnreadable::Stop)
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.create("wide", 2).await;
+    let record = Record::to("wide").partition(1).key("a").value("v");
+    let sent = cluster
+        .producer
+        .send(record.timestamp_ms(at("10:00").as_millis()));
+    sent.await.unwrap().await.unwrap();
+    cluster
+        .assert_refused(program("wide", false), "a bad release")
+        .await;
+    for time in ["10:00", "10:05"] {
+        cluster.send_to("in", "a", "v", at(time)).await;
+    }
+    let copy = cluster.start(program("in", true)).await;
+    cluster.await_output("all=2").await;
+    copy.stop().await.unwrap();
 }
