@@ -95,7 +95,7 @@ struct AsOf<K, V, R, W> {
 
 impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for AsOf<K, V, R, W> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let oldest = pass.before.held_back(self.history);
+        let oldest = pass.lasting_watermark().held_back(self.history);
         for Event {
             key, value, time, ..
         } in pass.take::<K, Option<R>>(1)
@@ -121,7 +121,10 @@ impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for AsOf<K, V,
             }
         }
         let mut out = Vec::new();
-        while let Some(event) = self.waiting.pop(pass, pass.watermark)? {
+        // While a task fills, the later steps do not run.
+        while pass.fill.is_none()
+            && let Some(event) = self.waiting.pop(pass, pass.watermark)?
+        {
             let (event, value) = event.split();
             let row = self
                 .versions

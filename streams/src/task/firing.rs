@@ -60,6 +60,13 @@ impl Pass<'_> {
         self.is_cut_short
     }
 
+    /// [`Pass::before`], but in a fill no later than the watermark that the task goes on with.
+    pub(crate) fn lasting_watermark(&self) -> Time {
+        let committed = self.inputs.iter().map(|it| it.opened_at.task_watermark);
+        let limit = self.fill.and_then(|_| committed.max());
+        self.before.min(limit.unwrap_or(Time::MAX))
+    }
+
     /// The step's watermark just before an event, as far as it is known within a chunk.
     pub(crate) fn watermark_at(&self, origin: Origin) -> Time {
         let arrival = origin

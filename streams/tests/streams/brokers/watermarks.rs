@@ -3,8 +3,8 @@
 use highwater_client::Record;
 use highwater_streams::{App, OnUnreadable, Stream, Topic, Tumbling, at};
 
-use super::{Cluster, app};
-use crate::fixture::{Texts, minutes, text};
+use super::{Cluster, app, until};
+use crate::fixture::{Texts, minutes, patient, text};
 
 /// The table `rows` is hours ahead of all events.
 async fn cluster_with_later_row() -> Cluster {
@@ -87,4 +87,45 @@ async fn no_step_waits_for_a_task_that_only_the_last_program_had() {
     let copy = cluster.start(program("in", true)).await;
     cluster.await_output("all=2").await;
     copy.stop().await.unwrap();
+}
+
+/// Looks up the events of `in` in the versions of `rows`, once for each name. A window that only
+/// the events reach keeps the table from moving time.
+fn versioned_lookups(names: &[&str]) -> App {
+    let app = app();
+    let (events, rows) = (app.stream(&patient("in")), app.table(&patient("rows")));
+    windows(
+        &events
+            .with_table(&rows, |event, _| Some(event))
+            .named("plain"),
+    );
+    let versions = rows.versioned(minutes(1));
+    for name in names {
+        let found = events.with_table(&versions, |_, row| row.cloned());
+        found.named(name).to(&Topic::text(name));
+    }
+    app
+}
+
+/// Runs a program that must not reach the end of time.
+async fn read(cluster: &Cluster, app: App, records: u64) {
+    let mut copy = cluster.start(app).await;
+    until(&mut copy, |status| status.summary.records == records).await;
+    copy.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_versioned_lookup_keeps_its_events_and_the_versions_for_them_while_it_gets_its_rows() {
+    let cluster = cluster_with_later_row().await;
+    for (row, time) in [("first", "09:00"), ("second", "16:00"), ("third", "17:00")] {
+        cluster.send_to("rows", "b", row, at(time)).await;
+    }
+    cluster.send(&["b"]).await;
+    read(&cluster, versioned_lookups(&["back"]), 5).await;
+    cluster.send(&["c"]).await;
+    read(&cluster, versioned_lookups(&[]), 1).await;
+    cluster.send(&["b"]).await;
+    cluster.run(versioned_lookups(&["back", "new"])).await;
+    assert_eq!(cluster.records("back").await.len(), 2);
+    assert_eq!(cluster.shown("new").await, "b=first");
 }
