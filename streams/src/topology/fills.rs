@@ -112,6 +112,18 @@ pub(super) fn wanting(nodes: &mut [Node], old: &stored::Plan) -> BTreeSet<String
     steps
 }
 
+/// The stored fills, without the steps that the program lacks. One that comes back may have other
+/// steps behind it, so it must not get old records from a task that has not run meanwhile.
+pub(super) fn continued(nodes: &[Node], old: &stored::Plan) -> Vec<stored::Fill> {
+    let is_kept = |step: &String| nodes.iter().any(|it| it.is_keyed && it.name == *step);
+    let mut fills = old.fills.clone();
+    for fill in &mut fills {
+        fill.steps.retain(is_kept);
+        fill.with_history.retain(is_kept);
+    }
+    fills
+}
+
 /// The names of the steps with state and of the moved topics that `old` does not have.
 pub(super) fn added(placed: &[Placed], old: &stored::Plan) -> BTreeSet<String> {
     let names = placed.iter().filter_map(|Placed { node, .. }| {

@@ -99,7 +99,7 @@ impl Plan {
             limits: BTreeMap::new(),
             tolerance,
             writers: BTreeMap::new(),
-            fills: old.fills.clone(),
+            fills: fills::continued(&nodes, old),
             epoch: 0,
             patience: PATIENCE,
             warnings: Vec::new(),

@@ -357,3 +357,43 @@ async fn a_lookup_that_began_with_history_gets_all_rows_when_it_comes_back() {
     cluster.run(lookup(true, true)).await;
     assert_eq!(cluster.shown("out").await, "a=new");
 }
+
+#[tokio::test]
+async fn a_step_that_comes_back_gets_no_history_from_a_task_that_has_not_run_without_it() {
+    let program = |has_step: bool, counts_firsts: bool, works: bool| {
+        let app = app();
+        let events = app.stream(&text("in"));
+        let mut events = events.try_map(move |it| works.then_some(it).ok_or("a bad release"));
+        if has_step {
+            let firsts = events.deduplicate(minutes(1)).from_history();
+            events = if counts_firsts { firsts } else { events };
+        }
+        events.count().to(&Topic::json("out"));
+        app.unreadable(OnUnreadable::Stop)
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a"]).await;
+    cluster.run(program(false, false, true)).await;
+    cluster.send(&["b"]).await;
+    let admin = cluster.client.admin().override_owner();
+    let (partition, first) = admin
+        .commits("app")
+        .await
+        .unwrap()
+        .offsets
+        .pop_first()
+        .unwrap();
+    for has_step in [true, false] {
+        let bad = program(has_step, false, false);
+        cluster.assert_refused(bad, "a bad release").await;
+    }
+    // A task may commit before its first record has arrived.
+    let commit = OffsetCommit {
+        partition,
+        offset: first.offset,
+        metadata: first.metadata,
+    };
+    admin.set_group_commits("app", &[commit]).await.unwrap();
+    cluster.run(program(true, true, true)).await;
+    assert_eq!(cluster.shown("out").await, "a=1 b=1");
+}
