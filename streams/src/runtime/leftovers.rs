@@ -194,7 +194,10 @@ fn check_open_fills<'a>(
             if next.before(step).is_empty() || !planned.differ_around(next, step) {
                 continue;
             }
-            let way = planned.before(step);
+            // An input that joins the way takes part in the fill, until its task has committed.
+            let mut way = next.before(step);
+            way.retain(|it| matches!(it, Place::Topic(topic) if old.input(topic).is_some()));
+            way.extend(planned.before(step));
             let is_open = commits.offsets.iter().any(|(at, commit)| {
                 let joined_after = old.input(&at.topic).and_then(|input| input.joined_after);
                 let done = stored::progress::filled_epoch(&commit.metadata);

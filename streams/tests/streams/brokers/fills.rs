@@ -397,3 +397,37 @@ async fn a_step_that_comes_back_gets_no_history_from_a_task_that_has_not_run_wit
     cluster.run(program(true, true, true)).await;
     assert_eq!(cluster.shown("out").await, "a=1 b=1");
 }
+
+#[tokio::test]
+async fn no_input_joins_a_step_with_history_before_its_task_has_passed_that_upgrade() {
+    let program = |merges: Option<bool>| {
+        let app = app();
+        let (events, other) = (app.stream(&text("in")), app.stream(&text("rows")));
+        events.to(&Topic::text("echo"));
+        other.to(&Topic::text("copy"));
+        if let Some(merges) = merges {
+            let events = if merges { events.merge(&other) } else { events };
+            events.count().from_history().to(&Topic::json("out"));
+        }
+        app
+    };
+    let cluster = cluster_with_rows(1, &["b"]).await;
+    cluster.send(&["a"]).await;
+    cluster.run(program(None)).await;
+    cluster.run(program(Some(false))).await;
+    let commit = OffsetCommit {
+        partition: TopicPartition {
+            topic: "rows".into(),
+            partition: 0,
+        },
+        offset: Offset(1),
+        metadata: Metadata::NOTHING.to_string(),
+    };
+    let admin = cluster.client.admin().override_owner();
+    admin.set_group_commits("app", &[commit]).await.unwrap();
+    let reason = "around `count` change while a new step still needs";
+    cluster.assert_refused(program(Some(true)), reason).await;
+    cluster.run(program(Some(false))).await;
+    cluster.run(program(Some(true))).await;
+    assert_eq!(cluster.shown("out").await, "a=1");
+}
