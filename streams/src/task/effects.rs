@@ -41,6 +41,8 @@ pub(crate) struct Counts {
     pub(crate) marks: u32,
     /// For each step that wrote to the late or dead topic, that topic and the first reason.
     pub(crate) set_aside: BTreeMap<String, (String, String)>,
+    /// A sentence about the first old record that has failed in a fill.
+    pub(crate) left_out: Option<String>,
     /// By topic, the records that are not in the partitions of their keys.
     pub(crate) misplaced: BTreeMap<Arc<str>, u64>,
     /// By the index of the step: the events that it has taken, and the time that it has run.
@@ -106,6 +108,7 @@ pub(super) enum Letter<'a> {
 pub(crate) struct Effects {
     pub(super) plan: Arc<Plan>,
     pub(super) partition: u32,
+    pub(super) is_filling: bool,
     pub(super) outbox: Outbox,
     pub(super) counts: Counts,
     pub(super) quarantine: Quarantine,
@@ -161,6 +164,17 @@ impl Effects {
                     cause: in_step(),
                 });
             }
+        }
+        // The other steps have had the record, and would get it once more with each replay.
+        if self.is_filling {
+            self.counts.left_out.get_or_insert_with(|| {
+                format!(
+                    "new steps lack the old record at offset {offset} of {topic}/{partition}, and \
+                     any other that fails on its way to them: {}",
+                    in_step()
+                )
+            });
+            return Ok(());
         }
         self.counts.dead += 1;
         let json = input.json_of(record);

@@ -199,6 +199,7 @@ impl Task {
             effects: Effects {
                 plan: Arc::clone(plan),
                 partition: id.partition,
+                is_filling: fill.is_some(),
                 outbox: Outbox::default(),
                 counts: Counts::default(),
                 quarantine,

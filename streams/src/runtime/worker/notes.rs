@@ -65,6 +65,9 @@ impl Notes {
             instance.warn(&note, &note);
             self.misplaced = Some(note);
         }
+        if let Some(note) = &counts.left_out {
+            instance.warn("left out", note);
+        }
         for (step, (topic, reason)) in &counts.set_aside {
             let subject = format!("step `{step}` sends records to {topic}");
             let advice = match *topic == topics::late(&instance.settings.name) {

@@ -431,3 +431,23 @@ async fn no_input_joins_a_step_with_history_before_its_task_has_passed_that_upgr
     cluster.run(program(Some(true))).await;
     assert_eq!(cluster.shown("out").await, "a=1");
 }
+
+#[tokio::test]
+async fn a_fill_sends_no_record_to_the_dead_topic_again() {
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a", "fails", "panics"]).await;
+    for has_step in [false, true] {
+        let app = app();
+        let events = app.stream(&text("in")).try_map(|value| {
+            assert_ne!(value, "panics");
+            (value != "fails").then_some(value).ok_or("a bad record")
+        });
+        events.to(&Topic::text("copy"));
+        if has_step {
+            events.count().from_history().to(&Topic::json("out"));
+        }
+        cluster.run(app).await;
+    }
+    assert_eq!(cluster.shown("out").await, "a=1");
+    assert_eq!(cluster.records("app-dead").await.len(), 2);
+}
