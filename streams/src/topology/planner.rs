@@ -375,9 +375,16 @@ impl<'a> Planner<'a> {
     }
 
     /// An older step begins to read no older moved topic: it may have seen the events on their way.
+    /// A new one reads none that has come with a fill, because old records may wait in it.
     fn may_share(&self, node: &Node, side: usize, topic: &str) -> bool {
-        let is_old = self.home_of_state(node).is_some() && self.given.old.input(topic).is_some();
-        let routes = self.routes.as_ref().filter(|_| is_old);
+        let old = self.given.old;
+        if old.input(topic).is_none() {
+            return true;
+        }
+        if self.home_of_state(node).is_none() {
+            return !old.fills.iter().any(|fill| fill.added.contains(topic));
+        }
+        let routes = self.routes.as_ref();
         routes.is_none_or(|it| it.has_link(Place::Topic(topic), Place::Step(&node.name, side)))
     }
 

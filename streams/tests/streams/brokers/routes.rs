@@ -119,16 +119,16 @@ async fn the_events_in_a_moved_topic_pass_a_map_once() {
 }
 
 #[tokio::test]
-async fn no_further_step_reads_a_moved_topic_that_still_gets_old_records() {
+async fn no_further_step_follows_one_that_still_gets_old_records() {
     let program = |works: Option<bool>, only_firsts: bool| {
         let app = app();
         let mut events = app.stream(&text("in"));
         if let Some(works) = works {
             let checked = events.try_map(move |it| works.then_some(it).ok_or("a bad release"));
             let keyed = checked.key_by(String::clone);
-            keyed.count().named("all").from_history();
+            let firsts = keyed.deduplicate(minutes(1)).named("all").from_history();
             if only_firsts {
-                events = keyed.deduplicate(minutes(1));
+                events = firsts;
             }
         }
         events.count().to(&Topic::json("out"));
@@ -173,4 +173,30 @@ async fn an_output_neither_misses_nor_repeats_the_events_of_a_step_that_goes_or_
         assert!(error.contains("leads its events to other steps"), "{error}");
         cluster.run(program(!only_firsts, true)).await;
     }
+}
+
+#[tokio::test]
+async fn a_new_step_gets_no_old_records_that_wait_for_another() {
+    let program = |works: Option<bool>| {
+        let app = app();
+        let events = app.stream(&text("in")).key_by(String::clone);
+        events.to(&Topic::text("copy"));
+        if let Some(works) = works {
+            let all = events.fold((), move |(), _| assert!(works, "a bad release"));
+            all.from_history();
+        }
+        if works == Some(true) {
+            events.count().to(&Topic::json("out"));
+        }
+        app.unreadable(OnUnreadable::Stop)
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a"]).await;
+    cluster.run(program(None)).await;
+    cluster
+        .assert_refused(program(Some(false)), "a bad release")
+        .await;
+    cluster.send(&["b"]).await;
+    cluster.run(program(Some(true))).await;
+    assert_eq!(cluster.shown("out").await, "b=1");
 }
