@@ -86,10 +86,11 @@ impl Deployment {
         let mut topics = create_topics(&admin, &mut plan, &stored, &existing).await?;
         let found = found_topics(instance, &plan, &existing);
         topics.extend(found.iter().map(|name| (name.clone(), existing[name])));
-        if stored != old {
-            if !reading.replace(&stored).await? {
-                return Ok(None);
-            }
+        if stored != old && !reading.replace(&stored).await? {
+            return Ok(None);
+        }
+        // The plan does not say what is published, and the copy that stored it may have ended here.
+        if stored != old || last.is_none() {
             drop_watermarks(&admin, &plan, &existing).await?;
         }
         for warning in &plan.warnings {

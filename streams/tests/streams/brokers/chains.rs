@@ -100,7 +100,7 @@ async fn the_second_app_follows_watermarks_that_are_created_anew() {
 }
 
 #[tokio::test]
-async fn an_output_that_is_dropped_loses_its_watermarks() {
+async fn an_output_that_is_dropped_or_no_longer_published_loses_its_watermarks() {
     let cluster = Cluster::new(1).await;
     let has_watermarks = async || {
         let topics = cluster.client.admin().topics().await.unwrap();
@@ -114,4 +114,11 @@ async fn an_output_that_is_dropped_loses_its_watermarks() {
     other.stream(&text("in")).to(&text("other"));
     cluster.run(other).await;
     assert!(!has_watermarks().await);
+    for publishes in [true, false] {
+        let app = App::new("first").workers(1).state(Backend::Memory);
+        let output = text("between").publish_watermark(publishes);
+        app.stream(&text("in")).to(&output);
+        cluster.run(app).await;
+        assert_eq!(has_watermarks().await, publishes);
+    }
 }
