@@ -62,8 +62,13 @@ impl Deployment {
             // Another copy may have created topics and stored its plan in the meantime.
             existing = catalog(&admin).await?;
         }
-        if last.is_some_and(|last| superseded::stays_out(instance, last, &reading.plan)) {
-            tokio::time::sleep(superseded::PLAN_INTERVAL).await;
+        if let Some(last) = last
+            && superseded::stays_out(instance, last, &reading.plan)
+        {
+            while superseded::stays_out(instance, last, &reading.plan) {
+                tokio::time::sleep(superseded::PLAN_INTERVAL).await;
+                reading.read_on().await?;
+            }
             return Ok(None);
         }
         let mut old = reading.plan.clone();

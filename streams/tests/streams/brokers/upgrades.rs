@@ -342,4 +342,7 @@ async fn an_old_copy_does_not_bring_a_removed_step_back_when_an_input_grows() {
     let admin = cluster.client.admin();
     admin.add_partitions("in", 2).await.unwrap();
     until(&mut old, notes("stays out of the group")).await;
+    let back = cluster.start(counts(true)).await;
+    back.stop().await.unwrap();
+    until(&mut old, has_stage("count")).await;
 }
