@@ -23,22 +23,22 @@ pub enum Owner {
 
 /// `None` if the plan does not tell, because a program of 0.1.1 wrote the step last.
 pub fn owner(plan: &Plan, key: &[u8]) -> Option<Owner> {
-    let (step, rest) = split_step(key)?;
-    if step.is_empty() {
-        return Some(Owner::Task);
+    match entry(plan, key) {
+        Some((_, key)) => Some(Owner::Key(key)),
+        None => split_step(key)?.0.is_empty().then_some(Owner::Task),
     }
-    let state = step_of(plan, key)?;
+}
+
+/// The step that an entry belongs to, and the key of its events as in [`Owner::Key`].
+pub fn entry<'a>(plan: &'a Plan, key: &[u8]) -> Option<(&'a StepState, Option<Vec<u8>>)> {
+    let (step, rest) = split_step(key)?;
+    let state = plan.state.get(str::from_utf8(step).ok()?)?;
     let store = rest.first()?.checked_sub(b'0')?;
     let key = rest.get(2..);
     if !state.paired_stores.as_ref()?.contains(&store) {
-        return Some(Owner::Key(key.map(Vec::from)));
+        return Some((state, key.map(Vec::from)));
     }
-    Some(Owner::Key(second_of_pair(key?)))
-}
-
-/// The step whose entry has this key.
-pub fn step_of<'a>(plan: &'a Plan, key: &[u8]) -> Option<&'a StepState> {
-    plan.state.get(str::from_utf8(split_step(key)?.0).ok()?)
+    Some((state, second_of_pair(key?)))
 }
 
 fn split_step(mut key: &[u8]) -> Option<(&[u8], &[u8])> {

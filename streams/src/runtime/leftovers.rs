@@ -6,8 +6,7 @@ use highwater_client::{
     BatchEvent, GroupCommits, MemberDescription, Reason, StartOffset, partition_of_key,
 };
 use highwater_proto::batch::Record;
-use highwater_streams_plan as stored;
-use highwater_streams_plan::state_log::{Owner, owner, step_of};
+use highwater_streams_plan::{self as stored, state_log};
 
 use super::deployment::Catalog;
 use super::{Delivery, Instance};
@@ -271,8 +270,7 @@ async fn is_misplaced(
         {
             read_records(log, bytes, |record| {
                 if let Some(entry) = &record.key
-                    && let Some(Owner::Key(Some(key))) = owner(old, entry)
-                    && let Some(step) = step_of(old, entry)
+                    && let Some((step, Some(key))) = state_log::entry(old, entry)
                 {
                     keys += 1;
                     misplaced += usize::from(partition_of_key(&key, step.partitions) != partition);
