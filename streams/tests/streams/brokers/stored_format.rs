@@ -144,3 +144,14 @@ fn the_tables_that_a_reset_by_the_last_release_has_left_are_known_inputs() {
     assert!(plan.known_input("rows").unwrap().is_table);
     assert!(!plan.has_grown("rows", 4));
 }
+
+#[test]
+fn a_fill_is_read_and_written_as_it_was_stored() {
+    let with = r#"{"epoch":2,"steps":["a","b"],"with_history":["b"],"added":["a","app-b-moved"]}"#;
+    let without = r#"{"epoch":2,"steps":["a"],"added":["a"]}"#;
+    for (stored, with_history) in [(with, &["b"][..]), (without, &[])] {
+        let fill: highwater_streams_plan::Fill = serde_json::from_str(stored).unwrap();
+        assert!(fill.with_history.iter().eq(with_history));
+        assert_eq!(serde_json::to_string(&fill).unwrap(), stored);
+    }
+}
