@@ -6,6 +6,7 @@
 //! refused, but the one that ran last must then be able to go on. `HIGHWATER_STREAMS_UPGRADES` sets
 //! the number of seeds, and `HIGHWATER_SEED` the first.
 
+mod flow;
 mod oracle;
 mod program;
 
@@ -20,7 +21,8 @@ use highwater_streams::{App, Error};
 use highwater_streams_plan::{PLAN_KEY, Plan};
 use rand::prelude::*;
 
-use self::oracle::{Event, Oracle};
+use self::flow::Event;
+use self::oracle::Oracle;
 use self::program::{Author, BUG, Bug, INPUTS, KEYS, Op, Program, Written};
 use super::{Cluster, app, pair, until};
 
