@@ -1,6 +1,6 @@
 //! The life of an app, drawn from a seed: releases that change its steps, bad ones that end
-//! halfway, old and new copies side by side, inputs that grow, and savepoints with other numbers of
-//! tasks.
+//! halfway, old and new copies side by side, inputs that grow, resets, and savepoints with other
+//! numbers of tasks.
 //!
 //! After each round, every step must have written what the [`oracle`] says. A new program may be
 //! refused, but the one that ran last must then be able to go on. `HIGHWATER_STREAMS_UPGRADES` sets
@@ -88,6 +88,12 @@ impl Life {
         self.plain_round(&self.program.clone()).await?;
         for _ in 0..self.author.random.random_range(2..=4) {
             self.operate().await?;
+            if self.author.random.random_ratio(1, 8) {
+                self.diary.push("reset".to_owned());
+                self.command(&["app", "reset", "app", "--to=earliest"])
+                    .await?;
+                self.oracle.reset();
+            }
             let next = self.author.next(&self.program);
             match self.author.random.random_range(0..6) {
                 0 => self.rolling_round(&next).await?,

@@ -65,6 +65,14 @@ impl Oracle {
         self.states.contains_key(topic)
     }
 
+    /// `app reset --to earliest`, after a check.
+    pub(super) fn reset(&mut self) {
+        (self.states, self.last, self.checked) = (BTreeMap::new(), None, 0);
+        for input in self.inputs.values_mut() {
+            (input.read, input.is_behind) = (0, false);
+        }
+    }
+
     /// A program runs to the end. `moved` has its steps whose events pass a moved topic.
     ///
     /// A second call before [`Oracle::check`] means that the first program got only halfway. The
@@ -140,6 +148,7 @@ impl Oracle {
                 flow
             }
             Op::Deduplicate => deduplicate(&mut state[0], &inputs[0], meeting),
+            Op::Window | Op::Find => hold(step.op, &inputs[0], meeting, self.checked),
             Op::Lookup => look_up(state, inputs, meeting, self.checked),
             Op::Count => count(state, &inputs[0], meeting),
             Op::Latest => latest(&inputs[0], meeting),
@@ -281,6 +290,21 @@ fn deduplicate(seen: &mut Rows, input: &Flow, meeting: Meeting) -> Flow {
     });
     let firsts = Vec::from_iter(firsts.filter_map(Result::transpose));
     meeting.gives(firsts.into_iter().collect())
+}
+
+/// A window or a pattern gives out all events that are not late. Those up to the id `checked` may
+/// be, unless they are its history.
+fn hold(op: Op, input: &Flow, meeting: Meeting, checked: u64) -> Flow {
+    let are_new = |events: &Vec<Event>| events.iter().all(|event| event.id > checked);
+    // Events may have waited in one that is back.
+    if meeting.is_back || !input.events.as_ref().is_ok_and(are_new) {
+        return meeting.gives(Err(Open));
+    }
+    let mut events = meeting.events(input);
+    for event in events.iter_mut().flatten().filter(|_| op == Op::Window) {
+        event.time = None;
+    }
+    meeting.gives(events)
 }
 
 /// `checked` is the id of the last record of earlier rounds.

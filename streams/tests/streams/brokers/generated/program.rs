@@ -6,7 +6,7 @@ use std::iter::successors;
 use std::time::Duration;
 
 use highwater_streams::aggregate::sum;
-use highwater_streams::{App, OnUnreadable, Stream, Table, Topic};
+use highwater_streams::{App, OnUnreadable, Pattern, Stream, Table, Topic, Tumbling, Value};
 use rand::prelude::*;
 
 /// Keys are the numbers below this one.
@@ -19,8 +19,11 @@ pub(super) const INPUTS: [(&str, Op); 4] = [
 ];
 /// What a bad release fails with.
 pub(super) const BUG: &str = "a bad release";
-/// Nothing expires or is late, and `at_most_every` holds its changes until a run ends.
+/// Nothing expires, no time follows the clock, and `at_most_every` holds its changes until a run
+/// ends.
 const LONG: Duration = Duration::from_hours(24);
+/// Events are a millisecond apart.
+const WINDOW: Duration = Duration::from_millis(4);
 
 /// The value of a record in a step's output: that of an event, and a row.
 pub(super) type Written = (u64, Option<u64>);
@@ -36,6 +39,10 @@ pub(super) enum Op {
     Merge,
     Map,
     Deduplicate,
+    /// It gives out the events of each window.
+    Window,
+    /// Each event is a match.
+    Find,
     Lookup,
     Count,
     Latest,
@@ -55,13 +62,16 @@ enum Kind {
 
 impl Op {
     /// Those that a release adds, as often as it does.
-    const NEW: [Self; 21] = [
+    const NEW: [Self; 24] = [
         Self::SameKey,
         Self::KeyByValue,
         Self::Filter,
         Self::Merge,
         Self::Map,
         Self::Deduplicate,
+        Self::Window,
+        Self::Window,
+        Self::Find,
         Self::Lookup,
         Self::Lookup,
         Self::Count,
@@ -85,9 +95,12 @@ impl Op {
         match self {
             Self::Events => (&[], Stream),
             Self::Rows => (&[], Table),
-            Self::SameKey | Self::KeyByValue | Self::Filter | Self::Deduplicate => {
-                (&[Stream], Stream)
-            }
+            Self::SameKey
+            | Self::KeyByValue
+            | Self::Filter
+            | Self::Deduplicate
+            | Self::Window
+            | Self::Find => (&[Stream], Stream),
             Self::Merge => (&[Stream, Stream], Stream),
             Self::Lookup => (&[Stream, Table], Stream),
             Self::Count | Self::Latest => (&[Stream], Table),
@@ -111,7 +124,8 @@ impl Op {
     }
 
     fn takes_history(self) -> bool {
-        matches!(self, Self::Deduplicate | Self::Count | Self::Latest)
+        matches!(self, Self::Deduplicate | Self::Window | Self::Find)
+            || matches!(self, Self::Count | Self::Latest)
             || matches!(
                 self,
                 Self::AtMostEvery | Self::ExpireAfter | Self::Versioned
@@ -253,18 +267,24 @@ impl<'a> Built<'a> {
             Op::Filter => input(0).filter(|value| passes_filter(*value)),
             Op::Merge => input(0).merge(input(1)).named(name),
             Op::Deduplicate => {
-                let firsts = input(0).deduplicate(LONG).named(name);
-                if step.wants_history {
-                    firsts.from_history();
-                }
+                let firsts = as_step(input(0).deduplicate(LONG), step);
                 firsts.map_events(|key, _, _| deduplicated(*key))
+            }
+            Op::Window => {
+                let windows = input(0).window(Tumbling::of(WINDOW));
+                let all = windows.fold(Vec::new(), |all, value| all.push(*value));
+                as_step(all, step).flat_map(|window| window.value)
+            }
+            Op::Find => {
+                let found = input(0).find(Pattern::first("any", |_| true));
+                as_step(found.map(|_, found| found.get("any")[0]), step)
             }
             Op::Lookup => {
                 let table = &self.tables[&*step.inputs[1]];
                 let found = input(0).with_table(table, |value, row| Some((value, row.copied())));
                 return found.named(name);
             }
-            _ => app.stream(&Topic::json(name)),
+            _ => app.stream(&input_topic(name)),
         };
         events.map(|value| (value, None))
     }
@@ -286,13 +306,25 @@ impl<'a> Built<'a> {
             Op::ExpireAfter => input(0).expire_after(LONG),
             Op::Versioned => input(0).versioned(LONG),
             Op::Map => return input(0).map(|_, row| row + 1),
-            _ => return app.table(&Topic::json(&step.name)),
+            _ => return app.table(&input_topic(&step.name)),
         };
         if step.wants_history {
             table.from_history();
         }
         table.named(&step.name)
     }
+}
+
+/// The events of a stream are in order, so only an upgrade can make one late.
+fn input_topic(name: &str) -> Topic<u64, u64> {
+    Topic::json(name).disorder(Duration::ZERO).max_delay(LONG)
+}
+
+fn as_step<V: Value>(results: Stream<u64, V>, step: &Step) -> Stream<u64, V> {
+    if step.wants_history {
+        results.from_history();
+    }
+    results.named(&step.name)
 }
 
 /// Writes the releases of an app.
