@@ -12,6 +12,9 @@ use crate::{Plan, StepState};
 /// inputs has one, as after an upgrade that has put a moved topic before its steps.
 pub const WATERMARK_KEY: &[u8] = b"/watermark";
 
+/// The watermarks that the task's steps have handed on: a list of names and times in postcard.
+pub const HOLDS_KEY: &[u8] = b"/holds";
+
 /// What a record of a state log belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owner {

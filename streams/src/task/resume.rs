@@ -6,13 +6,12 @@
 //! That is missing after a change of the number of tasks, and where an upgrade makes timers due. So
 //! the task's clock starts only when no step is cut short any more.
 
+use highwater_streams_plan::state_log::HOLDS_KEY;
+
 use super::{Occasion, Opening, StateLog, Task};
 use crate::error::Result;
 use crate::time::Now;
 use crate::{BoxError, Time};
-
-/// Its value is [`Holds`] in postcard. No step has an empty name, so no cache uses this key.
-const HOLDS_KEY: &[u8] = b"/holds";
 
 /// The names of the steps that were cut short, each with the watermark of the steps after it.
 pub(super) type Holds = Vec<(String, Time)>;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_client::partition_of_key;
-use highwater_streams_plan::state_log::{self, Owner, WATERMARK_KEY};
+use highwater_streams_plan::state_log::{self, HOLDS_KEY, Owner, WATERMARK_KEY};
 use highwater_streams_plan::{Plan, moved_format, topics};
 
 use super::savepoint_file::{Binary, Head, SavedRecord};
@@ -81,7 +81,7 @@ impl Rescaling {
         let owner = if self.plan.input(&record.topic).is_some() {
             moved_format(value?)?;
             key.map(Vec::from)
-        } else if key == Some(WATERMARK_KEY) && !is_resized {
+        } else if matches!(key, Some(WATERMARK_KEY | HOLDS_KEY)) && !is_resized {
             None
         } else if key == Some(WATERMARK_KEY) {
             let watermark = str::from_utf8(value?).ok()?.parse().ok()?;
