@@ -9,7 +9,7 @@
 use highwater_streams_plan::state_log::HOLDS_KEY;
 
 use super::{Occasion, Opening, StateLog, Task};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::time::Now;
 use crate::{BoxError, Time};
 
@@ -22,7 +22,12 @@ impl Task {
         if self.fill.is_none()
             && let Some(stored) = store.get(HOLDS_KEY)?
         {
-            self.holds = postcard::from_bytes(&stored).unwrap_or_default();
+            self.holds = postcard::from_bytes(&stored).map_err(|error| {
+                let stage = &self.stage().name;
+                Error::Incompatible(format!(
+                    "the watermarks of the steps of stage `{stage}` cannot be read: {error}"
+                ))
+            })?;
         }
         for (name, watermark) in &self.holds {
             let mut steps = self.stage().steps.iter();

@@ -186,3 +186,13 @@ fn a_restart_leaves_open_sessions_and_the_windows_behind_them_alone() {
         Ok(())
     });
 }
+
+#[test]
+#[should_panic(expected = "the watermarks of the steps of stage `sort_by_time` cannot be read")]
+fn holds_that_cannot_be_read_are_an_error() {
+    let app = App::new("app");
+    app.stream(&topic("in")).sort_by_time();
+    let driver = app.test();
+    driver.store(b"/holds", &[1]);
+    driver.crash();
+}
