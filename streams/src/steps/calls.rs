@@ -102,8 +102,6 @@ impl<K: Key, V: Value + Stored, W: Value> Calling<K, V, W> {
 
 impl<K: Key, V: Value + Stored, W: Value> Step for Calling<K, V, W> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        // The pass of a task that opens hands on the watermark of the calls, and no answer.
-        let is_opening = !self.restored.is_empty();
         for id in std::mem::take(&mut self.restored) {
             self.start(pass, id)?;
         }
@@ -116,7 +114,7 @@ impl<K: Key, V: Value + Stored, W: Value> Step for Calling<K, V, W> {
         }
         let mut out = Vec::new();
         // Answers come without a record, as timers do, so they too wait for a busy step.
-        let may_answer = !is_opening && !self.open.is_empty() && pass.may_fire();
+        let may_answer = !self.open.is_empty() && pass.may_fire();
         while may_answer && let Ok((number, result)) = self.answers.1.try_recv() {
             let Some(call) = self.open.get_mut(&number) else {
                 continue;

@@ -124,6 +124,7 @@ pub(crate) fn answer<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Va
             rows: Cache::new(setup, 1),
             unanswered: Cache::new(setup, 2),
             due: VecDeque::new(),
+            due_since: Time::MAX,
             by_foreign_key: HashMap::default(),
             fullest: 0,
             needs_every_change: setup.needs_every_change,
@@ -135,7 +136,10 @@ pub(crate) fn answer<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Va
             subscribed.insert(left);
             step.fullest = step.fullest.max(subscribed.len());
         })?;
-        (step.unanswered).scan(setup.store, |foreign, _| step.due.push_back(foreign))?;
+        (step.unanswered).scan(setup.store, |foreign, (time, _)| {
+            step.due.push_back(foreign);
+            step.due_since = step.due_since.min(time);
+        })?;
         Ok(step)
     }))
 }
@@ -156,6 +160,8 @@ struct Answerer<K, J, L, R, W> {
     unanswered: Cache<J, (Time, Option<Vec<u8>>), ()>,
     /// It has at least the keys of `unanswered`.
     due: VecDeque<J>,
+    /// No change in `unanswered` is older.
+    due_since: Time,
     by_foreign_key: HashMap<J, BTreeSet<Option<Bytes>>>,
     /// No right row has more subscribers.
     fullest: usize,
@@ -210,6 +216,7 @@ impl<K: Key, J: Key, L: Stored, R: Stored, W> Answerer<K, J, L, R, W> {
             && let Some(left) = subscribed.range((from, Bound::Unbounded)).next().cloned()
         {
             if extent == Extent::Part && !pass.may_fire() {
+                self.due_since = self.due_since.min(time);
                 let rest = Some(((time, left.map(Vec::from)), ()));
                 if self.unanswered.replace(pass.store, &id.1, rest)?.is_none() {
                     self.due.push_back(id.1);
@@ -257,7 +264,10 @@ impl<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value> Step
                 }
             }
         }
-        if !self.due.is_empty() {
+        if self.due.is_empty() {
+            self.due_since = Time::MAX;
+        } else {
+            pass.hold_at(self.due_since);
             // A later lookup must wait for the answers that are still to come.
             pass.frontier = Time::MIN;
         }

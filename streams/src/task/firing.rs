@@ -33,7 +33,8 @@ impl Pass<'_> {
         Some((due, key))
     }
 
-    /// The next timer that is due at or before `until`, unless enough have fired for one pass.
+    /// The next timer that is due at or before `until`, unless enough have fired for one pass. The
+    /// next steps then get a watermark just before it, so it must not emit anything older.
     pub(crate) fn fire<T>(
         &mut self,
         timers: &mut Timers<T>,
@@ -41,17 +42,25 @@ impl Pass<'_> {
     ) -> Option<(Time, u64, T)> {
         self.begin(Origin::NONE);
         let next = timers.next_due();
-        if next.is_some_and(|due| due <= until) && self.may_fire() {
-            return timers.pop(until);
+        if let Some(due) = next.filter(|due| *due <= until) {
+            if self.may_fire() {
+                return timers.pop(until);
+            }
+            self.hold_at(due.plus(-1));
         }
         self.is_idle &= next.is_none();
         None
     }
 
-    /// Counts a due timer, or work like it. If this refuses it, another pass follows.
+    /// Counts a due timer, or work like it. If this refuses it, another pass follows, and the step
+    /// must [hold](Pass::hold_at) the watermark at the oldest result that it has yet to give.
     pub(crate) fn may_fire(&mut self) -> bool {
         self.is_cut_short |= self.timers_left == 0 || self.store.read_bytes() >= self.read_limit;
         self.timers_left = self.timers_left.saturating_sub(1);
+        // The end of a bounded run is not recorded, so no time on the way to it is handed on.
+        if self.is_cut_short && self.watermark == Time::MAX {
+            self.hold();
+        }
         !self.is_cut_short
     }
 

@@ -146,8 +146,8 @@ pub(crate) struct Task {
     /// it gets no further events.
     busy_step: usize,
     /// Timers by the clock are due up to this. It stands still while timers are due, so that those
-    /// which repeat cannot keep earlier steps and the inputs waiting. See [`resume`] for `None`.
-    clock: Option<Time>,
+    /// which repeat cannot keep earlier steps and the inputs waiting.
+    clock: Time,
     /// The most records, and a quarter of the timers, in one pass.
     chunk_records: usize,
     jobs: Jobs,
@@ -212,7 +212,7 @@ impl Task {
             watermark_rose_at: opening.now.wall,
             has_due_timers: true,
             busy_step: 0,
-            clock: None,
+            clock: Time::MIN,
             chunk_records: CHUNK_RECORDS,
             jobs: Jobs::None,
             finished_jobs: 0,
@@ -291,7 +291,7 @@ impl Task {
     /// It stops with the input, or timers that repeat would keep a bounded run from its end.
     fn advance_clock(&mut self, now: Now) {
         if !self.has_due_timers && !self.has_ended {
-            self.clock = self.clock.and(Some(now.wall));
+            self.clock = now.wall;
         }
     }
 
@@ -351,7 +351,7 @@ impl Task {
             let mut pass = Pass {
                 store,
                 now,
-                clock: self.clock.unwrap_or(Time::MIN),
+                clock: self.clock,
                 occasion,
                 before: std::mem::replace(&mut open.watermark, watermark),
                 watermark,
@@ -383,7 +383,6 @@ impl Task {
             }
             open.is_cut_short = pass.has_fired_enough();
             if open.is_cut_short {
-                pass.hold();
                 (self.busy_step, self.has_due_timers) = (open.index, true);
             } else if pass.jobs == Jobs::Enough {
                 // The timers of earlier steps wait for an answer.
@@ -393,7 +392,6 @@ impl Task {
             pass.finish(entered.elapsed());
         }
         self.end_chunk();
-        self.start_clock(now);
         Ok(true)
     }
 

@@ -3,14 +3,13 @@
 //! These follow from the task's watermark, except behind a step whose timers were cut short. So a
 //! commit stores the watermark that each such step has handed on.
 //!
-//! That is missing after a change of the number of tasks, and where an upgrade makes timers due. So
-//! the task's clock starts only when no step is cut short any more.
+//! That is missing after a change of the number of tasks. Such a step then hands on the time of the
+//! oldest result that it has yet to give.
 
 use highwater_streams_plan::state_log::HOLDS_KEY;
 
 use super::{Occasion, Opening, StateLog, Task};
 use crate::error::{Error, Result};
-use crate::time::Now;
 use crate::{BoxError, Time};
 
 /// The names of the steps that were cut short, each with the watermark of the steps after it.
@@ -38,15 +37,8 @@ impl Task {
         }
         self.busy_step = usize::MAX;
         self.run_steps(store, now, Occasion::Chunk)?;
-        self.has_due_timers = true;
+        (self.has_due_timers, self.clock) = (true, now.wall);
         Ok(self)
-    }
-
-    /// After a pass: lets timers by the clock fire, once all steps have their watermarks.
-    pub(super) fn start_clock(&mut self, now: Now) {
-        if self.clock.is_none() && !self.steps.iter().any(|open| open.is_cut_short) {
-            (self.has_due_timers, self.clock) = (true, Some(now.wall));
-        }
     }
 
     /// While the task fills, the holds of the other steps stay.

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use super::super::Simulation;
 use crate::error::Result;
+use crate::host::Host;
 use crate::task::Announce;
-use crate::{App, Context, Process, Session, Stream, Topic, Tumbling, at};
+use crate::{App, Calls, Context, Process, Session, Stream, Topic, Tumbling, at};
 
 const MINUTE: Duration = Duration::from_mins(1);
 const HOUR: Duration = Duration::from_hours(1);
@@ -142,9 +143,11 @@ fn restart_amid_timers(keeps_holds: bool) {
         pass(simulation)?;
         pass(simulation)
     });
-    assert_eq!(ends(), [at("10:05:59.999")]);
+    // The held change of key 0 joins the open window.
+    let results = [1, 0].map(|key| (key, 0, at("10:05:59.999")));
+    assert_eq!(driver.output(&out).take_timed(), results);
     driver.finish();
-    assert_eq!(ends(), [at("10:07:59.999"); 2]);
+    assert_eq!(ends(), [at("10:07:59.999")]);
     assert_eq!(driver.late(), []);
     assert!(!keeps_holds || holds().is_none());
 }
@@ -195,4 +198,42 @@ fn holds_that_cannot_be_read_are_an_error() {
     let driver = app.test();
     driver.store(b"/holds", &[1]);
     driver.crash();
+}
+
+#[test]
+fn without_a_stored_hold_a_very_late_answer_opens_no_window_again() {
+    let (app, [input, out]) = (App::new("app"), ["in", "out"].map(topic));
+    let events = app.stream(&input);
+    let sorted = events.filter(|value| *value == 0).sort_by_time();
+    let slow = events.filter(|value| *value == 1);
+    let answers = slow.map_async(Calls::at_most(1), |_, _| async { Ok::<_, String>(()) });
+    let both = sorted.merge(&answers.map(|_| 1));
+    both.window(Tumbling::of(MINUTE))
+        .count()
+        .map(|_| 0)
+        .to(&out);
+    let driver = app.test();
+    driver.input(&input).send(0, 0, at("10:00"));
+    for _ in 0..20 {
+        driver.input(&input).send(1, 0, at("10:05"));
+    }
+    assert_eq!(driver.output(&out).take(), [(0, 0)]);
+
+    // Nothing drives this runtime, so the call is open at the commit.
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.build().unwrap();
+    driver.input(&input).send(0, 1, at("10:00"));
+    driver.input(&input).send(1, 0, at("10:07"));
+    driver.run(|simulation| {
+        simulation.tasks[0].host = Host::new(Some(runtime.handle().clone()));
+        simulation.crash()?;
+        (0..3).try_for_each(|_| pass(simulation))?;
+        simulation.seal(Announce::Changes)?;
+        simulation.store(b"/holds", &[0]);
+        simulation.tasks[0].host = Host::new(None);
+        simulation.crash()?;
+        (0..2).try_for_each(|_| pass(simulation))
+    });
+    assert_eq!(driver.output(&out).take(), [(1, 0)]);
+    assert_eq!(driver.late().len(), 1);
 }
