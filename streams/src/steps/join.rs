@@ -213,7 +213,7 @@ struct StreamJoin<K, L, R> {
 impl<K: Key, L: Value + Stored, R: Value + Stored> Step for StreamJoin<K, L, R> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let Self { left, right, grace } = self;
-        let oldest = pass.before.held_back(*grace);
+        let oldest = pass.closed(*grace);
         let mut out: Vec<Event<K, Pair<L, R>>> = Vec::new();
         for side in interleave::<K, L, R>(pass.take(0), pass.take(1)) {
             match side {

@@ -89,7 +89,7 @@ impl<K: Key, V: Value + Stored> Step for ForInterval<K, V> {
             pass.clock
         };
         if pass.before < Time::MAX {
-            self.earliest = pass.before;
+            self.earliest = pass.closed(Duration::ZERO);
         }
         let mut out = Vec::new();
         while let Some((_, _, key)) = pass.fire(&mut self.timers, until) {

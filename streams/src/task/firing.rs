@@ -7,6 +7,12 @@ use crate::Time;
 use crate::time::{Expiry, Timers};
 
 impl Pass<'_> {
+    /// The step has given its results up to this, perhaps when it had a shorter grace period.
+    pub(crate) fn closed(&self, grace: Duration) -> Time {
+        let handed_on = self.outlets[self.index].watermark;
+        self.before.held_back(grace).max(handed_on)
+    }
+
     /// Subtracts a grace period from the watermark of the next steps, and returns the result.
     pub(crate) fn hold_back(&mut self, grace: Duration) -> Time {
         self.forward = self.watermark.held_back(grace);

@@ -117,8 +117,6 @@ struct OpenStep {
     index: usize,
     step: Box<dyn Step>,
     watermark: Time,
-    /// Its last pass has left timers.
-    is_cut_short: bool,
 }
 
 pub(crate) struct Task {
@@ -178,7 +176,6 @@ impl Task {
                     index,
                     step: build(&Setup::new(planned, opening.store))?,
                     watermark: Time::MIN,
-                    is_cut_short: false,
                 }),
             }
             let events = planned.last_readers.iter().map(|_| None).collect();
@@ -381,8 +378,7 @@ impl Task {
                 Ok(result) => result?,
                 Err(cause) => return pass.blame(cause).map(|()| false),
             }
-            open.is_cut_short = pass.has_fired_enough();
-            if open.is_cut_short {
+            if pass.has_fired_enough() {
                 (self.busy_step, self.has_due_timers) = (open.index, true);
             } else if pass.jobs == Jobs::Enough {
                 // The timers of earlier steps wait for an answer.

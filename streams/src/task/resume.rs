@@ -1,19 +1,24 @@
 //! Gives the steps of a task that opens the watermarks that they had at its last commit.
 //!
-//! These follow from the task's watermark, except behind a step whose timers were cut short. So a
-//! commit stores the watermark that each such step has handed on.
+//! These do not follow from the task's watermark alone: timers may have been cut short, and an
+//! upgrade may change how long a step waits. So a commit stores what each step has handed on.
 //!
-//! That is missing after a change of the number of tasks. Such a step then hands on the time of the
-//! oldest result that it has yet to give.
+//! That is missing for a new step, and after a change of the number of tasks. Such a step begins
+//! with its own watermark, or with the time of the oldest result that it has yet to give.
 
 use highwater_streams_plan::state_log::HOLDS_KEY;
 
 use super::{Occasion, Opening, StateLog, Task};
 use crate::error::{Error, Result};
+use crate::topology::PlannedStep;
 use crate::{BoxError, Time};
 
-/// The names of the steps that were cut short, each with the watermark of the steps after it.
+/// The names of the steps with state, each with the watermark of the steps after it.
 pub(super) type Holds = Vec<(String, Time)>;
+
+fn is_held(step: &PlannedStep) -> bool {
+    step.node.is_keyed && step.needs.time
+}
 
 impl Task {
     /// Runs a pass in which nothing fires, so that no event meets a step without its watermark.
@@ -30,7 +35,7 @@ impl Task {
         }
         for (name, watermark) in &self.holds {
             let mut steps = self.stage().steps.iter();
-            if let Some(index) = steps.position(|it| it.node.is_keyed && it.node.name == *name) {
+            if let Some(index) = steps.position(|it| is_held(it) && it.node.name == *name) {
                 // A tool may have set time back.
                 self.outlets[index].watermark = self.watermark.min(*watermark);
             }
@@ -41,16 +46,16 @@ impl Task {
         Ok(self)
     }
 
-    /// While the task fills, the holds of the other steps stay.
+    /// Time that has changed no state needs no record. While the task fills, the holds stay.
     pub(super) fn flush_holds(&mut self, log: &mut StateLog) -> Result<(), BoxError> {
-        if self.fill.is_some() || !self.stage().time_matters() {
+        let is_set_back = self.holds.iter().any(|(_, hold)| *hold > self.watermark);
+        if self.fill.is_some() || (log.changes.is_empty() && !is_set_back) {
             return Ok(());
         }
         let mut holds = Holds::new();
-        for open in self.steps.iter().filter(|open| open.is_cut_short) {
-            let watermark = self.outlets[open.index].watermark;
-            if Time::MIN < watermark && watermark < Time::MAX {
-                holds.push((self.stage().steps[open.index].node.name.clone(), watermark));
+        for (step, outlet) in self.stage().steps.iter().zip(&self.outlets) {
+            if is_held(step) && Time::MIN < outlet.watermark && outlet.watermark < Time::MAX {
+                holds.push((step.node.name.clone(), outlet.watermark));
             }
         }
         if holds != self.holds {

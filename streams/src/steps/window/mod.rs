@@ -157,7 +157,7 @@ struct WindowStep<K, V, A: Aggregate<V>> {
 
 impl<K: Key, V: Value + Stored, A: Aggregate<V>> Step for WindowStep<K, V, A> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let closed = pass.before.held_back(self.windows.open_for());
+        let closed = pass.closed(self.windows.open_for());
         for event in pass.take::<K, V>(0) {
             pass.begin(event.origin);
             let late = self

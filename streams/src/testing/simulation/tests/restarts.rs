@@ -1,12 +1,15 @@
 //! Commits and restarts at chosen points between the passes of a task.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::super::Simulation;
 use crate::error::Result;
 use crate::host::Host;
 use crate::task::Announce;
-use crate::{App, Calls, Context, Process, Session, Stream, Topic, Tumbling, at};
+use crate::{
+    App, Calls, Context, Process, Session, Stream, TestDriver, Topic, Tumbling, Within, at,
+};
 
 const MINUTE: Duration = Duration::from_mins(1);
 const HOUR: Duration = Duration::from_hours(1);
@@ -132,7 +135,14 @@ fn restart_amid_timers(keeps_holds: bool) {
     // Later versions must read this stored form.
     let holds = || driver.stored().into_iter().find(|it| it.0 == b"/holds");
     let stored = holds().unwrap().1.escape_ascii().to_string();
-    assert_eq!(stored, r"\x01\x0csort_by_time\xc0\x83\x9b\x95\x84e");
+    let names = [
+        r"\x0csort_by_time",
+        r"\x06latest",
+        r"\rat_most_every",
+        r"\x06window",
+    ];
+    let each = names.map(|name| format!(r"{name}\xc0\x83\x9b\x95\x84e"));
+    assert_eq!(stored, format!(r"\x04{}", each.concat()));
     if !keeps_holds {
         driver.store(b"/holds", &[0]);
     }
@@ -235,5 +245,62 @@ fn without_a_stored_hold_a_very_late_answer_opens_no_window_again() {
         (0..2).try_for_each(|_| pass(simulation))
     });
     assert_eq!(driver.output(&out).take(), [(1, 0)]);
+    assert_eq!(driver.late().len(), 1);
+}
+
+/// Runs a program with `spans[0]` until 10:05, and then continues with `spans[1]`.
+fn upgraded(
+    spans: [Duration; 2],
+    build: fn(&Stream<u32, u32>, Duration) -> Stream<u32, u32>,
+) -> TestDriver {
+    let [old, new] = spans.map(|span| {
+        let app = App::new("app");
+        build(&app.stream(&topic("in")), span).to(&topic("out"));
+        app.test()
+    });
+    old.input(&topic("in")).send(0, 0, at("10:00"));
+    old.input(&topic("in")).send(1, 0, at("10:05"));
+    assert_eq!(old.output(&topic("out")).take(), [(0, 0)]);
+    let plan = new.run(|simulation| Ok(Arc::clone(&simulation.plan)));
+    old.run(|simulation| {
+        simulation.plan = plan;
+        simulation.crash()
+    });
+    old
+}
+
+#[test]
+fn a_longer_grace_opens_no_window_again() {
+    let driver = upgraded([Duration::ZERO, HOUR], |events, grace| {
+        let counts = events.window(Tumbling::of(MINUTE).grace(grace)).count();
+        counts.map(|_| 0)
+    });
+    driver.input(&topic("in")).send(0, 0, at("10:00"));
+    driver.finish();
+    assert_eq!(driver.output(&topic("out")).take(), [(1, 0)]);
+    assert_eq!(driver.late().len(), 1);
+}
+
+#[test]
+fn a_longer_grace_takes_no_event_whose_partners_are_gone() {
+    let driver = upgraded([Duration::ZERO, HOUR], |events, grace| {
+        let [left, right] = events.split(|value| usize::from(*value > 0));
+        let pairs = left.join(&right, Within::after(MINUTE).grace(grace));
+        pairs.outer(|_, _| 0)
+    });
+    driver.input(&topic("in")).send(0, 1, at("10:00"));
+    driver.finish();
+    assert_eq!(driver.output(&topic("out")).take(), [(1, 0)]);
+    assert_eq!(driver.late().len(), 1);
+}
+
+#[test]
+fn the_deletes_of_a_shorter_expiry_open_no_window_again() {
+    let driver = upgraded([HOUR, MINUTE / 2], |events, span| {
+        let changes = events.latest().expire_after(span).changes();
+        changes.window(Tumbling::of(MINUTE)).count().map(|_| 0)
+    });
+    driver.finish();
+    assert_eq!(driver.output(&topic("out")).take(), [(1, 0)]);
     assert_eq!(driver.late().len(), 1);
 }
