@@ -229,9 +229,9 @@ impl<K: Key, V: Value, P: Process<K, V>> Processor<K, V, P> {
 
     fn wake(&mut self, pass: &mut Pass<'_>, by: By, id: (Time, K), watermark: Time) -> Result<()> {
         (self.alarms[by as usize].stored).replace(pass.store, &id, None)?;
-        let time = match (by, watermark) {
-            (By::Watermark, _) | (_, Time::MIN | Time::MAX) => id.0,
-            (By::Clock, _) => watermark,
+        let time = match (by, watermark.min(pass.reached)) {
+            (By::Watermark, _) | (_, Time::MIN) => id.0,
+            (By::Clock, reached) => reached,
         };
         let event = Event::computed(id.1, Cause::Timer(by, id.0), time);
         self.call(pass, event, watermark)

@@ -304,3 +304,34 @@ fn the_deletes_of_a_shorter_expiry_open_no_window_again() {
     assert_eq!(driver.output(&topic("out")).take(), [(1, 0)]);
     assert_eq!(driver.late().len(), 1);
 }
+
+/// Emits each key a minute later by the clock.
+struct Alarm;
+
+impl Process<u32, u32> for Alarm {
+    type State = ();
+    type Out = u32;
+
+    fn on_event(&self, _: &u32, _: u32, _: &mut Option<()>, context: &mut Context<'_, u32>) {
+        context.wake_at_clock(context.clock() + MINUTE);
+    }
+
+    fn on_clock_timer(&self, key: &u32, _: &mut Option<()>, context: &mut Context<'_, u32>) {
+        context.emit(*key);
+    }
+}
+
+#[test]
+fn a_timer_by_the_clock_that_is_due_as_the_input_ends_is_not_late() {
+    let (app, [input, out]) = (App::new("app"), ["in", "out"].map(topic));
+    app.stream(&input).process(Alarm).sort_by_time().to(&out);
+    let driver = app.test();
+    driver.input(&input).send(0, 0, at("10:00"));
+    driver.input(&input).watermark(at("10:05"));
+    driver.run(|simulation| {
+        simulation.now.wall = simulation.now.wall + HOUR;
+        simulation.end_complete_inputs();
+        pass(simulation)
+    });
+    assert_eq!(driver.output(&out).take_timed(), [(0, 0, at("10:05"))]);
+}
