@@ -18,16 +18,36 @@ pub struct Table<K, V> {
     pub(super) updates: Stream<K, Option<V>>,
     /// All changes of a versioned table, and how long they are kept.
     pub(super) versions: Option<(Stream<K, Option<V>>, Duration)>,
+    /// Its rows are computed of several events, so a key's last change is its newest.
+    is_computed: bool,
     /// Further nodes of the step that made it, each with the end of its name.
     parts: Vec<(usize, &'static str)>,
 }
 
 impl<K: Key, V: Value> Table<K, V> {
+    /// A table whose rows a step computes.
     pub(super) fn new(updates: Stream<K, Option<V>>) -> Self {
         Self {
             updates,
             versions: None,
+            is_computed: true,
             parts: Vec::new(),
+        }
+    }
+
+    /// A table whose changes are records or events, which may be out of order.
+    pub(super) fn of_events(updates: Stream<K, Option<V>>) -> Self {
+        Self {
+            is_computed: false,
+            ..Self::new(updates)
+        }
+    }
+
+    /// The table behind a step that passes the changes of this one on.
+    fn passed<W: Value>(&self, updates: Stream<K, Option<W>>) -> Table<K, W> {
+        Table {
+            is_computed: self.is_computed,
+            ..Table::new(updates)
         }
     }
 
@@ -61,7 +81,7 @@ impl<K: Key, V: Value> Table<K, V> {
             .map(|(all, history)| (apply(all), *history));
         Table {
             versions,
-            ..Table::new(apply(&self.updates))
+            ..self.passed(apply(&self.updates))
         }
     }
 
@@ -197,7 +217,7 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
         let problem = || "a versioned table cannot have `expire_after`".to_owned();
         (self.updates.graph).refuse(self.versions.is_some().then(problem));
         let node = expiry::rows::<K, V>(self.updates.movable(true), time_to_live);
-        Self::new(self.updates.add(node))
+        self.passed(self.updates.add(node))
     }
 
     /// Lets the change with the newest time win, instead of the last in the log.
@@ -206,23 +226,24 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// passed it. Events more than `history` behind the watermark go to the late topic, and so do
     /// such changes unless they are the newest of their key.
     ///
-    /// Call it before an aggregate or a join. Their results have the time of the event that caused
-    /// them, so behind them it drops the result of each event that is out of order.
+    /// Behind an aggregate or a join the last change wins, because it builds on the others. If it
+    /// stems from an event that is out of order, it counts from the newest time of its key.
     pub fn versioned(&self, history: Duration) -> Self {
         let newest = self.updates.add(versioned::table::<K, V>(
             self.updates.movable(true),
             history,
+            self.is_computed,
         ));
         Self {
             versions: Some((newest.output(versioned::VERSIONS), history)),
-            ..Self::new(newest)
+            ..Self::of_events(newest)
         }
     }
 
     /// Holds a key's change for `interval` by the clock, and then reports its newest value.
     pub fn at_most_every(&self, interval: Duration) -> Self {
         let node = suppress::for_interval::<K, V>(self.updates.movable(true), interval);
-        Self::new(self.updates.add(node.with_rows(Rows::Delays)))
+        self.passed(self.updates.add(node.with_rows(Rows::Delays)))
     }
 }
 

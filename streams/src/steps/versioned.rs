@@ -15,10 +15,16 @@ use crate::{Key, LateReason, Stored, Time, Value};
 /// The output with all changes that are not late, including those older than the newest.
 pub(crate) const VERSIONS: usize = 2;
 
-pub(crate) fn table<K: Key, V: Value + Stored>(input: Edge, history: Duration) -> Node {
+/// With `last_wins` a change is never older than the one before it.
+pub(crate) fn table<K: Key, V: Value + Stored>(
+    input: Edge,
+    history: Duration,
+    last_wins: bool,
+) -> Node {
     let node = Node::step("versioned", vec![input], move |setup| {
         Ok(Newest::<K, V> {
             history,
+            last_wins,
             times: Cache::new(setup, 0),
             value: std::marker::PhantomData,
         })
@@ -31,6 +37,7 @@ pub(crate) fn table<K: Key, V: Value + Stored>(input: Edge, history: Duration) -
 
 struct Newest<K, V> {
     history: Duration,
+    last_wins: bool,
     times: Cache<K, Time, ()>,
     value: std::marker::PhantomData<V>,
 }
@@ -38,9 +45,13 @@ struct Newest<K, V> {
 impl<K: Key, V: Value + Stored> Step for Newest<K, V> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let (mut newest, mut all) = (Vec::new(), Vec::new());
-        for change in pass.take::<K, Option<V>>(0) {
+        for mut change in pass.take::<K, Option<V>>(0) {
             let known = self.times.get(pass.store, &change.key)?;
-            let is_newest = known.is_none_or(|(time, ())| *time <= change.time);
+            let known = known.map_or(Time::MIN, |(time, ())| *time);
+            if self.last_wins {
+                change.time = change.time.max(known);
+            }
+            let is_newest = known <= change.time;
             // The newest change of a key is its current row, however old it is.
             let is_expired = change.time < pass.before.held_back(self.history);
             if is_expired && !is_newest && pass.fill.is_none() {

@@ -158,3 +158,31 @@ fn changes_that_are_held_until_a_bounded_run_ends_are_not_late() {
     assert_eq!(test.finish().len(), KEYS);
     assert!(test.driver.late().is_empty());
 }
+
+#[test]
+fn a_versioned_aggregate_counts_events_that_are_out_of_order() {
+    let test = Fixture::new(|events| {
+        let counts = events.count().map(|_, count| *count);
+        counts.versioned(minutes(1)).changes()
+    });
+    test.send("x", "10:05");
+    test.restart();
+    test.send("x", "10:00");
+    assert_eq!(test.finish(), [Some(1), Some(2)]);
+    assert!(test.driver.late().is_empty());
+}
+
+#[test]
+fn a_versioned_join_follows_a_row_that_is_older_than_its_partner() {
+    let test = Fixture::of(|app| {
+        let [left, right] = ["left", "right"].map(|name| app.table(&patient(name)));
+        let joined = left.join(&right, |left, right| format!("{left}{right}"));
+        app.stream(&patient("in"))
+            .with_table(&joined.versioned(minutes(60)), |_, row| row.cloned())
+    });
+    test.send_to("right", "k", "1", "10:00");
+    test.send_to("left", "k", "a", "10:05");
+    test.send_to("right", "k", "2", "10:01");
+    test.send("", "10:06");
+    assert_eq!(test.finish(), ["a2"]);
+}

@@ -47,6 +47,8 @@ pub(super) struct Flow {
     pub(super) newest: [Newest; 2],
     /// Old changes may not reach a new step.
     pub(super) is_cut_off: bool,
+    /// It stems from a `count`, of which `versioned` drops no change.
+    pub(super) is_counted: bool,
     /// What a lookup gets of a versioned table.
     pub(super) versions: Option<Box<Self>>,
 }
@@ -68,6 +70,7 @@ impl Flow {
             all_rows,
             newest: Default::default(),
             is_cut_off: false,
+            is_counted: false,
             versions: None,
         }
     }

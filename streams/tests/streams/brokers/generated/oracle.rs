@@ -383,6 +383,7 @@ fn count([counts, times, _]: &mut State, input: &Flow, meeting: Meeting) -> Flow
     };
     Flow {
         newest: [newest(&changed), newest(counts)],
+        is_counted: true,
         ..Flow::table(sure(&changed), counts.clone())
     }
 }
@@ -450,7 +451,7 @@ fn by_time([least, most, _]: &mut State, input: &Flow) -> Flow {
         let (low, high) = (row_of(least, key), row_of(most, key));
         let has_change = input.changes.contains_key(&key);
         match new.get(&key).copied() {
-            Some((time, _)) if low.is_ok_and(|low| Some(time) < low) => {}
+            Some((time, _)) if !input.is_counted && low.is_ok_and(|low| Some(time) < low) => {}
             Some(newest @ (time, _))
                 if high.is_ok_and(|high| high < Some(time)) && all.get(&key) == Some(&newest) =>
             {
