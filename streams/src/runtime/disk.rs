@@ -44,7 +44,7 @@ const MAX_AGE: Duration = Duration::from_secs(DELETE_RETENTION.as_secs() / 2);
 /// Sorts after the keys of entries, which begin with ASCII.
 const HEADER_KEY: &[u8] = &[0xff];
 
-pub(super) struct Disk {
+pub(crate) struct Disk {
     folder: Arc<Folder>,
     current: Mutex<Current>,
 }
@@ -61,7 +61,7 @@ struct Current {
 
 impl Disk {
     /// Without a folder it takes the first free one in the user's cache directory.
-    pub(super) fn new(app: &str, backend: Option<Backend>) -> Result<Self> {
+    pub(crate) fn new(app: &str, backend: Option<Backend>) -> Result<Self> {
         if let Some(Backend::Disk(parent)) = backend {
             let folder = parent.join(app);
             let problem = "another copy uses it. Give each copy its own folder".to_owned();
@@ -116,7 +116,7 @@ impl Disk {
         })
     }
 
-    pub(super) fn open(&self, log: TopicId, partition: u32) -> Result<Store> {
+    pub(crate) fn open(&self, log: TopicId, partition: u32) -> Result<Store> {
         let (saved, offset, last) = self.checkpoint(&format!("{log}-{partition}"))?;
         Ok(match last {
             Some(last) => Store::ending_in(Box::new(saved), last),

@@ -35,6 +35,8 @@ use highwater_client::{Client, ProducerBuilder, TopicPartition};
 use highwater_streams_plan::MAX_WRITE_BYTES;
 use tokio_util::sync::CancellationToken;
 
+#[cfg(test)]
+pub(crate) use self::disk::Disk;
 pub use self::reader::TableReader;
 pub use self::running::Running;
 pub(crate) use self::running::{Until, start};

@@ -8,11 +8,12 @@ use highwater_proto::Offset;
 use highwater_proto::batch::{Compression, Record, Records, set_position};
 
 use crate::Time;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::host::Host;
 use crate::state::Store;
 use crate::task::{
-    Announce, Batch, CHUNK_RECORDS, MAX_BATCH_BYTES, Opening, Progress, Task, TaskId, Worked,
+    Announce, Batch, CHUNK_RECORDS, Commit, MAX_BATCH_BYTES, Opening, Progress, Task, TaskId,
+    Worked,
 };
 use crate::time::{Now, TopicTime};
 use crate::topology::Plan;
@@ -76,6 +77,31 @@ struct SimulatedTask {
 }
 
 impl SimulatedTask {
+    fn open(
+        plan: &Arc<Plan>,
+        id: TaskId,
+        (store, committed): (Store, Vec<Progress>),
+        host: Arc<Host>,
+        now: Now,
+    ) -> Result<Self> {
+        let opening = Opening {
+            plan,
+            id,
+            store: &store,
+            progress: &committed,
+            host: &host,
+            now,
+        };
+        Ok(Self {
+            id,
+            task: Task::open(opening, Default::default())?,
+            store,
+            committed,
+            host,
+            is_finished: false,
+        })
+    }
+
     fn reopen(&mut self, plan: &Arc<Plan>, now: Now) -> Result<()> {
         let opening = Opening {
             plan,
@@ -102,6 +128,18 @@ impl SimulatedTask {
         }
         Ok(())
     }
+
+    fn commit(&mut self, commit: Commit, topics: &mut Topics) {
+        for batch in commit.output {
+            topics.append(batch);
+        }
+        for change in commit.changes {
+            self.store.apply(change);
+        }
+        self.committed = commit.progress.iter().map(|(_, at)| *at).collect();
+        // Evicting makes a test read its state back, as a large app does.
+        self.task.committed(true);
+    }
 }
 
 pub(super) struct Simulation {
@@ -116,25 +154,11 @@ impl Simulation {
         let plan = Arc::new(plan);
         let open = |id: TaskId| {
             let topics = plan.stages[id.stage].topics_of(id.partition);
-            let committed: Vec<_> = topics.map(|_| Progress::start(0, 0)).collect();
-            let (store, host) = (Store::new(None, 0), Host::new(None));
-            let opening = Opening {
-                plan: &plan,
-                id,
-                store: &store,
-                progress: &committed,
-                host: &host,
-                now,
-            };
-            let task = Task::open(opening, Default::default())?;
-            Ok::<_, Error>(SimulatedTask {
-                id,
-                task,
-                store,
-                committed,
-                host,
-                is_finished: false,
-            })
+            let state = (
+                Store::default(),
+                topics.map(|_| Progress::start(0, 0)).collect(),
+            );
+            SimulatedTask::open(&plan, id, state, Host::new(None), now)
         };
         let tasks = plan.tasks().map(open).collect::<Result<_>>()?;
         Ok(Self {
@@ -208,16 +232,7 @@ impl Simulation {
             let commit = simulated.task.seal(&simulated.store, self.now, announce)?;
             simulated.is_finished = simulated.task.is_finished();
             let Some(commit) = commit else { continue };
-            for batch in commit.output {
-                self.topics.append(batch);
-            }
-            commit
-                .changes
-                .into_iter()
-                .for_each(|change| simulated.store.apply(change));
-            simulated.committed = commit.progress.iter().map(|(_, at)| *at).collect();
-            // Evicting makes a test read its state back, as a large app does.
-            simulated.task.committed(true);
+            simulated.commit(commit, &mut self.topics);
             has_committed = true;
         }
         Ok(has_committed)

@@ -1,22 +1,22 @@
-//! Random programs run twice: undisturbed, and in passes of a few timers with commits and crashes
-//! between any two. The results are the same.
+//! Random programs run twice: undisturbed, and in passes of a few timers with commits, crashes,
+//! restores and an upgrade between any two. The results are the same.
 
+mod disturber;
 mod program;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use highwater_client::partition_of_key;
 use highwater_kit::setting;
 use rand::prelude::*;
-use tokio::runtime::{Builder, Runtime};
 
+use self::disturber::Disturber;
 use self::program::{KEYS, Program, SPAN, topic};
 use super::super::Simulation;
 use crate::error::Result;
-use crate::host::Host;
-use crate::task::{Announce, TopicWriter, Worked};
+use crate::task::TopicWriter;
 use crate::{TestDriver, Time, at};
 
 /// A topic, a key, a value and a time.
@@ -69,71 +69,6 @@ fn append(simulation: &mut Simulation, burst: &[Sent], partitions: u32) {
     }
 }
 
-/// Runs the tasks of a simulation a little at a time.
-struct Disturber {
-    chance: StdRng,
-    /// Calls make progress only while this is driven.
-    runtime: Runtime,
-}
-
-impl Disturber {
-    fn new(seed: u64, simulation: &mut Simulation) -> Result<Self> {
-        let runtime = Builder::new_current_thread().enable_time().build().unwrap();
-        let host = Host::new(Some(runtime.handle().clone()));
-        for simulated in &mut simulation.tasks {
-            simulated.host = Arc::clone(&host);
-        }
-        simulation.crash()?;
-        let chance = StdRng::seed_from_u64(seed);
-        Ok(Self { chance, runtime })
-    }
-
-    /// Gives each task at most one pass, and returns whether anything happened.
-    fn turn(&mut self, simulation: &mut Simulation, is_gentle: bool) -> Result<bool> {
-        let mut is_busy = self.runtime.metrics().num_alive_tasks() > 0;
-        if is_gentle || self.chance.random() {
-            self.runtime.block_on(tokio::task::yield_now());
-        }
-        for it in &mut simulation.tasks {
-            if !is_gentle && self.chance.random_ratio(1, 8) {
-                it.reopen(&simulation.plan, simulation.now)?;
-                it.is_finished = false;
-            }
-            if is_gentle || self.chance.random() {
-                it.fetch(&simulation.topics, simulation.now)?;
-            }
-            if is_gentle || self.chance.random_ratio(3, 4) {
-                let most = *[1, 1, 1, 2, 8].choose(&mut self.chance).unwrap();
-                is_busy |= it.task.work(&it.store, most, simulation.now)? != Worked::Nothing;
-            }
-        }
-        if !is_busy || self.chance.random() {
-            is_busy |= simulation.seal(Announce::Changes)?;
-        }
-        Ok(is_busy || self.runtime.metrics().num_alive_tasks() > 0)
-    }
-
-    /// Works until nothing more happens. With `ends` the inputs end stage by stage.
-    fn settle(&mut self, simulation: &mut Simulation, ends: bool) -> Result<()> {
-        for turn in 0..20_000 {
-            let is_unfinished = ends && simulation.end_complete_inputs();
-            if !self.turn(simulation, true)? && !is_unfinished {
-                return Ok(());
-            }
-            // The last turns are gentle, because a task may need many in a row.
-            for _ in (0..self.chance.random_range(0..6)).filter(|_| turn < 1000) {
-                self.turn(simulation, false)?;
-                // What a timer by the clock emits after the end of time is late.
-                if !ends && self.chance.random_ratio(1, 6) {
-                    simulation.now.wall = simulation.now.wall + SPAN;
-                    simulation.now.elapsed += SPAN;
-                }
-            }
-        }
-        panic!("the tasks do not come to an end");
-    }
-}
-
 /// See [`topic`].
 #[derive(Debug, Default, PartialEq)]
 struct Outcome {
@@ -141,6 +76,7 @@ struct Outcome {
     table: BTreeMap<u32, i64>,
     sums: BTreeMap<u32, i64>,
     late: Vec<String>,
+    dead: Vec<(String, Option<Bytes>)>,
 }
 
 impl Outcome {
@@ -153,9 +89,16 @@ impl Outcome {
         let mut outcome = Self {
             results: output("results").take_timed(),
             late: Vec::from_iter(driver.late().into_iter().map(|late| late.step)),
+            dead: Vec::from_iter(
+                driver
+                    .dead()
+                    .into_iter()
+                    .map(|dead| (dead.step, dead.value)),
+            ),
             ..Self::default()
         };
         outcome.results.sort();
+        outcome.dead.sort();
         for (key, row) in output("table").take_changes() {
             outcome.table.remove(&key);
             outcome.table.extend(row.map(|row| (key, row)));
@@ -167,32 +110,50 @@ impl Outcome {
     }
 }
 
-fn run(seed: u64, input: Input, is_disturbed: bool) -> Outcome {
+fn settle(
+    simulation: &mut Simulation,
+    disturber: &mut Option<Disturber>,
+    ends: bool,
+) -> Result<()> {
+    match disturber {
+        Some(disturber) => disturber.settle(simulation, ends),
+        None if ends => simulation.finish(),
+        None => simulation.settle(),
+    }
+}
+
+/// A disturbed run begins with the program's first version, and any other with its second.
+fn run(seed: u64, input: Input, mut disturber: Option<Disturber>) -> Outcome {
     let mut chance = StdRng::seed_from_u64(seed);
-    let (program, partitions) = (
-        Program::new(chance.random(), input == Input::Backlog),
-        chance.random_range(1..3),
-    );
+    let (of_program, partitions) = (chance.random(), chance.random_range(1..3));
+    let first = Program::new(of_program, input == Input::Backlog, false);
+    let program = Program::new(of_program, input == Input::Backlog, true);
     println!("seed {seed}: {input:?}, {}", program.steps.join(" "));
-    let driver = program.app.test().partitions(partitions);
+    let [first, driver] = [first.app, program.app].map(|app| app.test().partitions(partitions));
+    let bursts = input.bursts(&mut chance);
+    let upgrade = chance.random_range(0..bursts.len());
     driver.run(|simulation| {
         simulation.now.wall = at("23:00");
-        let disturber = is_disturbed.then(|| Disturber::new(seed, simulation));
-        let mut disturber = disturber.transpose()?;
-        let mut settle = |simulation: &mut Simulation, ends| match &mut disturber {
-            Some(disturber) => disturber.settle(simulation, ends),
-            None if ends => simulation.finish(),
-            None => simulation.settle(),
-        };
-        for burst in input.bursts(&mut chance) {
-            append(simulation, &burst, partitions);
-            settle(simulation, false)?;
+        if let Some(disturber) = &mut disturber {
+            disturber.deploy(simulation, &first)?;
         }
+        for (index, burst) in bursts.iter().enumerate() {
+            append(simulation, burst, partitions);
+            if let Some(disturber) = disturber.as_mut().filter(|_| index == upgrade) {
+                for _ in 0..disturber.chance.random_range(0..100) {
+                    disturber.turn(simulation, false)?;
+                }
+                disturber.deploy(simulation, &driver)?;
+            }
+            settle(simulation, &mut disturber, false)?;
+        }
+        let probes = Vec::from_iter((0..KEYS).map(|key| ("probes", key, 0, at("11:00"))));
+        append(simulation, &probes, partitions);
         for _ in 0..4 {
             simulation.now.wall = simulation.now.wall + Duration::from_mins(1);
-            settle(simulation, false)?;
+            settle(simulation, &mut disturber, false)?;
         }
-        settle(simulation, true)
+        settle(simulation, &mut disturber, true)
     });
     let mut outcome = Outcome::of(&driver);
     // The end of the input fires no timers by the clock, so it leaves what they hold.
@@ -208,14 +169,16 @@ fn check(seed: u64) {
         1 => Input::Stragglers,
         _ => Input::Bursts,
     };
-    let disturbed = run(seed, input, true);
-    if input != Input::Stragglers {
+    let is_in_time = input != Input::Stragglers;
+    let disturber = Disturber::new(seed, seed % 9 == 2, is_in_time);
+    let disturbed = run(seed, input, Some(disturber));
+    if is_in_time {
         assert_eq!(disturbed.late, [""; 0], "seed {seed}");
-        assert_eq!(disturbed, run(seed, input, false), "seed {seed}");
+        assert_eq!(disturbed, run(seed, input, None), "seed {seed}");
     }
 }
 
 #[test]
 fn results_do_not_depend_on_where_passes_end_and_tasks_commit_or_crash() {
-    (0..setting("HIGHWATER_STREAMS_INTERRUPTIONS", 40)).for_each(check);
+    (0..setting("HIGHWATER_STREAMS_INTERRUPTIONS", 24)).for_each(check);
 }

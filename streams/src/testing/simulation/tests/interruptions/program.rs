@@ -2,6 +2,7 @@
 //! from different tasks.
 
 use std::collections::BTreeMap;
+use std::panic::resume_unwind;
 use std::time::Duration;
 
 use rand::prelude::*;
@@ -18,13 +19,17 @@ pub(super) const SPAN: Duration = Duration::from_secs(10);
 type Numbers = Stream<u32, i64>;
 type Rows = Table<u32, i64>;
 
-/// The inputs are `events`, `rows` and `references`. The outputs are
+/// The inputs are `events`, `rows`, `references` and `probes`. The outputs are
 /// - `results`, with the same records in each run,
 /// - `table`, with the same last value of each key,
 /// - `sums`, with the same sum for each key,
 /// - `closed`, with a number for each window that a step has closed.
 pub(super) fn topic(name: &str) -> Topic<u32, i64> {
     Topic::json(name).disorder(SPAN)
+}
+
+fn is_poison(value: i64) -> bool {
+    value % 37 == 36
 }
 
 /// Passes each value on later, by the watermark or by the clock.
@@ -78,13 +83,17 @@ pub(super) struct Program {
 
 impl Program {
     /// A lookup in a table without versions gives the same results only `in_backlog`.
-    pub(super) fn new(seed: u64, in_backlog: bool) -> Self {
+    pub(super) fn new(seed: u64, in_backlog: bool, is_upgraded: bool) -> Self {
         let mut program = Self {
             app: App::new("app"),
             steps: Vec::new(),
             chance: StdRng::seed_from_u64(seed),
         };
-        let mut events = program.app.stream(&topic("events"));
+        let input = program.app.stream(&topic("events"));
+        let mut events = input.clone();
+        if program.chance.random() {
+            events = program.fail(&events);
+        }
         if in_backlog {
             events = program.look_up(&events);
         }
@@ -97,7 +106,46 @@ impl Program {
         last.to(&topic("results"));
         program.table(last).to(&topic("table"));
         program.by_clock(last).to(&topic("sums"));
+        // A panic takes a record from all steps of its stage, but not from a later fill.
+        let input = input.filter(|value| !is_poison(*value));
+        let totals = [program.total(&input), program.total(last)];
+        if is_upgraded {
+            program.upgrade(&input, &totals);
+        }
         program
+    }
+
+    /// Adds steps that need old records or rows, and then give what they would have from the start.
+    fn upgrade(&mut self, input: &Numbers, [first, last]: &[Rows; 2]) {
+        if self.chance.random() {
+            let sums = input.window(Tumbling::of(SPAN));
+            let sums = sums.aggregate(sum(|value: &i64| *value)).from_history();
+            let sums = sums.named(&self.name("history"));
+            sums.map(|window| window.value).to(&topic("results"));
+        }
+        if self.chance.random() {
+            let probes = self.app.stream(&topic("probes"));
+            self.add_row(&probes, first).to(&topic("results"));
+        }
+        if self.chance.random() {
+            let groups = last.regroup(|key, row| (KEYS + key % 3, *row));
+            let groups = groups.aggregate(sum(|row: &i64| *row));
+            groups.named(&self.name("groups")).to(&topic("table"));
+        }
+    }
+
+    /// Lets some records fail, and others panic in a step with state.
+    fn fail(&mut self, events: &Numbers) -> Numbers {
+        let mut events = events.try_map(|value| (value % 23 != 22).then_some(value).ok_or("bad"));
+        if self.chance.random() {
+            events = events.rekey(|key, _| *key).named(&self.name("key_by"));
+        }
+        // Unlike `panic!`, this prints nothing.
+        let same = sum(|value: &i64| match is_poison(*value) {
+            true => resume_unwind(Box::new("poison")),
+            false => *value,
+        });
+        events.window_by_count(1, same).named(&self.name("panic"))
     }
 
     fn name(&mut self, kind: &str) -> String {
@@ -218,26 +266,40 @@ impl Program {
         };
         let mut rows = first.clone();
         for _ in 0..self.chance.random_range(0..3) {
-            rows = match self.chance.random_range(0..4) {
+            rows = match self.chance.random_range(0..5) {
                 0 => self.join_on(&rows, &first),
                 1 => (rows.regroup(|key, row| (key % 3, *row)))
                     .aggregate(sum(|row: &i64| *row))
                     .named(&self.name("regroup")),
                 2 => (rows.join(&first, |left, right| left + right)).named(&self.name("both")),
+                3 => rows.versioned(SPAN).named(&self.name("versioned")),
                 _ => rows.at_most_every(SPAN).named(&self.name("held")),
             };
         }
         rows
     }
 
+    /// A zero for each result of a session with lateness, after a held change or a call.
+    fn provisional(&mut self, events: &Numbers) -> Numbers {
+        let sessions = events.window(Session::with_gap(SPAN).allowed_lateness(SPAN));
+        let zeros = sessions.count().named(&self.name("lateness")).map(|_| 0);
+        if self.chance.random() {
+            return self.call(&zeros);
+        }
+        let rows = zeros.latest().named(&self.name("latest"));
+        let held = rows.at_most_every(SPAN).named(&self.name("held"));
+        held.changes().map(|_| 0)
+    }
+
     /// Steps whose events and times depend on commits and the clock, before a window.
     fn by_clock(&mut self, events: &Numbers) -> Numbers {
         let mut numbers = events.clone();
         for _ in 0..self.chance.random_range(0..4) {
-            numbers = match self.chance.random_range(0..5) {
+            numbers = match self.chance.random_range(0..6) {
                 0 => (numbers.process(Delay { is_by_clock: true })).named(&self.name("clock")),
                 1 => self.call(&numbers),
                 2 => numbers.key_by(|_| 0).named(&self.name("key_by")),
+                5 => (self.provisional(&numbers).merge(&numbers)).named(&self.name("merge")),
                 kind => {
                     let mut rows = self.total(&numbers);
                     if kind == 3 {
