@@ -137,10 +137,15 @@ impl Cluster {
                 // A topic or group that does not exist is an answer, even if it may appear later.
                 let absent = error.code() == tonic::Code::NotFound;
                 let wait = backoff.wait_after(&error, failures, crate::random::number());
+                let is_late = Instant::now() + wait > give_up_at;
+                if error.is_retriable() && !absent && (!again || is_late) {
+                    // The caller's own retry goes on with the next broker.
+                    self.set_answered(&addresses[failures as usize % addresses.len()]);
+                }
                 if !again || absent {
                     return Err(Error::Api(error));
                 }
-                if Instant::now() + wait > give_up_at {
+                if is_late {
                     return Err(Error::Api(with_cause(error, leaderless)));
                 }
                 if is_leaderless(&error) {
@@ -199,6 +204,7 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::Settings;
 
     #[test]
     fn a_broker_that_answers_at_the_end_of_its_wait_is_heard_whatever_time_is_left() {
@@ -210,6 +216,24 @@ mod tests {
         for left in [1, 2, 5, 12].map(seconds) {
             let (wait, limit) = Repeat::Safe.share_with_wait(left, seconds(10));
             assert!(limit >= wait + left / 4 && limit < left, "{left:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_request_that_is_given_up_is_not_made_again_to_the_same_broker() {
+        let unanswered = ApiError::new(Reason::RequestTimedOut, "it is frozen");
+        let late = unanswered.clone().retry_after(Duration::from_secs(3_600));
+        for (repeat, error) in [(Repeat::Unsafe, unanswered), (Repeat::Safe, late)] {
+            let addresses = ["127.0.0.1:1", "127.0.0.1:2"].map(str::to_owned);
+            let cluster = Cluster::new(addresses.into(), Settings::default());
+            let call = |line: Line| {
+                std::future::ready(match line.address() {
+                    "127.0.0.1:1" => Err(error.clone().into_status()),
+                    other => Ok(tonic::Response::new(other.to_owned())),
+                })
+            };
+            cluster.ask(repeat, call).await.unwrap_err();
+            assert_eq!(cluster.ask(repeat, call).await.unwrap(), "127.0.0.1:2");
         }
     }
 }
