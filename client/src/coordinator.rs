@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use highwater_proto::{ApiError, BrokerId, Reason, v1};
@@ -21,26 +21,66 @@ const HINTS_AT_ONCE: u32 = 2;
 /// What one broker lists, and the coordinators that it does not lead.
 type Listed<T> = tonic::Response<(Vec<T>, Vec<v1::ElsewhereCoordinated>)>;
 
-/// The addresses of brokers that answered for groups.
+/// How far the search for each group's coordinator has come. It outlasts a request, which may have
+/// time for only a few brokers.
 #[derive(Debug, Default)]
-pub(crate) struct Coordinators(Mutex<HashMap<String, String>>);
+pub(crate) struct Coordinators(Mutex<HashMap<String, Search>>);
+
+#[derive(Debug)]
+enum Search {
+    /// The address of the broker that answered.
+    Found(String),
+    /// The addresses that have failed since, the most recent last.
+    Failed(Vec<String>),
+}
 
 impl Coordinators {
     pub(crate) fn get(&self, group: &str) -> Option<String> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(group)
-            .cloned()
+        match self.searches().get(group)? {
+            Search::Found(address) => Some(address.clone()),
+            Search::Failed(_) => None,
+        }
     }
 
     fn set(&self, group: &str, address: Option<&str>) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match address {
-            Some(address) if known.get(group).is_some_and(|known| known == address) => {}
-            Some(address) => drop(known.insert(group.to_owned(), address.to_owned())),
-            None => drop(known.remove(group)),
+        let mut searches = self.searches();
+        match (address, searches.get(group)) {
+            (Some(address), Some(Search::Found(known))) if known == address => {}
+            (Some(address), _) => {
+                searches.insert(group.to_owned(), Search::Found(address.to_owned()));
+            }
+            (None, _) => drop(searches.remove(group)),
         }
+    }
+
+    fn failed(&self, group: &str, address: &str) {
+        let mut searches = self.searches();
+        match searches.get_mut(group) {
+            // Another request has found it meanwhile.
+            Some(Search::Found(known)) if known.as_str() != address => {}
+            Some(Search::Failed(failed)) => {
+                failed.retain(|earlier| earlier != address);
+                failed.push(address.to_owned());
+            }
+            _ => {
+                searches.insert(group.to_owned(), Search::Failed(vec![address.to_owned()]));
+            }
+        }
+    }
+
+    /// The first of `addresses` that has not failed, or else the one that failed longest ago.
+    fn least_recently_failed(&self, group: &str, addresses: Vec<String>) -> Option<String> {
+        let searches = self.searches();
+        let failed = match searches.get(group) {
+            Some(Search::Failed(failed)) => failed.as_slice(),
+            _ => &[],
+        };
+        let addresses = addresses.into_iter();
+        addresses.min_by_key(|address| failed.iter().position(|one| one == address))
+    }
+
+    fn searches(&self) -> MutexGuard<'_, HashMap<String, Search>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -94,13 +134,12 @@ impl Cluster {
         Box::pin(async move {
             let give_up_at = Instant::now() + time;
             let backoff = self.settings.backoff.within(time);
-            let mut next = self.coordinators.get(group);
+            let mut next: Option<String> = None;
             let mut hints = 0;
-            let mut failed_at = HashMap::new();
             for failures in 1.. {
                 let address = match next.take() {
                     Some(address) => address,
-                    None => self.least_recently_failed(&failed_at).await?,
+                    None => self.next_to_ask(group).await?,
                 };
                 let left = give_up_at.saturating_duration_since(Instant::now());
                 let (wait, limit) = repeat.share_with_wait(left, wait);
@@ -115,7 +154,10 @@ impl Cluster {
                     Err(Error::Api(error)) => error,
                     Err(error) => return Err(error),
                 };
-                self.coordinators.set(group, None);
+                match is_passing(&error) {
+                    true => self.coordinators.failed(group, &address),
+                    false => self.coordinators.set(group, None),
+                }
                 let may_repeat = error.is_definite() || repeat == Repeat::Safe;
                 if !is_passing(&error) || !may_repeat {
                     return Err(Error::Api(error));
@@ -123,7 +165,6 @@ impl Cluster {
                 let left = give_up_at.saturating_duration_since(Instant::now());
                 let hinted = tokio::time::timeout(left, self.hinted(&error)).await;
                 next = hinted.ok().flatten().filter(|hinted| *hinted != address);
-                failed_at.insert(address, failures);
                 if next.is_some() && hints < HINTS_AT_ONCE {
                     hints += 1;
                     continue;
@@ -200,14 +241,14 @@ impl Cluster {
         Err(ApiError::new(Reason::CoordinatorNotAvailable, problem).into())
     }
 
-    /// The broker that answered last, unless it has failed. Each gets its turn, whatever the hints
-    /// say: brokers that are cut off together name a coordinator among themselves.
-    async fn least_recently_failed(
-        &self,
-        failed_at: &HashMap<String, u32>,
-    ) -> Result<String, Error> {
-        let addresses = self.own_addresses().await?.into_iter();
-        let address = addresses.min_by_key(|address| failed_at.get(address).copied());
+    /// The known coordinator, or else the broker whose turn it is. Each gets its turn, whatever the
+    /// hints say: brokers that are cut off together name a coordinator among themselves.
+    async fn next_to_ask(&self, group: &str) -> Result<String, Error> {
+        if let Some(address) = self.coordinators.get(group) {
+            return Ok(address);
+        }
+        let addresses = self.own_addresses().await?;
+        let address = self.coordinators.least_recently_failed(group, addresses);
         address.ok_or_else(|| Error::config("addresses", "at least one is needed"))
     }
 
@@ -296,5 +337,23 @@ mod tests {
             }))
         });
         assert_eq!(listed.await.unwrap(), ["group"]);
+    }
+
+    #[tokio::test]
+    async fn a_request_goes_on_with_the_search_that_another_had_no_time_for() {
+        let addresses = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(str::to_owned);
+        let cluster = Cluster::new(addresses.into(), Settings::default());
+        let time = Duration::from_secs(30);
+        let late = ApiError::new(Reason::CoordinatorNotAvailable, "cut off").retry_after(2 * time);
+        let call = |line: Line| {
+            std::future::ready(match line.address() {
+                "127.0.0.1:3" => Ok(()),
+                _ => Err(late.clone()),
+            })
+        };
+        for is_found in [false, false, true, true] {
+            let asked = cluster.ask_coordinator("group", Repeat::Safe, time, call);
+            assert_eq!(asked.await.is_ok(), is_found);
+        }
     }
 }
