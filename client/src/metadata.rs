@@ -52,6 +52,8 @@ pub(crate) struct Metadata {
     /// The ids that this cluster had before controller recoveries.
     former_clusters: Vec<Bytes>,
     addresses: HashMap<BrokerId, String>,
+    /// Version of the cluster's image that the addresses are from.
+    addresses_version: u64,
     /// Racks of the brokers that are up and have one.
     racks: HashMap<BrokerId, String>,
     /// The brokers that are down.
@@ -187,10 +189,11 @@ impl Metadata {
     /// missing from it were deleted, and are forgotten.
     ///
     /// Brokers learn at different times: a response older than a topic's cached metadata removes
-    /// neither the topic nor its partitions. A leader older than the cached one is ignored.
+    /// neither the topic nor its partitions. Older leaders and addresses are ignored.
     pub(crate) fn update(&mut self, topics: &[String], answer: v1::ClusterMetadata) {
         if answer.cluster_id != self.cluster_id && !answer.cluster_id.is_empty() {
             self.topics.clear();
+            self.addresses_version = 0;
             let former = std::mem::replace(&mut self.cluster_id, answer.cluster_id);
             self.former_clusters
                 .extend(Some(former).filter(|id| !id.is_empty()));
@@ -202,12 +205,12 @@ impl Metadata {
             .filter(|broker| !broker.rack.is_empty())
             .map(|broker| (BrokerId(broker.broker_id), broker.rack.clone()))
             .collect();
-        self.addresses = answer
-            .brokers
-            .into_iter()
-            .map(|broker| (BrokerId(broker.broker_id), address_of(&broker)))
-            .collect();
         let version = answer.image_version;
+        if version >= self.addresses_version {
+            let address = |broker: &v1::Broker| (BrokerId(broker.broker_id), address_of(broker));
+            self.addresses = answer.brokers.iter().map(address).collect();
+            self.addresses_version = version;
+        }
         let named: HashSet<&String> = answer.topics.iter().map(|topic| &topic.name).collect();
         for name in topics.iter().chain(named.iter().copied()) {
             self.unauthorized.remove(name);
@@ -407,6 +410,19 @@ mod tests {
         assert_eq!(metadata.topic("a").unwrap().partitions(), 2);
         metadata.update(&[], version(8, vec![]));
         assert!(metadata.topic("a").is_none());
+    }
+
+    #[test]
+    fn only_a_new_cluster_takes_brokers_away_with_an_older_answer() {
+        let mut metadata = Metadata::default();
+        for (id, image_version, listed, known) in [(1, 7, 2, 2), (1, 6, 1, 2), (2, 1, 1, 1)] {
+            let mut answer = answer(vec![]);
+            answer.cluster_id = Bytes::from(vec![id; 16]);
+            answer.image_version = image_version;
+            answer.brokers.truncate(listed);
+            metadata.update(&[], answer);
+            assert_eq!(metadata.addresses().count(), known);
+        }
     }
 
     #[test]
