@@ -858,6 +858,28 @@ mod tests {
     }
 
     #[test]
+    fn a_follower_that_is_cut_off_is_left_for_the_leader() {
+        let mut core = core(&[at(7)]);
+        core.stand_in("rack of b".into());
+        let (now, mut metadata) = (Instant::now(), metadata_led_by([2, 2, 2], 4));
+        assert_eq!(core.poll(now, &metadata).opens[0].address, "b:1");
+        let brokers =
+            [(1, "b", false), (2, "c", true)].map(|(broker_id, host, alive)| v1::Broker {
+                broker_id,
+                host: host.into(),
+                port: 1,
+                alive,
+                ..v1::Broker::default()
+            });
+        let answer = v1::ClusterMetadata {
+            brokers: brokers.into(),
+            ..v1::ClusterMetadata::default()
+        };
+        metadata.update(&["another".to_owned()], answer);
+        assert_eq!(core.poll(now, &metadata).opens[0].address, "c:1");
+    }
+
+    #[test]
     fn the_leaders_out_of_range_and_nothing_else_leads_to_the_closest_offset() {
         use OffsetReset::{Ago, Earliest, Fail, Latest};
         for (reset, log_start, start) in [

@@ -63,8 +63,15 @@ impl Core {
                 start,
             });
         }
-        if let State::Reading { leader: old, .. } = partition.state
-            && leader.is_some_and(|(new, _)| new.epoch > old.epoch)
+        // A follower that is cut off refuses nothing, and gets no more records.
+        if let State::Reading {
+            leader: old,
+            subscription,
+            is_near,
+            ..
+        } = partition.state
+            && let Some((new, _)) = leader
+            && (new.epoch > old.epoch || (is_near && self.is_down(subscription, metadata)))
         {
             self.leave_subscription(place);
         }
@@ -88,6 +95,12 @@ impl Core {
             is_full,
             since: now,
         };
+    }
+
+    /// Whether the broker of a subscription counts as down.
+    fn is_down(&self, id: SubscriptionId, metadata: &Metadata) -> bool {
+        let mut subscriptions = self.subscriptions.iter();
+        subscriptions.any(|one| one.id == id && metadata.down.contains(&one.broker))
     }
 
     /// The follower to read a partition from, if there is a better one than the leader.
