@@ -7,6 +7,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
 
 use highwater_proto::{ApiError, Reason, v1};
 use tokio::runtime::{self, Handle};
@@ -15,6 +16,10 @@ use tokio_util::task::AbortOnDropHandle;
 use v1::cluster_service_client::ClusterServiceClient;
 
 use crate::cluster::{Cluster, MAX_RESPONSE_BYTES};
+
+/// Metadata older than this is asked for again, so that new partitions are found even if the broker
+/// of the watch is cut off.
+pub(crate) const METADATA_MAX_AGE: Duration = Duration::from_secs(60);
 
 /// A watch on some topics. Dropping it ends it.
 pub(crate) struct Watch {

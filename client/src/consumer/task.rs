@@ -19,7 +19,7 @@ use crate::cluster::{Cluster, current_runtime};
 use crate::leader_probe::SUBSCRIPTION_PATIENCE;
 use crate::metadata::Metadata;
 use crate::monitor::{self, Alarm};
-use crate::watch::Watch;
+use crate::watch::{METADATA_MAX_AGE, Watch};
 use crate::{Error, Problem, ProblemKind, Reason, offsets};
 
 /// Metadata is asked for at most this often.
@@ -109,7 +109,7 @@ impl Task {
         if self.refresh.is_none() {
             if plan.wants_metadata {
                 self.start_refresh();
-            } else if plan.leader_probes {
+            } else if plan.leader_probes || self.refreshed_at.elapsed() >= METADATA_MAX_AGE {
                 self.start_shared_refresh();
             }
         }

@@ -26,7 +26,7 @@ use crate::metadata::Metadata;
 use crate::monitor::{self, Alarm};
 use crate::retry::Backoff;
 use crate::transaction::{aborted, interrupted};
-use crate::watch::Watch;
+use crate::watch::{METADATA_MAX_AGE, Watch};
 use crate::{Error, Problem, ProblemKind};
 
 /// Bytes of batches that are gathered into one request, unless a single batch is larger.
@@ -38,8 +38,6 @@ const REQUEST_BATCHES: usize = 1_000;
 const QUEUED_REQUESTS: usize = 4;
 /// Metadata is asked for at most this often.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
-/// Metadata older than this is asked for again, so that new partitions are found.
-const METADATA_MAX_AGE: Duration = Duration::from_secs(60);
 
 /// A produce stream to one broker. Dropping it ends the stream.
 struct Connection {
