@@ -144,6 +144,16 @@ impl Clients {
         lock(&self.state)
     }
 
+    /// Whether each copy of the app has started. A start needs the brokers, and is not repeated.
+    pub(super) fn have_apps_started(&self) -> bool {
+        let state = self.state();
+        let mut apps = self.programs.iter().filter(|it| it.role == Role::App);
+        apps.all(|app| {
+            let process = state.processes.get(&app.number);
+            process.is_some_and(|it| it.is_ready && !it.is_killed)
+        })
+    }
+
     /// Ends a client as a crash does. It is started again.
     pub(super) fn kill(&self, number: u32) {
         if let Some(process) = self.state().processes.get_mut(&number) {
@@ -211,7 +221,7 @@ impl State {
         let open = self.checker.open_rounds(writer.number);
         let has_room = match writer.role {
             Role::Idempotent => open.end - open.start < MAX_OPEN_ROUNDS,
-            _ => open.is_empty(),
+            role => role.writes() && open.is_empty(),
         };
         let process = self.processes.get_mut(&writer.number);
         if let Some(process) = process.filter(|process| process.is_ready && has_room) {

@@ -5,7 +5,7 @@
 //!
 //! | line | meaning |
 //! |---|---|
-//! | `ready` | the writer takes orders |
+//! | `ready` | the writer takes orders, or the app has started |
 //! | `acked ROUND SLOT FIRST LAST` | its records for a partition are stored; offsets may be -1 |
 //! | `failed ROUND SLOT REASON` | any of them may be stored |
 //! | `refused ROUND SLOT REASON` | none is |

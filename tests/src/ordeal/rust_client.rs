@@ -71,7 +71,12 @@ async fn play(role: Role, orders: Receiver<Order>) -> Result<()> {
             let members = (0..MEMBERS).map(|member| read(&client, member));
             try_join_all(members).await.map(drop)
         }
-        Role::App => Ok(app()?.start(&client.await?).await?.wait().await?),
+        Role::App => {
+            let client = client.await?;
+            let mut running = app()?.start(&client).await?;
+            println!("ready");
+            Ok(running.wait().await?)
+        }
     }
 }
 

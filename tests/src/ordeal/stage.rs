@@ -25,6 +25,7 @@ use super::naming::Named;
 use super::operator::Operator;
 use super::report::{Line, Report};
 use super::security::Secrets;
+use super::waits::until;
 use crate::stamp::Place;
 
 /// Brokers take turns in these. Of five, the third is alone in its rack.
@@ -148,6 +149,11 @@ impl Stage {
 
     /// Injects a fault, waits until the cluster has recovered, and reports it.
     pub(super) fn suffer(&mut self, fault: Fault) -> Result<()> {
+        until(&self.load, || {
+            let have_started = self.load.clients.have_apps_started();
+            ensure!(have_started, "a copy of the app does not start");
+            Ok(())
+        })?;
         let began = Instant::now();
         self.load.clients.state().longest_pause = Duration::ZERO;
         println!("... {fault}");
