@@ -14,7 +14,7 @@ mod recovered;
 mod repair_plan;
 mod segment_repair;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -72,6 +72,7 @@ impl ReplicaRepair {
         let mut looks = every(INTERVAL);
         let mut had_controller_failed = false;
         let mut retried_at = Instant::now();
+        let mut failed_logs = BTreeSet::new();
         loop {
             looks.tick().await;
             let controller = self.controller_failure();
@@ -83,11 +84,22 @@ impl ReplicaRepair {
             if may_retry {
                 retried_at = Instant::now();
             }
-            self.look(controller, may_retry).await;
+            let known = failed_logs;
+            failed_logs = self.look(controller, may_retry).await;
+            // The whole directory may refuse writes. A checkpoint finds that out, also if no log is
+            // left that writes to the journal.
+            if !failed_logs.is_subset(&known) {
+                self.shards.request_checkpoint();
+            }
         }
     }
 
-    async fn look(&self, controller: Option<HealthFinding>, may_retry: bool) {
+    /// Returns the replicas whose logs have failed a write.
+    async fn look(
+        &self,
+        controller: Option<HealthFinding>,
+        may_retry: bool,
+    ) -> BTreeSet<ReplicaId> {
         let image = self.cluster.image();
         self.stop_damaged(&image);
         let mut findings = self.being_rebuilt(&image);
@@ -96,7 +108,11 @@ impl ReplicaRepair {
         let mut room = AT_ONCE.saturating_sub(image.rebuilds_in_progress(self.me, &down));
         findings.extend(self.lost(&image));
         findings.extend(self.damaged_alone(&image));
+        let mut failed_logs = BTreeSet::new();
         for patient in self.patients(&image).await {
+            if patient.failure.failure_kind == FailureKind::LogFailed {
+                failed_logs.insert(patient.replica);
+            }
             let Some(repair_plan) = self.case(&patient).repair_plan() else {
                 continue;
             };
@@ -126,6 +142,7 @@ impl ReplicaRepair {
         }
         told.extend(lost_cache::findings(hosted.replicas().map(AsRef::as_ref)));
         self.health.set_told(told);
+        failed_logs
     }
 
     /// Why a partition gets no leader that could rebuild a replica, if it gets none.
