@@ -52,17 +52,8 @@ pub(super) async fn check(
                     .to_owned(),
             ));
         }
-        if gets_first_moved_topic(plan, stage)
-            && is_misplaced(instance, old, log, stage.tasks).await?
-        {
-            return Err(Error::Incompatible(format!(
-                "stage `{}` has keys in other tasks than murmur2 gives for them, and a moved topic \
-                 would lead their events past their state. To move the state, run `highwater app \
-                 savepoint`, and `restore --tasks` with another number than {}",
-                stage.name, stage.tasks
-            )));
-        }
     }
+    check_placement(instance, [old, new], existing).await?;
     check_moved_topics(
         instance,
         plan,
@@ -242,21 +233,46 @@ async fn check_tables(
     Ok(())
 }
 
-/// Whether events that the stage has read where their producers put them are moved from now on.
-fn gets_first_moved_topic(plan: &Plan, old: &stored::Stage) -> bool {
-    let is_new_move = |topic: &Arc<str>| {
-        plan.is_moved(topic) && old.inputs.iter().all(|input| *input.topic != **topic)
+/// A moved topic must not lead events past state that their producers have placed.
+async fn check_placement(
+    instance: &Instance,
+    [old, new]: [&stored::Plan; 2],
+    existing: &Catalog,
+) -> Result<()> {
+    for stage in &new.stages {
+        if let Some(log) = &stage.state_topic
+            && let Some((_, partitions)) = existing.get(log)
+            && may_get_first_moved_topic(old, stage)
+            && is_misplaced(instance, new, log, *partitions).await?
+        {
+            return Err(Error::Incompatible(format!(
+                "stage `{}` has keys in other tasks than murmur2 gives for them, and a moved topic \
+                 would lead their events past their state. To move the state, run `highwater app \
+                 savepoint`, and `restore --tasks` with another number than {}",
+                stage.name, stage.tasks
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Whether events that a stage has read where their producers put them may be moved from now on.
+/// Of one that comes back, the plan no longer says what it has read.
+fn may_get_first_moved_topic(old: &stored::Plan, stage: &stored::Stage) -> bool {
+    let mut moved = stage.inputs.iter().filter(|it| it.moved_format.is_some());
+    let Some(before) = old.stages.iter().find(|it| it.name == stage.name) else {
+        return moved.next().is_some();
     };
-    let mut next = plan.stages.iter().filter(|stage| stage.name == old.name);
-    old.inputs.iter().any(|input| input.moved_format.is_none())
-        && next.any(|stage| stage.topics_of(0).any(is_new_move))
+    before.inputs.iter().any(|it| it.moved_format.is_none())
+        && moved.any(|input| before.inputs.iter().all(|it| it.topic != input.topic))
 }
 
 /// Whether the producers place keys by another rule, to judge by the first entries of each task. A
-/// few stray keys do not count. A step may run in fewer tasks than its stage has.
+/// few stray keys do not count. A step may run in fewer tasks than its stage has. `new` knows the
+/// form of the keys, which a plan of 0.1.1 does not.
 async fn is_misplaced(
     instance: &Instance,
-    old: &stored::Plan,
+    new: &stored::Plan,
     log: &str,
     tasks: u32,
 ) -> Result<bool> {
@@ -270,7 +286,7 @@ async fn is_misplaced(
         {
             read_records(log, bytes, |record| {
                 if let Some(entry) = &record.key
-                    && let Some((step, Some(key))) = state_log::entry(old, entry)
+                    && let Some((step, Some(key))) = state_log::entry(new, entry)
                 {
                     keys += 1;
                     misplaced += usize::from(partition_of_key(&key, step.partitions) != partition);

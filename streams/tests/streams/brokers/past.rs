@@ -172,3 +172,43 @@ async fn nothing_is_skipped_in_a_partition_or_a_topic_that_comes_after_a_reset()
     cluster.run(counting(&latest)).await;
     assert_eq!(cluster.shown("out").await, "a=1 b=1 c=1 d=1 e=1");
 }
+
+/// The count of `a` is in another task than murmur2 gives for that key.
+async fn cluster_with_misplaced_state() -> Cluster {
+    let cluster = Cluster::new(2).await;
+    let elsewhere = 1 - partition_of_key(b"a", 2);
+    let record = Record::to("in").partition(elsewhere).key("a").value("a");
+    cluster.producer.send(record).await.unwrap().await.unwrap();
+    cluster.run(counting(&text("in"))).await;
+    cluster
+}
+
+const MISPLACED: &str = "stage `count` has keys in other tasks than murmur2 gives";
+
+#[tokio::test]
+async fn events_are_not_moved_away_from_misplaced_state_of_the_last_release() {
+    let cluster = cluster_with_misplaced_state().await;
+    // A plan of 0.1.1 has none.
+    change_plan(&cluster, |plan| {
+        plan.state.get_mut("count").unwrap().paired_stores = None;
+    })
+    .await;
+    let moved = counting(&text("in").repartition());
+    cluster.assert_refused(moved, MISPLACED).await;
+}
+
+#[tokio::test]
+async fn events_are_not_moved_away_from_the_misplaced_state_of_a_step_that_comes_back() {
+    let cluster = cluster_with_misplaced_state().await;
+    cluster.run(lookup(None)).await;
+    let moved = || counting(&text("in").repartition());
+    cluster.assert_refused(moved(), MISPLACED).await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("savepoint");
+    let file = file.display();
+    command(&cluster, &format!("app savepoint app {file}")).await;
+    command(&cluster, &format!("app restore app {file} --tasks 3")).await;
+    cluster.send(&["a"]).await;
+    cluster.run(moved()).await;
+    assert_eq!(cluster.shown("out").await, "a=2");
+}
