@@ -301,6 +301,10 @@ pub struct Input {
     /// no part in the fills up to that one, whatever its offsets say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joined_after: Option<u64>,
+    /// If the app has begun to read it again, the task's watermark that the offset of each
+    /// partition had then. It is the time of an earlier program, and not of the present steps.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_watermarks_ms: Vec<i64>,
 }
 
 /// What a step has stored.

@@ -86,6 +86,9 @@ impl Deployment {
         for input in stored.stages.iter_mut().flat_map(|stage| &mut stage.inputs) {
             let is_newcomer = is_newcomer(instance, &input.topic, &old);
             pin_input(&admin, &plan, input, &existing, is_newcomer).await?;
+            if old.input(&input.topic).is_none() {
+                input.former_watermarks_ms = task_watermarks(&commits, &input.topic);
+            }
         }
         published::find_writers(instance, &mut plan, &existing).await?;
         let mut topics = create_topics(&admin, &mut plan, &stored, &existing).await?;
@@ -160,6 +163,19 @@ fn update_past(
     };
     let unlisted = Vec::from_iter(inputs.into_iter().filter(is_unlisted).filter_map(as_read));
     old.former_inputs.extend(unlisted);
+}
+
+/// By partition, the watermark of the task that has committed a topic last.
+fn task_watermarks(commits: &GroupCommits, topic: &str) -> Vec<i64> {
+    let mut all = Vec::new();
+    for (at, commit) in commits.offsets.iter().filter(|(at, _)| *at.topic == *topic) {
+        if let Some(metadata) = stored::progress::Metadata::parse(&commit.metadata) {
+            let partition = at.partition as usize;
+            all.resize(all.len().max(partition + 1), i64::MIN);
+            all[partition] = metadata.task_watermark_ms;
+        }
+    }
+    all
 }
 
 /// The inputs, and the topics with their watermarks.

@@ -97,14 +97,13 @@ impl Opening<'_> {
         epochs.filter(|epoch| *epoch > done).min()
     }
 
+    /// The task's watermark at its last commit.
     fn watermark(&self, inputs: &[Input]) -> Result<Time> {
-        if self.fill().is_some() {
-            return Ok(Time::MIN);
-        }
         let committed = self.progress.iter().map(|progress| progress.task_watermark);
         let committed = committed.max().unwrap_or(Time::MIN);
         // Where a tool has set the offsets of the program's own inputs, time begins again.
-        if committed > Time::MIN || !inputs.iter().any(Input::is_moved) {
+        let is_set = |input: &Input| !input.is_moved() && !input.opened_at.is_joining;
+        if committed > Time::MIN || inputs.iter().all(is_set) {
             return Ok(committed);
         }
         let stored = self.store.get(WATERMARK_KEY)?;
@@ -185,6 +184,9 @@ impl Task {
                 is_idle: false,
             });
         }
+        let watermark = opening.watermark(&inputs)?;
+        // A fill commits these again.
+        (inputs.iter_mut()).for_each(|input| input.opened_at.task_watermark = watermark);
         let is_ordered = |input: &Input| planned_steps[input.step].needs.is_ordered();
         let task = Self {
             id,
@@ -205,7 +207,7 @@ impl Task {
             fill,
             has_timed_stream: inputs.iter().any(|input| input.counts && !input.is_table),
             reads_rows_ahead: inputs.iter().any(|it| it.is_moved() && is_ordered(it)),
-            watermark: opening.watermark(&inputs)?,
+            watermark: if fill.is_some() { Time::MIN } else { watermark },
             watermark_rose_at: opening.now.wall,
             has_due_timers: true,
             busy_step: 0,

@@ -10,12 +10,14 @@ use crate::time::{Known, Pace};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub(crate) offset: u64,
-    pub(super) task_watermark: Time,
+    pub(crate) task_watermark: Time,
     pub(crate) known: Known,
     pub(crate) epoch: u64,
     pub(super) fill: Option<FillPlace>,
     /// Records below this offset are gone. It is not committed.
     pub(super) earliest: u64,
+    /// The input is new to the task, and says nothing about its time. It is not committed.
+    pub(super) is_joining: bool,
 }
 
 impl Progress {
@@ -28,6 +30,7 @@ impl Progress {
             epoch,
             fill: None,
             earliest: 0,
+            is_joining: false,
         }
     }
 
@@ -55,6 +58,15 @@ impl Progress {
     /// Records below `earliest` are gone, so no fill begins there.
     pub(crate) fn fill_from(self, earliest: u64) -> Self {
         Self { earliest, ..self }
+    }
+
+    /// For an input that the task has yet to commit.
+    pub(crate) fn joining(self) -> Self {
+        Self {
+            task_watermark: Time::MIN,
+            is_joining: true,
+            ..self
+        }
     }
 
     /// Where the partition is read once more for the new steps of an upgrade.

@@ -58,6 +58,55 @@ async fn history_is_not_late_in_a_window_whose_results_look_up_an_older_table() 
 }
 
 #[tokio::test]
+async fn a_table_that_comes_back_does_not_give_a_window_its_time() {
+    let cluster = cluster_with_later_row().await;
+    let first = app();
+    first.table(&text("rows")).to(&Topic::text("copy"));
+    cluster.run(first).await;
+    for (key, time, has_lookup) in [("a", "10:00", false), ("b", "10:05", true)] {
+        let app = app();
+        let mut events = app.stream(&text("in"));
+        if has_lookup {
+            events = events.with_table(&app.table(&text("rows")), |event, _| Some(event));
+        }
+        windows(&events).to(&Topic::json("out"));
+        cluster.send_to("in", key, "v", at(time)).await;
+        cluster.run(app).await;
+    }
+    assert_eq!(cluster.shown("out").await, "a=1 b=1");
+}
+
+#[tokio::test]
+async fn a_window_stays_closed_when_its_input_is_replaced() {
+    for has_fill in [false, true] {
+        let cluster = cluster_with_later_row().await;
+        let first = app();
+        first.table(&text("rows")).to(&Topic::text("copy"));
+        cluster.run(first).await;
+        cluster.create("next", 1).await;
+        let runs = [("in", ["10:00", "10:05"]), ("next", ["10:00", "10:10"])];
+        for (input, times) in runs {
+            let app = app();
+            let mut events = app.stream(&text(input));
+            if has_fill && input == "next" {
+                events = events.with_table(&app.table(&text("rows")), |event, _| Some(event));
+            }
+            windows(&events).to(&Topic::json("out"));
+            for time in times {
+                cluster.send_to(input, time, "v", at(time)).await;
+            }
+            match input {
+                "in" => read(&cluster, app, 2).await,
+                _ => drop(cluster.run(app).await),
+            }
+        }
+        assert_eq!(cluster.shown("out").await, "10:00=1 10:05=1 10:10=1");
+        assert_eq!(cluster.records("out").await.len(), 3);
+        assert_eq!(cluster.records("app-late").await.len(), 1);
+    }
+}
+
+#[tokio::test]
 async fn no_step_waits_for_a_task_that_only_the_last_program_had() {
     let program = |input: &str, works: bool| {
         let app = app();
