@@ -62,13 +62,8 @@ impl Deployment {
             // Another copy may have created topics and stored its plan in the meantime.
             existing = catalog(&admin).await?;
         }
-        if let Some(last) = last
-            && superseded::stays_out(instance, last, &reading.plan)
-        {
-            while superseded::stays_out(instance, last, &reading.plan) {
-                tokio::time::sleep(superseded::PLAN_INTERVAL).await;
-                reading.read_on().await?;
-            }
+        if let Some(note) = last.and_then(|it| superseded::absence(instance, it, &reading.plan)) {
+            superseded::stay_out(instance, note, reading).await?;
             return Ok(None);
         }
         let mut old = reading.plan.clone();

@@ -167,6 +167,7 @@ async fn run_sessions(
             Some(next) => deployment = next?,
             None => return Ok(()),
         }
+        instance.board().absence = None;
     }
 }
 

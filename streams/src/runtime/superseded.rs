@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_streams_plan::{Plan, Stage, TaskReport, TaskStatus};
+use highwater_streams_plan::{Plan, Stage, TaskReport, TaskStatus, UNFINISHED};
 
 use super::assignment::Assignment;
+use super::plan_topic::Reading;
 use super::session::Session;
 use super::{Instance, plan_topic};
 use crate::error::Result;
@@ -56,21 +57,33 @@ pub(super) async fn start_tasks(
     Ok(waits)
 }
 
-/// Whether the stored plan has other state than `own`, which the copy then reports. A plan that it
-/// made would count as the later one, and take the tasks. Moved topics do not count, since a copy
-/// of the same program may have added one.
-pub(super) fn stays_out(instance: &Instance, own: &Plan, stored: &Plan) -> bool {
-    let note = difference_in_state(own, stored).map(|difference| {
-        format!(
-            "topics have changed, and this copy stays out of the group, because {}",
-            reason(&difference)
-        )
-    });
-    instance.board().absence.clone_from(&note);
-    if let Some(note) = &note {
-        instance.warn("absent", note);
+/// Why a copy whose plan was `own` must not make another: that would count as the later one, and
+/// take the tasks. Moved topics do not count, since a copy of the same program may have added one.
+///
+/// A reset or a restore does not say which program comes next, so a copy that is out stays out.
+pub(super) fn absence(instance: &Instance, own: &Plan, stored: &Plan) -> Option<String> {
+    if stored.stages.is_empty() || stored.version == UNFINISHED {
+        let note = "this copy stays out of the group, because a later program has run before a \
+                    reset or a restore. Start the program that is to run, or restart this copy";
+        return instance.board().absence.as_ref().map(|_| note.to_owned());
     }
-    note.is_some()
+    difference_in_state(own, stored).map(|difference| note_of_absence(&difference))
+}
+
+/// Reports `note` until another plan is stored.
+pub(super) async fn stay_out(
+    instance: &Instance,
+    note: String,
+    mut reading: Reading<'_>,
+) -> Result<()> {
+    instance.board().absence = Some(note.clone());
+    let seen = reading.plan.clone();
+    while reading.plan == seen {
+        instance.warn("absent", &note);
+        tokio::time::sleep(PLAN_INTERVAL).await;
+        reading.read_on().await?;
+    }
+    Ok(())
 }
 
 /// How the stored plan differs from `own` in what it keeps between steps and starts.
@@ -100,6 +113,11 @@ fn lacking_step(own: &Plan, stored: &Plan) -> Option<String> {
     let mut used = stored.state.iter().filter(|(_, state)| state.is_used);
     let (step, _) = used.find(|(step, _)| is_lacking(step))?;
     Some(format!("has the step `{step}`, which would miss events"))
+}
+
+fn note_of_absence(difference: &str) -> String {
+    let reason = reason(difference);
+    format!("this copy stays out of the group, because {reason}")
 }
 
 fn reason(difference: &str) -> String {

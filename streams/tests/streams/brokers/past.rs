@@ -10,7 +10,7 @@ use crate::fixture::text;
 
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 
-async fn reset(cluster: &Cluster, to: &str) {
+pub(super) async fn reset(cluster: &Cluster, to: &str) {
     command(cluster, &format!("app reset app --to {to}")).await;
 }
 

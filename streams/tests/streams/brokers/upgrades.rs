@@ -4,6 +4,7 @@ use highwater_client::{Offset, Record};
 use highwater_streams::aggregate::{count, sum};
 use highwater_streams::{App, Status, Topic, Tumbling};
 
+use super::past::reset;
 use super::{Cluster, app, runs, until, word_count, words};
 use crate::fixture::{minutes, text};
 
@@ -345,4 +346,23 @@ async fn an_old_copy_does_not_bring_a_removed_step_back_when_an_input_grows() {
     let back = cluster.start(counts(true)).await;
     back.stop().await.unwrap();
     until(&mut old, has_stage("count")).await;
+}
+
+#[tokio::test]
+async fn an_old_copy_that_stays_out_does_not_start_after_a_reset() {
+    let cluster = Cluster::new(1).await;
+    let mut old = cluster.start(counts(false)).await;
+    until(&mut old, runs(1)).await;
+    let copy = cluster.start(counts(true)).await;
+    copy.stop().await.unwrap();
+    cluster.send(&["a"]).await;
+    let admin = cluster.client.admin();
+    admin.add_partitions("in", 2).await.unwrap();
+    until(&mut old, notes("stays out of the group")).await;
+    reset(&cluster, "earliest").await;
+    let has_decided = |status: &Status| notes("reset")(status) || !status.tasks.is_empty();
+    until(&mut old, has_decided).await;
+    assert_eq!(old.status().tasks, []);
+    cluster.run(counts(true)).await;
+    assert_eq!(cluster.shown("added").await, "a=1");
 }
