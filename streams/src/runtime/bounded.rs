@@ -9,8 +9,8 @@ use std::time::Duration;
 use highwater_client::GroupMember;
 
 use super::assignment::Assignment;
-use super::partition_of;
 use super::session::{End, Session, next_change};
+use super::{partition_of, superseded};
 use crate::error::{Error, Result};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -28,6 +28,9 @@ pub(super) async fn run(
         if let Some(end) = change.map_err(|_| not_alone())?? {
             return Ok(end);
         }
+    }
+    if superseded::has_missed_upgrade(session).await? {
+        return Ok(End::Outdated);
     }
     set_ends(session).await?;
     for task in assignment.tasks_to_start() {

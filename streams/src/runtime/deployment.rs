@@ -75,6 +75,11 @@ impl Deployment {
         let tolerance = instance.settings.tolerance;
         let mut plan = Plan::new(app, &instance.graph, &sizes, &old, tolerance)?;
         let mut stored = plan.succeed(&old)?;
+        let rerouted = |last| superseded::absence_for_routes([last, &stored], &old);
+        if let Some(note) = last.and_then(rerouted) {
+            superseded::stay_out(instance, note, reading).await?;
+            return Ok(None);
+        }
         let exists = |input: &stored::Input| existing.contains_key(&input.topic);
         stored.former_inputs.retain(exists);
         leftovers::check(instance, &plan, [&old, &stored], &existing, &commits).await?;
@@ -96,16 +101,7 @@ impl Deployment {
         if stored != old || last.is_none() {
             drop_watermarks(&admin, &plan, &existing).await?;
         }
-        for warning in &plan.warnings {
-            instance.warn(warning, warning);
-        }
-        let is_news = |output: &Arc<str>| {
-            existing.contains_key(&**output)
-                && !existing.contains_key(&topics::watermarks(app, output))
-        };
-        if plan.published().keys().any(is_news) {
-            tokio::time::sleep(READERS_NOTICE).await;
-        }
+        announce(instance, &plan, &existing).await;
         Ok(Some(Self {
             plan: Arc::new(plan),
             stored,
@@ -124,6 +120,20 @@ impl Deployment {
         });
         Ok(known.all(|(name, known)| existing.get(name) == Some(known))
             && found_topics(instance, &self.plan, &existing) == self.found)
+    }
+}
+
+/// Gives the warnings of an upgrade, and lets other apps notice new watermarks of their inputs.
+async fn announce(instance: &Instance, plan: &Plan, existing: &Catalog) {
+    for warning in &plan.warnings {
+        instance.warn(warning, warning);
+    }
+    let is_news = |output: &Arc<str>| {
+        existing.contains_key(&**output)
+            && !existing.contains_key(&topics::watermarks(&plan.app, output))
+    };
+    if plan.published().keys().any(is_news) {
+        tokio::time::sleep(READERS_NOTICE).await;
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) enum End {
     Stopped,
     Removed,
     TopicsChanged,
-    /// What is not committed was made for topics that have changed.
+    /// What is not committed was made for topics or a plan that have changed.
     Outdated,
 }
 
@@ -185,6 +185,12 @@ async fn follow_group(
 ) -> Result<End> {
     if session.instance.until == Until::EndOfInput {
         return bounded::run(session, member, assignment).await;
+    }
+    if let Some(end) = next_change(member, assignment).await? {
+        return Ok(end);
+    }
+    if superseded::has_missed_upgrade(session).await? {
+        return Ok(End::Outdated);
     }
     loop {
         let has_waiting_tasks = superseded::start_tasks(session, assignment).await?;

@@ -12,6 +12,7 @@ use super::plan_topic::Reading;
 use super::session::Session;
 use super::{Instance, plan_topic};
 use crate::error::Result;
+use crate::topology::Routes;
 
 /// How often a copy that waits for a later program reads the stored plan again.
 pub(super) const PLAN_INTERVAL: Duration = Duration::from_secs(2);
@@ -68,6 +69,38 @@ pub(super) fn absence(instance: &Instance, own: &Plan, stored: &Plan) -> Option<
         return instance.board().absence.as_ref().map(|_| note.to_owned());
     }
     difference_in_state(own, stored).map(|difference| note_of_absence(&difference))
+}
+
+/// The same for a copy whose program would lead events another way than the stored plan, both as
+/// it ran and as it is planned `next`.
+pub(super) fn absence_for_routes([own, next]: [&Plan; 2], stored: &Plan) -> Option<String> {
+    let topic = rerouted_topic(own, stored).and(rerouted_topic(next, stored))?;
+    let difference = format!("does something else with the events in {topic}");
+    Some(note_of_absence(&difference))
+}
+
+/// Whether a program has started that this copy would have kept from starting, had it been in the
+/// group. It must have joined, so that any further program finds it there.
+pub(super) async fn has_missed_upgrade(session: &Session) -> Result<bool> {
+    let stored = plan_topic::read(&session.instance).await?;
+    Ok(rerouted_topic(&session.deployment.stored, &stored).is_some())
+}
+
+/// A moved topic of `own` whose events the stored plan would lose, repeat or not understand.
+fn rerouted_topic<'a>(own: &'a Plan, stored: &'a Plan) -> Option<&'a str> {
+    let routes = Routes::new(own).zip(Routes::new(stored));
+    let inputs = own.stages.iter().flat_map(|stage| &stage.inputs);
+    let mut moved = inputs.filter(|input| input.moved_format.is_some());
+    let rerouted = moved.find(|input| {
+        let topic = &input.topic;
+        if stored.input(topic).and_then(|it| it.moved_format) != input.moved_format {
+            return Routes::leads_to_kept(own, stored, topic);
+        }
+        routes.as_ref().is_some_and(|(own, stored)| {
+            own.differ_behind(stored, topic) || own.kind_that_crosses(stored, topic).is_some()
+        })
+    });
+    rerouted.map(|input| &*input.topic)
 }
 
 /// Reports `note` until another plan is stored.

@@ -1,8 +1,11 @@
 //! Upgrades that change the ways of events.
 
-use highwater_streams::{App, OnUnreadable, Topic, at};
+use std::sync::mpsc;
 
-use super::{Cluster, app};
+use highwater_streams::{App, Client, OnUnreadable, Topic, at};
+use tokio::sync::oneshot;
+
+use super::{Cluster, app, until};
 use crate::fixture::{minutes, text};
 
 /// Counts all events of `in`, or only the first of each key.
@@ -87,35 +90,62 @@ async fn steps_that_share_a_state_log_stay_together_when_one_of_their_inputs_gro
     assert_eq!(cluster.shown("out").await, "a=4");
 }
 
+/// The `map` runs before the moved topic if both steps have it, and otherwise behind it.
+fn mapping(maps_both: bool, works: bool) -> App {
+    let app = app();
+    let ones = app.stream(&text("in")).key_by(String::clone).map(|_| 1_u64);
+    let tens = ones.map(|number| number * 10);
+    let total = tens.fold(0_u64, move |total, number| {
+        assert!(works, "a bad release");
+        *total += number;
+    });
+    total.to(&Topic::json("out"));
+    let counted = if maps_both { tens } else { ones };
+    counted.count();
+    app.unreadable(OnUnreadable::Stop)
+}
+
 #[tokio::test]
 async fn the_events_in_a_moved_topic_pass_a_map_once() {
-    let program = |maps_both: bool, works: bool| {
-        let app = app();
-        let ones = app.stream(&text("in")).key_by(String::clone).map(|_| 1_u64);
-        let tens = ones.map(|number| number * 10);
-        let total = tens.fold(0_u64, move |total, number| {
-            assert!(works, "a bad release");
-            *total += number;
-        });
-        total.to(&Topic::json("out"));
-        let counted = if maps_both { tens } else { ones };
-        counted.count();
-        app.unreadable(OnUnreadable::Stop)
-    };
     let cluster = Cluster::new(1).await;
-    cluster.run(program(true, true)).await;
+    cluster.run(mapping(true, true)).await;
     for (maps_both, expected) in [(true, "a=10"), (false, "a=20")] {
         cluster.send(&["a"]).await;
-        let bad = program(maps_both, false);
+        let bad = mapping(maps_both, false);
         cluster.assert_refused(bad, "a bad release").await;
         let reason = "has a `map` on the other side";
         cluster
-            .assert_refused(program(!maps_both, true), reason)
+            .assert_refused(mapping(!maps_both, true), reason)
             .await;
-        cluster.run(program(maps_both, true)).await;
-        cluster.run(program(!maps_both, true)).await;
+        cluster.run(mapping(maps_both, true)).await;
+        cluster.run(mapping(!maps_both, true)).await;
         assert_eq!(cluster.shown("out").await, expected);
     }
+}
+
+#[tokio::test]
+async fn a_copy_that_was_out_of_the_group_does_not_join_a_program_with_other_routes() {
+    let cluster = Cluster::new(1).await;
+    let address = cluster.brokers[0].address().to_owned();
+    let ((started, has_started), (thaw, thawed)) = (oneshot::channel(), mpsc::channel());
+    // The copy has this thread alone, so it stands still between its start and its joining.
+    let old = tokio::task::spawn_blocking(move || {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().build().unwrap().block_on(async {
+            let client = Client::connect(&address).await.unwrap();
+            let mut old = mapping(true, true).start(&client).await.unwrap();
+            started.send(()).unwrap();
+            thawed.recv().unwrap();
+            until(&mut old, |it| it.tasks.len() + it.notes.len() > 0).await;
+            old.status()
+        })
+    });
+    has_started.await.unwrap();
+    cluster.run(mapping(false, true)).await;
+    thaw.send(()).unwrap();
+    let status = old.await.unwrap();
+    assert_eq!(status.tasks, []);
+    assert!(status.notes[0].contains("the events in app-fold-moved"));
 }
 
 #[tokio::test]
