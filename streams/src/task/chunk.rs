@@ -16,19 +16,42 @@ pub(crate) struct Origin {
     pub(super) record: u32,
     /// The index of its place and headers, if they are not those of that record.
     pub(super) carried: u32,
+    pub(super) turn: Turn,
+}
+
+/// An event's place in the order of a chunk, by which branches that meet again restore that order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Turn {
+    /// The index of the step that has numbered the event.
+    step: u32,
+    number: u32,
+}
+
+impl Turn {
+    /// The step for all records. A stage begins with a source, so no other has this index.
+    const RECORDS: u32 = 0;
+    const NONE: Self = Self {
+        step: u32::MAX,
+        number: u32::MAX,
+    };
 }
 
 impl Origin {
-    /// For events that a timer or a commit produced. It sorts after all records.
+    /// For events that a timer or a commit produced, or that a step has held.
     pub(crate) const NONE: Self = Self {
         record: u32::MAX,
         carried: u32::MAX,
+        turn: Turn::NONE,
     };
 
     #[expect(clippy::cast_possible_truncation, reason = "a chunk is small")]
     pub(super) fn of_record(index: usize) -> Self {
         Self {
             record: index as u32,
+            turn: Turn {
+                step: Turn::RECORDS,
+                number: index as u32,
+            },
             ..Self::NONE
         }
     }
@@ -103,15 +126,44 @@ pub(crate) enum Side<K, L, R> {
     Right(Event<K, R>),
 }
 
-/// The events of two inputs in the order of their records. The right one goes first in a tie.
+/// Gives a turn to each result of a step that has none: that of the next event with one, or else a
+/// number of the step's own. The step has given `given` events before these.
+#[expect(clippy::cast_possible_truncation, reason = "a chunk is small")]
+pub(super) fn give_turns<K, V>(events: &mut [Event<K, V>], step: usize, given: usize) {
+    let mut next = None;
+    for (index, Event { origin, .. }) in events.iter_mut().enumerate().rev() {
+        if origin.turn == Turn::NONE {
+            origin.turn = next.unwrap_or(Turn {
+                step: step as u32,
+                number: (given + index) as u32,
+            });
+        } else {
+            next = Some(origin.turn);
+        }
+    }
+}
+
+/// The events of two inputs in the order of their turns, with records first. The right one goes
+/// first in a tie, and where nothing tells the order of two steps' events.
 pub(crate) fn interleave<K, L, R>(
     left: Vec<Event<K, L>>,
     right: Vec<Event<K, R>>,
 ) -> impl Iterator<Item = Side<K, L, R>> {
     let (mut left, mut right) = (left.into_iter(), right.into_iter());
-    std::iter::from_fn(move || match (left.as_slice(), right.as_slice()) {
-        ([first, ..], [other, ..]) if first.origin < other.origin => left.next().map(Side::Left),
-        (_, []) => left.next().map(Side::Left),
-        _ => right.next().map(Side::Right),
+    // The step that has numbered the last right event.
+    let mut passed = Turn::RECORDS;
+    std::iter::from_fn(move || {
+        let Some(other) = right.as_slice().first().map(|event| event.origin.turn) else {
+            return left.next().map(Side::Left);
+        };
+        let goes_first = |own: Turn| match own.step == other.step {
+            true => own.number < other.number,
+            false => own.step == Turn::RECORDS || own.step == passed,
+        };
+        if (left.as_slice().first()).is_some_and(|event| goes_first(event.origin.turn)) {
+            return left.next().map(Side::Left);
+        }
+        passed = other.step;
+        right.next().map(Side::Right)
     })
 }

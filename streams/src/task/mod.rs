@@ -363,6 +363,7 @@ impl Task {
                 host: &self.host,
                 origin: Origin::NONE,
                 taken: 0,
+                given: 0,
                 has_headers: self.has_headers,
                 carried: &mut self.carried,
                 forward: watermark,

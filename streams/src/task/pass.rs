@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_proto::batch::Header;
 use highwater_streams_plan::headers;
 
-use super::chunk::{Arrival, Event, Events, Origin};
+use super::chunk::{Arrival, Event, Events, Origin, give_turns};
 use super::effects::{Effects, header};
 use super::input::Input;
 use super::outbox::{MAX_HEADERS, TopicWriter};
@@ -57,6 +57,8 @@ pub(crate) struct Pass<'a> {
     pub(super) origin: Origin,
     /// The number of events that the step has taken.
     pub(super) taken: usize,
+    /// The number of events that it has added to its outputs.
+    pub(super) given: usize,
     /// Whether a record of the chunk has headers.
     pub(super) has_headers: bool,
     pub(super) carried: &'a mut Vec<Carried>,
@@ -127,6 +129,8 @@ impl<'a> Pass<'a> {
         if events.is_empty() || !self.is_read(output) {
             return;
         }
+        give_turns(&mut events, self.index, self.given);
+        self.given += events.len();
         let held = &mut self.outlets[self.index].events[output];
         let held = held.get_or_insert_with(|| Box::new(Vec::<Event<K, V>>::new()));
         let held: &mut Vec<_> = held.downcast_mut().expect("ports are typed");

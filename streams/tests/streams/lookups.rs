@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_streams::{App, Topic, at};
+use highwater_streams::{App, Calls, Context, Process, Topic, at};
 use rand::prelude::*;
 
 use crate::fixture::{Fixture, minutes, patient, seconds, text};
@@ -149,4 +149,92 @@ fn a_lookup_behind_a_join_on_finds_each_version_of_a_row_that_many_refer_to() {
         test.send_to("in", "99", "v", time);
     }
     assert_eq!(test.finish(), times);
+}
+
+/// Passes each event on, and gives an empty text a second later.
+struct Echo;
+
+impl Process<String, String> for Echo {
+    type State = ();
+    type Out = String;
+
+    fn on_event(
+        &self,
+        _: &String,
+        text: String,
+        _: &mut Option<()>,
+        context: &mut Context<'_, String>,
+    ) {
+        context.emit(text);
+        context.wake_at(context.time() + seconds(1));
+    }
+
+    fn on_timer(&self, _: &String, _: &mut Option<()>, context: &mut Context<'_, String>) {
+        context.emit(String::new());
+    }
+}
+
+/// Sends a row and an event for each of ten seconds, and has them read as a backlog.
+fn backlog(test: &Fixture<(String, String)>) -> Vec<(String, String)> {
+    let times = Vec::from_iter((0..10).map(|second| format!("10:00:{second:02}")));
+    for time in &times {
+        test.send_to("rows", "k", time, time);
+        test.send(time, time);
+    }
+    test.driver.crash();
+    Vec::from_iter(times.into_iter().map(|time| (time.clone(), time)))
+}
+
+#[test]
+fn an_event_behind_the_result_of_a_timer_finds_no_newer_row() {
+    let test = Fixture::of(|app| {
+        let events = app.stream(&patient("in")).process(Echo);
+        events.with_table(&app.table(&patient("rows")), |event, row| {
+            (!event.is_empty()).then_some((event, row?.clone()))
+        })
+    });
+    let expected = backlog(&test);
+    assert_eq!(test.finish(), expected);
+}
+
+#[test]
+fn a_row_behind_the_result_of_a_timer_is_found() {
+    let test = Fixture::of(|app| {
+        let rows = app.stream(&patient("rows")).process(Echo).latest();
+        let events = app.stream(&patient("in"));
+        events.with_table(&rows, |event, row| Some((event, row?.clone())))
+    });
+    let expected = backlog(&test);
+    assert_eq!(test.finish(), expected);
+}
+
+#[test]
+fn sorted_events_find_the_rows_that_they_have_made() {
+    let test = Fixture::of(|app| {
+        let [one, other] = ["in", "other"].map(|name| {
+            let events = app.stream(&patient(name));
+            events.sort_by_time().named(name)
+        });
+        let events = one.merge(&other);
+        events.with_table(&events.count(), |_, count| count.copied())
+    });
+    for topic in ["in", "in", "other", "other"] {
+        test.send_to(topic, "k", "x", "10:00");
+    }
+    assert_eq!(test.finish(), [1, 2, 3, 4]);
+}
+
+#[test]
+fn the_answers_of_a_key_keep_their_order_in_branches_that_meet_again() {
+    let test = Fixture::new(|events| {
+        let parse = |_, text: String| async move { text.parse::<u32>() };
+        let answers = events.map_async(Calls::at_most(10), parse).map(Result::ok);
+        let [failed, parsed] = answers.split(|answer| usize::from(answer.is_some()));
+        parsed.merge(&failed)
+    });
+    for text in ["1", "x", "3"] {
+        test.send(text, "10:00");
+    }
+    test.driver.crash();
+    assert_eq!(test.take(), [Some(1), None, Some(3)]);
 }

@@ -155,7 +155,7 @@ impl Program {
     }
 
     fn step(&mut self, events: &Numbers, other: &Numbers) -> Numbers {
-        match self.chance.random_range(0..14) {
+        match self.chance.random_range(0..15) {
             0 => self.rekey(events),
             1 => events.merge(other).named(&self.name("merge")),
             2 => self.tumbling(events),
@@ -177,6 +177,11 @@ impl Program {
             11 => (self.sort(events).window_by_count(2, count()))
                 .named(&self.name("counted"))
                 .map(u64::cast_signed),
+            12 => {
+                let ones = self.sort(events).map(|_| 1);
+                let counts = self.total(&ones);
+                self.add_row(&ones, &counts)
+            }
             _ => {
                 let rows = self.tumbling(other).latest().named(&self.name("latest"));
                 let rows = rows.versioned(SPAN / 10).named(&self.name("versioned"));
