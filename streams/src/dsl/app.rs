@@ -168,7 +168,7 @@ impl App {
 
     /// Reads a topic as a table. The last record of a key wins, and a null value deletes the key.
     pub fn table<K: Key, V: Value>(&self, topic: &Topic<K, V>) -> Table<K, V> {
-        Table::of_events(self.read(topic, source::table(topic)))
+        Table::new(self.read(topic, source::table(topic)))
     }
 
     /// Keeps a whole topic in the memory of each copy, for [`Stream::with_everywhere`].

@@ -30,7 +30,7 @@ impl<K: Key, V: Value + Stored> Stream<K, V> {
             let call = |_: &Event<K, ()>, value: V| Ok(Some(row(value)));
             stateless::each(pass, call, Event::with)
         });
-        Table::of_events(self.add(node.keyed().with_rows(Rows::Passes)))
+        Table::new(self.add(node.keyed().with_rows(Rows::Passes)))
     }
 
     /// The values of each key, combined by a function. See [`reduce`].

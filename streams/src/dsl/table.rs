@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::Stream;
 use crate::steps::regroup::{self, Exchange};
-use crate::steps::{expiry, fold, foreign_key, suppress, table_join, versioned};
-use crate::topology::Rows;
+use crate::steps::{expiry, fold, foreign_key, suppress, table_join, versioned, window};
+use crate::topology::{Edge, Node, Rows};
 use crate::{Key, Retract, Stored, Topic, Value};
 
 /// The newest value of each key.
@@ -18,36 +18,16 @@ pub struct Table<K, V> {
     pub(super) updates: Stream<K, Option<V>>,
     /// All changes of a versioned table, and how long they are kept.
     pub(super) versions: Option<(Stream<K, Option<V>>, Duration)>,
-    /// Its rows are computed of several events, so a key's last change is its newest.
-    is_computed: bool,
     /// Further nodes of the step that made it, each with the end of its name.
     parts: Vec<(usize, &'static str)>,
 }
 
 impl<K: Key, V: Value> Table<K, V> {
-    /// A table whose rows a step computes.
     pub(super) fn new(updates: Stream<K, Option<V>>) -> Self {
         Self {
             updates,
             versions: None,
-            is_computed: true,
             parts: Vec::new(),
-        }
-    }
-
-    /// A table whose changes are records or events, which may be out of order.
-    pub(super) fn of_events(updates: Stream<K, Option<V>>) -> Self {
-        Self {
-            is_computed: false,
-            ..Self::new(updates)
-        }
-    }
-
-    /// The table behind a step that passes the changes of this one on.
-    fn passed<W: Value>(&self, updates: Stream<K, Option<W>>) -> Table<K, W> {
-        Table {
-            is_computed: self.is_computed,
-            ..Table::new(updates)
         }
     }
 
@@ -81,7 +61,7 @@ impl<K: Key, V: Value> Table<K, V> {
             .map(|(all, history)| (apply(all), *history));
         Table {
             versions,
-            ..self.passed(apply(&self.updates))
+            ..Table::new(apply(&self.updates))
         }
     }
 
@@ -217,7 +197,7 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
         let problem = || "a versioned table cannot have `expire_after`".to_owned();
         (self.updates.graph).refuse(self.versions.is_some().then(problem));
         let node = expiry::rows::<K, V>(self.updates.movable(true), time_to_live);
-        self.passed(self.updates.add(node))
+        Self::new(self.updates.add(node))
     }
 
     /// Lets the change with the newest time win, instead of the last in the log.
@@ -227,23 +207,41 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// such changes unless they are the newest of their key.
     ///
     /// Behind an aggregate or a join the last change wins, because it builds on the others. If it
-    /// stems from an event that is out of order, it counts from the newest time of its key.
+    /// stems from an event that is out of order, it counts from the newest time of its key. That
+    /// holds through `changes` and `latest` too, up to a new key, a `merge` or a step that goes by
+    /// time.
     pub fn versioned(&self, history: Duration) -> Self {
+        let last_wins = is_computed(&self.updates.graph.lock().nodes, &self.updates.edge());
         let newest = self.updates.add(versioned::table::<K, V>(
             self.updates.movable(true),
             history,
-            self.is_computed,
+            last_wins,
         ));
         Self {
             versions: Some((newest.output(versioned::VERSIONS), history)),
-            ..Self::of_events(newest)
+            ..Self::new(newest)
         }
     }
 
     /// Holds a key's change for `interval` by the clock, and then reports its newest value.
     pub fn at_most_every(&self, interval: Duration) -> Self {
         let node = suppress::for_interval::<K, V>(self.updates.movable(true), interval);
-        self.passed(self.updates.add(node.with_rows(Rows::Delays)))
+        Self::new(self.updates.add(node.with_rows(Rows::Delays)))
+    }
+}
+
+/// Whether an edge has the rows that a step computes of several events, by the same keys and in the
+/// same order. A key's last change is then its newest.
+fn is_computed<'a>(nodes: &'a [Node], mut edge: &'a Edge) -> bool {
+    loop {
+        let node = &nodes[edge.from.node];
+        edge = match (node.rows, &node.inputs[..]) {
+            (Rows::Aggregates | Rows::Derives, _) => return true,
+            _ if node.kind == window::TABLE => return true,
+            (Rows::Passes | Rows::LooksUp, [first, ..]) => first,
+            (_, [only]) if !node.scatters_keys && !node.uses_time => only,
+            _ => return false,
+        };
     }
 }
 

@@ -186,3 +186,31 @@ fn a_versioned_join_follows_a_row_that_is_older_than_its_partner() {
     test.send("", "10:06");
     assert_eq!(test.finish(), ["a2"]);
 }
+
+#[test]
+fn the_last_change_of_a_join_wins_through_its_stream_of_changes() {
+    let test = Fixture::of(|app| {
+        let [left, right] = ["left", "right"].map(|name| app.table(&patient(name)));
+        let joined = left.join(&right, |left, right| format!("{left}{right}"));
+        let rows = joined.changes().filter_map(|row| row).latest();
+        rows.versioned(minutes(60)).changes()
+    });
+    test.send_to("right", "k", "1", "10:00");
+    test.send_to("left", "k", "a", "10:05");
+    test.restart();
+    test.send_to("right", "k", "2", "10:01");
+    assert_eq!(test.finish(), ["a1", "a2"].map(|row| Some(row.to_owned())));
+}
+
+#[test]
+fn the_newest_change_wins_among_rows_that_get_one_key() {
+    let test = Fixture::new(|events| {
+        let named = events.count().changes().map_events(|key, _, _| key.clone());
+        let rows = named.key_by(|_| String::new()).latest();
+        rows.versioned(minutes(60)).changes()
+    });
+    test.send_to("in", "newer", "x", "10:05");
+    test.restart();
+    test.send_to("in", "last", "x", "10:00");
+    assert_eq!(test.finish(), [Some("newer".to_owned())]);
+}
