@@ -108,7 +108,7 @@ where
         );
         let aggregate = &*aggregate;
         let mut out = Vec::new();
-        for event in pass.take::<K, E>(0) {
+        for mut event in pass.take::<K, E>(0) {
             pass.begin(event.origin);
             self.newest = self.newest.max(event.time);
             let result = self.states.update(pass.store, &event.key, |entry| {
@@ -125,6 +125,8 @@ where
                     entry.get_or_insert_with(|| ((event.time, 0), aggregate.start()));
                 *time = event.time.max(*time);
                 *values += (self.apply)(aggregate, state, &event.value, event.time);
+                // As at a commit, a row has the time of its newest event.
+                event.time = *time;
                 if *values <= 0 {
                     *entry = None;
                 }

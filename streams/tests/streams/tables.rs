@@ -214,3 +214,17 @@ fn the_newest_change_wins_among_rows_that_get_one_key() {
     test.send_to("in", "last", "x", "10:00");
     assert_eq!(test.finish(), [Some("newer".to_owned())]);
 }
+
+#[test]
+fn the_time_of_a_row_does_not_fall_if_a_lookup_needs_each_change() {
+    let test = Fixture::new(|events| {
+        let counts = events.count();
+        events.with_table(&counts, |_, count| count.copied());
+        counts.changes()
+    });
+    test.send("x", "10:05");
+    test.restart();
+    test.send("x", "10:00");
+    let rows = [1, 2].map(|count| ("k".to_owned(), Some(count), at("10:05")));
+    assert_eq!(test.driver.output(&test.out).take_timed(), rows);
+}
