@@ -7,7 +7,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::HashMap;
-use crate::error::Result;
+use crate::BoxError;
+use crate::error::{Error, Result};
 use crate::task::read_records;
 
 /// The memory that an entry takes in addition to its key and value.
@@ -107,6 +108,21 @@ impl Store {
         let bytes = value.as_deref().map_or(0, <[u8]>::len);
         self.read_bytes.set(self.read_bytes() + bytes as u64);
         Ok(value)
+    }
+
+    /// An entry of the task itself.
+    pub(crate) fn read<T>(
+        &self,
+        key: &[u8],
+        parse: impl FnOnce(&[u8]) -> Result<T, BoxError>,
+    ) -> Result<Option<T>> {
+        let parsed = self.get(key)?.map(|value| parse(&value)).transpose();
+        parsed.map_err(|error| {
+            let key = key.escape_ascii();
+            Error::Incompatible(format!(
+                "the entry `{key}` of a state log cannot be read: {error}"
+            ))
+        })
     }
 
     /// The size of all values that [`Store::get`] has returned.

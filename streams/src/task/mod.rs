@@ -106,8 +106,8 @@ impl Opening<'_> {
         if committed > Time::MIN || inputs.iter().all(is_set) {
             return Ok(committed);
         }
-        let stored = self.store.get(WATERMARK_KEY)?;
-        let millis = stored.and_then(|text| str::from_utf8(&text).ok()?.parse().ok());
+        let parse = |text: &[u8]| Ok(str::from_utf8(text)?.parse()?);
+        let millis = self.store.read(WATERMARK_KEY, parse)?;
         Ok(millis.map_or(Time::MIN, Time::from_millis))
     }
 }

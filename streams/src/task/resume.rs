@@ -9,7 +9,7 @@
 use highwater_streams_plan::state_log::HOLDS_KEY;
 
 use super::{Occasion, Opening, StateLog, Task};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::topology::PlannedStep;
 use crate::{BoxError, Time};
 
@@ -23,15 +23,9 @@ fn is_held(step: &PlannedStep) -> bool {
 impl Task {
     /// Runs a pass in which nothing fires, so that no event meets a step without its watermark.
     pub(super) fn resume(mut self, Opening { store, now, .. }: Opening<'_>) -> Result<Self> {
-        if self.fill.is_none()
-            && let Some(stored) = store.get(HOLDS_KEY)?
-        {
-            self.holds = postcard::from_bytes(&stored).map_err(|error| {
-                let stage = &self.stage().name;
-                Error::Incompatible(format!(
-                    "the watermarks of the steps of stage `{stage}` cannot be read: {error}"
-                ))
-            })?;
+        if self.fill.is_none() {
+            let stored = store.read(HOLDS_KEY, |bytes| Ok(postcard::from_bytes(bytes)?))?;
+            self.holds = stored.unwrap_or_default();
         }
         for (name, watermark) in &self.holds {
             let mut steps = self.stage().steps.iter();

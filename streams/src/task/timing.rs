@@ -169,8 +169,7 @@ fn lowest(frontiers: &[Time]) -> Time {
 }
 
 fn load<T: crate::Stored>(store: &Store, what: &str, topic: &str) -> Result<Vec<T>> {
-    let stored = store.get(&key(what, topic))?;
-    let read = stored.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+    let read = store.read(&key(what, topic), |bytes| Ok(postcard::from_bytes(bytes)?))?;
     Ok(read.unwrap_or_default())
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::super::Simulation;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::host::Host;
 use crate::task::Announce;
 use crate::{
@@ -201,13 +201,25 @@ fn a_restart_leaves_open_sessions_and_the_windows_behind_them_alone() {
 }
 
 #[test]
-#[should_panic(expected = "the watermarks of the steps of stage `sort_by_time` cannot be read")]
-fn holds_that_cannot_be_read_are_an_error() {
-    let app = App::new("app");
-    app.stream(&topic("in")).sort_by_time();
-    let driver = app.test();
-    driver.store(b"/holds", &[1]);
-    driver.crash();
+fn an_entry_of_the_task_that_cannot_be_read_is_an_error() {
+    for key in [
+        "/holds",
+        "/watermark",
+        "/watermarks/app-sort_by_time-moved",
+        "/frontiers/app-sort_by_time-moved",
+    ] {
+        let app = App::new("app");
+        let sorted = app.stream(&topic("in")).key_by(|_| 0_u32).sort_by_time();
+        sorted.with_table(&sorted.count(), |_, count| count.copied());
+        let driver = app.test();
+        driver.store(key.as_bytes(), &[1]);
+        let error = driver.run(|simulation| Ok(simulation.crash().err()));
+        let cause = format!("the entry `{key}` of a state log cannot be read");
+        assert!(
+            matches!(&error, Some(Error::Incompatible(text)) if text.starts_with(&cause)),
+            "{key}: {error:?}"
+        );
+    }
 }
 
 #[test]
