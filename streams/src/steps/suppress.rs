@@ -15,6 +15,7 @@ pub(crate) fn until_commit<K: Key, V: Value>(input: Edge) -> Node {
         Ok(UntilCommit::<K, Option<V>> {
             places: HashMap::default(),
             held: Vec::new(),
+            bytes: 0,
         })
     })
 }
@@ -22,26 +23,34 @@ pub(crate) fn until_commit<K: Key, V: Value>(input: Edge) -> Node {
 struct UntilCommit<K, V> {
     places: HashMap<K, usize>,
     held: Vec<Event<K, V>>,
+    /// The values need not be serializable, so the record of a key's first change stands for them.
+    bytes: usize,
 }
 
 impl<K: Key, V: Value> Step for UntilCommit<K, V> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         for mut event in pass.take::<K, V>(0) {
-            event.origin = Origin::NONE;
+            let origin = std::mem::replace(&mut event.origin, Origin::NONE);
             if let Some(place) = self.places.get(&event.key) {
                 self.held[*place] = event;
             } else {
+                self.bytes += size_of::<(K, usize, Event<K, V>)>() + pass.record_bytes(origin);
                 self.places.insert(event.key.clone(), self.held.len());
                 self.held.push(event);
             }
         }
         if pass.occasion != Occasion::Chunk {
             self.places.clear();
+            self.bytes = 0;
             pass.put(RESULTS, std::mem::take(&mut self.held));
         } else if !self.held.is_empty() {
             pass.hold();
         }
         Ok(())
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.bytes
     }
 }
 

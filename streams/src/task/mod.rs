@@ -423,11 +423,9 @@ impl Task {
     }
 
     pub(crate) fn uncommitted_bytes(&mut self) -> usize {
-        self.effects.outbox.bytes()
-            + self
-                .caches()
-                .map(|cache| cache.changed_bytes())
-                .sum::<usize>()
+        let held: usize = self.steps.iter().map(|open| open.step.held_bytes()).sum();
+        let changed: usize = self.caches().map(|cache| cache.changed_bytes()).sum();
+        self.effects.outbox.bytes() + held + changed
     }
 
     /// Right after [`Task::seal`]: whether that was the last commit of a bounded run.

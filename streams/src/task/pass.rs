@@ -153,6 +153,13 @@ impl<'a> Pass<'a> {
         origin.arrival(self.arrivals).is_some_and(|it| it.is_early)
     }
 
+    /// The size of the key and the value of an event's record, if it has one.
+    pub(crate) fn record_bytes(&self, origin: Origin) -> usize {
+        let record = origin.arrival(self.arrivals).map(|it| &it.record);
+        let parts = record.into_iter().flat_map(|it| [&it.key, &it.value]);
+        parts.flatten().map(|part| part.len()).sum()
+    }
+
     /// An event's headers, and its place if this step or a later one asks for that.
     pub(crate) fn carried(&self, origin: Origin) -> Carried {
         if let Some(carried) = self.carried.get(origin.carried as usize) {

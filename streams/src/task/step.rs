@@ -16,6 +16,11 @@ pub(crate) trait Step: Send + 'static {
         Vec::new()
     }
 
+    /// An estimate of what it holds for the next commit outside its caches.
+    fn held_bytes(&self) -> usize {
+        0
+    }
+
     /// The most results or entries that it may make of one event.
     fn fan_out(&self) -> usize {
         1

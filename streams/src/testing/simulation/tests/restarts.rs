@@ -347,3 +347,22 @@ fn a_timer_by_the_clock_that_is_due_as_the_input_ends_is_not_late() {
     });
     assert_eq!(driver.output(&out).take_timed(), [(0, 0, at("10:05"))]);
 }
+
+#[test]
+fn the_rows_that_wait_for_a_commit_count_as_uncommitted() {
+    let (app, [input, out]) = (
+        App::new("app"),
+        ["in", "out"].map(Topic::<u32, String>::text),
+    );
+    app.table(&input).to(&out);
+    let driver = app.test();
+    let bytes = || driver.run(|simulation| Ok(simulation.tasks[0].task.uncommitted_bytes()));
+    for key in (0..100).chain(0..100) {
+        driver
+            .input(&input)
+            .send(key, "x".repeat(1000), at("10:00"));
+    }
+    assert!((100_000..120_000).contains(&bytes()), "{}", bytes());
+    driver.commit();
+    assert!(bytes() < 1000, "{}", bytes());
+}
