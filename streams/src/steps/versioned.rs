@@ -106,7 +106,7 @@ struct AsOf<K, V, R, W> {
 
 impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for AsOf<K, V, R, W> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let oldest = pass.lasting_watermark().held_back(self.history);
+        let oldest = pass.history_start(self.history);
         for Event {
             key, value, time, ..
         } in pass.take::<K, Option<R>>(1)

@@ -75,11 +75,20 @@ impl Pass<'_> {
         self.is_cut_short
     }
 
-    /// [`Pass::before`], but in a fill no later than the watermark that the task goes on with.
-    pub(crate) fn lasting_watermark(&self) -> Time {
+    /// The step may drop what only older events need, and has perhaps done so when it had a shorter
+    /// history. A fill does not take this past the watermark that the task goes on with.
+    pub(crate) fn history_start(&mut self, history: Duration) -> Time {
         let committed = self.inputs.iter().map(|it| it.opened_at.task_watermark);
         let limit = self.fill.and_then(|_| committed.max());
-        self.before.min(limit.unwrap_or(Time::MAX))
+        let start = self
+            .before
+            .min(limit.unwrap_or(Time::MAX))
+            .held_back(history);
+        let known = &mut self.outlets[self.index].history_start;
+        if start < Time::MAX {
+            *known = start.max(*known);
+        }
+        start.max(*known)
     }
 
     /// The step's watermark just before an event, as far as it is known within a chunk.

@@ -182,6 +182,7 @@ impl Task {
                 events,
                 watermark: Time::MIN,
                 is_idle: false,
+                history_start: Time::MIN,
             });
         }
         let watermark = opening.watermark(&inputs)?;

@@ -27,6 +27,8 @@ pub(super) struct Outlet {
     pub(super) events: Vec<Option<Events>>,
     pub(super) watermark: Time,
     pub(super) is_idle: bool,
+    /// See [`Pass::history_start`].
+    pub(super) history_start: Time,
 }
 
 /// One run of one step.

@@ -13,8 +13,11 @@ use crate::error::Result;
 use crate::topology::PlannedStep;
 use crate::{BoxError, Time};
 
-/// The names of the steps with state, each with the watermark of the steps after it.
+/// The names of the steps with state, each with the watermark of the steps after it. A step that
+/// keeps a history has a second entry with the start of that, under its name and [`HISTORY`].
 pub(super) type Holds = Vec<(String, Time)>;
+
+const HISTORY: &str = "/history";
 
 fn is_held(step: &PlannedStep) -> bool {
     step.node.is_keyed && step.needs.time
@@ -27,11 +30,16 @@ impl Task {
             let stored = store.read(HOLDS_KEY, |bytes| Ok(postcard::from_bytes(bytes)?))?;
             self.holds = stored.unwrap_or_default();
         }
-        for (name, watermark) in &self.holds {
-            let mut steps = self.stage().steps.iter();
-            if let Some(index) = steps.position(|it| is_held(it) && it.node.name == *name) {
+        let steps = &self.effects.plan.stages[self.id.stage].steps;
+        for (step, outlet) in steps.iter().zip(&mut self.outlets) {
+            for (name, time) in self.holds.iter().filter(|_| is_held(step)) {
                 // A tool may have set time back.
-                self.outlets[index].watermark = self.watermark.min(*watermark);
+                let time = self.watermark.min(*time);
+                match name.strip_prefix(&step.node.name) {
+                    Some("") => outlet.watermark = time,
+                    Some(HISTORY) => outlet.history_start = time,
+                    _ => {}
+                }
             }
         }
         self.busy_step = usize::MAX;
@@ -48,8 +56,10 @@ impl Task {
         }
         let mut holds = Holds::new();
         for (step, outlet) in self.stage().steps.iter().zip(&self.outlets) {
-            if is_held(step) && Time::MIN < outlet.watermark && outlet.watermark < Time::MAX {
-                holds.push((step.node.name.clone(), outlet.watermark));
+            for (ending, time) in [("", outlet.watermark), (HISTORY, outlet.history_start)] {
+                if is_held(step) && Time::MIN < time && time < Time::MAX {
+                    holds.push((format!("{}{ending}", step.node.name), time));
+                }
             }
         }
         if holds != self.holds {

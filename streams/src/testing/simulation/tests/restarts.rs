@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::host::Host;
 use crate::task::Announce;
 use crate::{
-    App, Calls, Context, Process, Session, Stream, TestDriver, Topic, Tumbling, Within, at,
+    App, Calls, Context, Process, Session, Stream, TestDriver, Time, Topic, Tumbling, Within, at,
 };
 
 const MINUTE: Duration = Duration::from_mins(1);
@@ -273,12 +273,17 @@ fn upgraded(
     old.input(&topic("in")).send(0, 0, at("10:00"));
     old.input(&topic("in")).send(1, 0, at("10:05"));
     assert_eq!(old.output(&topic("out")).take(), [(0, 0)]);
+    upgrade(&old, &new);
+    old
+}
+
+/// Restarts the tasks of `old` with the program of `new`, which has the same stages.
+fn upgrade(old: &TestDriver, new: &TestDriver) {
     let plan = new.run(|simulation| Ok(Arc::clone(&simulation.plan)));
     old.run(|simulation| {
         simulation.plan = plan;
         simulation.crash()
     });
-    old
 }
 
 #[test]
@@ -304,6 +309,34 @@ fn a_longer_grace_takes_no_event_whose_partners_are_gone() {
     driver.finish();
     assert_eq!(driver.output(&topic("out")).take(), [(1, 0)]);
     assert_eq!(driver.late().len(), 1);
+}
+
+#[test]
+fn a_longer_history_takes_no_event_whose_version_is_gone() {
+    let [events, rows, out] = ["events", "rows", "out"].map(topic);
+    let [driver, new] = [MINUTE, HOUR].map(|history| {
+        let app = App::new("app");
+        let versions = app.table(&rows).versioned(history);
+        let found = (app.stream(&events)).with_table(&versions, |_, row| row.copied());
+        found.to(&out);
+        app.test()
+    });
+    driver.input(&rows).send(0, 1, at("10:00"));
+    driver.input(&rows).send(0, 2, at("10:02"));
+    driver.input(&rows).watermark(at("10:05"));
+    driver.input(&events).watermark(at("10:05"));
+    driver.input(&rows).send(0, 3, at("10:05"));
+    driver.commit();
+    let holds = driver.stored().into_iter().find(|it| it.0 == b"/holds");
+    upgrade(&driver, &new);
+
+    driver.input(&events).send(0, 0, at("10:01"));
+    driver.input(&events).send(0, 0, at("10:04"));
+    assert_eq!(driver.output(&out).take(), [(0, 2)]);
+    assert_eq!(driver.late().len(), 1);
+    // Later versions must read this stored form.
+    let holds: Vec<(String, Time)> = postcard::from_bytes(&holds.unwrap().1).unwrap();
+    assert_eq!(holds[2], ("with_table/history".to_owned(), at("10:04")));
 }
 
 #[test]
