@@ -1,5 +1,7 @@
 //! Holds events until the watermark has passed them, to handle them by time and then by arrival.
 
+use std::time::Duration;
+
 use super::{LATE, RESULTS};
 use crate::error::Result;
 use crate::metadata::{Carried, StoredCarried};
@@ -113,8 +115,9 @@ pub(crate) fn node<K: Key, V: Value + Stored>(input: Edge) -> Node {
 
 impl<K: Key, V: Value + Stored> Step for Reorder<K, V> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let passed = pass.closed(Duration::ZERO);
         for event in pass.take::<K, V>(0) {
-            if event.time < pass.before {
+            if event.time < passed {
                 pass.late(LATE, event, LateReason::WindowClosed)?;
             } else {
                 self.push(pass, event)?;

@@ -4,6 +4,7 @@ mod definition;
 mod search;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 pub use self::definition::{Match, Pattern};
 use self::search::{Attempt, Search};
@@ -104,8 +105,9 @@ impl<K: Key, V: Value + Stored> Finder<K, V> {
 
 impl<K: Key, V: Value + Stored> Step for Finder<K, V> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let passed = pass.closed(Duration::ZERO);
         for event in pass.take::<K, V>(0) {
-            if event.time < pass.before {
+            if event.time < passed {
                 pass.late(LATE, event, LateReason::PatternPassed)?;
             } else {
                 // A match has no headers.

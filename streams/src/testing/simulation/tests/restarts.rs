@@ -8,7 +8,8 @@ use crate::error::{Error, Result};
 use crate::host::Host;
 use crate::task::Announce;
 use crate::{
-    App, Calls, Context, Process, Session, Stream, TestDriver, Time, Topic, Tumbling, Within, at,
+    App, Calls, Context, Pattern, Process, Session, Stream, TestDriver, Time, Topic, Tumbling,
+    Within, at,
 };
 
 const MINUTE: Duration = Duration::from_mins(1);
@@ -306,6 +307,38 @@ fn a_longer_grace_takes_no_event_whose_partners_are_gone() {
         pairs.outer(|_, _| 0)
     });
     driver.input(&topic("in")).send(0, 1, at("10:00"));
+    driver.finish();
+    assert_eq!(driver.output(&topic("out")).take(), [(1, 0)]);
+    assert_eq!(driver.late().len(), 1);
+}
+
+/// A pair of each event with itself, from a step that is new if its grace is.
+fn paired(events: &Stream<u32, u32>, grace: Duration) -> Stream<u32, u32> {
+    let pairs = events.join(events, Within::after(Duration::ZERO).grace(grace));
+    let name = format!("join-{}", grace.as_secs());
+    pairs.named(&name).inner(|value, _| *value)
+}
+
+#[test]
+fn a_new_step_with_grace_lets_no_older_event_pass_a_sort() {
+    let driver = upgraded([Duration::ZERO, HOUR], |events, grace| {
+        paired(events, grace).sort_by_time()
+    });
+    driver.input(&topic("in")).send(0, 7, at("09:59"));
+    driver.finish();
+    assert_eq!(driver.output(&topic("out")).take(), [(1, 0)]);
+    assert_eq!(driver.late().len(), 1);
+}
+
+#[test]
+fn a_new_step_with_grace_lets_no_older_event_continue_a_pattern() {
+    let driver = upgraded([Duration::ZERO, HOUR], |events, grace| {
+        let zero = Pattern::first("zero", |value: &u32| *value == 0);
+        let pattern = zero.then("any", |_| true).optional().overlapping();
+        let found = paired(events, grace).find(pattern);
+        found.map(|_, found| found.events().sum())
+    });
+    driver.input(&topic("in")).send(0, 7, at("09:59"));
     driver.finish();
     assert_eq!(driver.output(&topic("out")).take(), [(1, 0)]);
     assert_eq!(driver.late().len(), 1);
