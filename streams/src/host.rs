@@ -61,6 +61,13 @@ impl Host {
         })
     }
 
+    /// One whose futures make no progress, because nothing drives the runtime that comes with it.
+    #[cfg(test)]
+    pub(crate) fn stalled() -> (Arc<Self>, Runtime) {
+        let runtime = Builder::new_current_thread().build().unwrap();
+        (Self::new(Some(runtime.handle().clone())), runtime)
+    }
+
     pub(crate) fn enter(&self, task: TaskId, step: usize) -> Entered<'_> {
         let place = (task.stage as u64) << 48 | (step as u64) << 32 | u64::from(task.partition);
         self.beat();

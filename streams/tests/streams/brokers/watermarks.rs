@@ -95,9 +95,10 @@ async fn a_window_stays_closed_when_its_input_is_replaced() {
             for time in times {
                 cluster.send_to(input, time, "v", at(time)).await;
             }
-            match input {
-                "in" => read(&cluster, app, 2).await,
-                _ => drop(cluster.run(app).await),
+            if input == "in" {
+                read(&cluster, app, 2).await;
+            } else {
+                cluster.run(app).await;
             }
         }
         assert_eq!(cluster.shown("out").await, "10:00=1 10:05=1 10:10=1");

@@ -242,13 +242,12 @@ fn without_a_stored_hold_a_very_late_answer_opens_no_window_again() {
     }
     assert_eq!(driver.output(&out).take(), [(0, 0)]);
 
-    // Nothing drives this runtime, so the call is open at the commit.
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime.build().unwrap();
+    // The call is open at the commit.
+    let (stalled, _runtime) = Host::stalled();
     driver.input(&input).send(0, 1, at("10:00"));
     driver.input(&input).send(1, 0, at("10:07"));
     driver.run(|simulation| {
-        simulation.tasks[0].host = Host::new(Some(runtime.handle().clone()));
+        simulation.tasks[0].host = stalled;
         simulation.crash()?;
         (0..3).try_for_each(|_| pass(simulation))?;
         simulation.seal(Announce::Changes)?;
