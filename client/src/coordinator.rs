@@ -42,15 +42,15 @@ impl Coordinators {
         }
     }
 
-    fn set(&self, group: &str, address: Option<&str>) {
+    fn found(&self, group: &str, address: &str) {
         let mut searches = self.searches();
-        match (address, searches.get(group)) {
-            (Some(address), Some(Search::Found(known))) if known == address => {}
-            (Some(address), _) => {
-                searches.insert(group.to_owned(), Search::Found(address.to_owned()));
-            }
-            (None, _) => drop(searches.remove(group)),
+        if !matches!(searches.get(group), Some(Search::Found(known)) if known == address) {
+            searches.insert(group.to_owned(), Search::Found(address.to_owned()));
         }
+    }
+
+    fn forget(&self, group: &str) {
+        self.searches().remove(group);
     }
 
     fn failed(&self, group: &str, address: &str) {
@@ -148,7 +148,7 @@ impl Cluster {
                 });
                 let error = match asked.await {
                     Ok(answer) => {
-                        self.coordinators.set(group, Some(&address));
+                        self.coordinators.found(group, &address);
                         return Ok(answer);
                     }
                     Err(Error::Api(error)) => error,
@@ -156,7 +156,7 @@ impl Cluster {
                 };
                 match is_passing(&error) {
                     true => self.coordinators.failed(group, &address),
-                    false => self.coordinators.set(group, None),
+                    false => self.coordinators.forget(group),
                 }
                 let may_repeat = error.is_definite() || repeat == Repeat::Safe;
                 if !is_passing(&error) || !may_repeat {
@@ -198,7 +198,9 @@ impl Cluster {
             };
             failures += 1;
             // A broker that is cut off answers, but knows of no leaders.
-            self.begin_with_next_broker();
+            if let Some(asked) = self.addresses_to_ask().first() {
+                self.begin_after(asked);
+            }
             let wait = self
                 .settings
                 .backoff
@@ -285,7 +287,7 @@ mod tests {
     async fn a_broker_that_says_nothing_leaves_time_for_another_one() {
         let addresses = ["127.0.0.1:1", "127.0.0.1:2"].map(str::to_owned);
         let cluster = Cluster::new(addresses.into(), Settings::default());
-        cluster.coordinators.set("group", Some("127.0.0.1:2"));
+        cluster.coordinators.found("group", "127.0.0.1:2");
         let time = Duration::from_millis(500);
         let asked = cluster.ask_coordinator("group", Repeat::Safe, time, |line| async move {
             match line.address() {

@@ -140,7 +140,7 @@ impl Cluster {
                 let is_late = Instant::now() + wait > give_up_at;
                 if error.is_retriable() && !absent && (!again || is_late) {
                     // The caller's own retry goes on with the next broker.
-                    self.set_answered(&addresses[failures as usize % addresses.len()]);
+                    self.begin_after(address);
                 }
                 if !again || absent {
                     return Err(Error::Api(error));
@@ -159,7 +159,7 @@ impl Cluster {
 
     /// All brokers of this cluster, beginning with the one that answered last: it is reachable, and
     /// its state includes that response.
-    pub(super) fn addresses_to_ask(&self) -> Vec<String> {
+    pub(crate) fn addresses_to_ask(&self) -> Vec<String> {
         let mut addresses = self.addresses();
         let strangers = self
             .strangers
@@ -186,10 +186,11 @@ impl Cluster {
         Ok(self.addresses_to_ask())
     }
 
-    /// Lets the next request begin with another broker than the one that answered last.
-    pub(crate) fn begin_with_next_broker(&self) {
-        if let Some(next) = self.addresses_to_ask().get(1) {
-            self.set_answered(next);
+    /// Lets the next request begin with the broker after this one.
+    pub(crate) fn begin_after(&self, address: &str) {
+        let addresses = self.addresses_to_ask();
+        if let Some(place) = addresses.iter().position(|one| one == address) {
+            self.set_answered(&addresses[(place + 1) % addresses.len()]);
         }
     }
 
