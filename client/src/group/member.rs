@@ -90,7 +90,7 @@ impl GroupMember {
 
     /// Leaves the group, which aborts the member's open transactions.
     pub async fn close(self) {
-        super::leave(&self.handle.shared, self.presence, self.heartbeats).await;
+        super::leave(self.presence, self.heartbeats).await;
     }
 }
 

@@ -141,7 +141,11 @@ impl Membership {
     }
 
     pub(crate) fn member_id(&self) -> String {
-        match self.incarnation {
+        self.id_of(self.incarnation)
+    }
+
+    fn id_of(&self, incarnation: u64) -> String {
+        match incarnation {
             0 => self.settings.member_id.clone(),
             number => format!("{}-{number}", self.settings.member_id),
         }
@@ -234,6 +238,15 @@ impl Membership {
             max_wait_ms: 0,
             ..self.request()
         }
+    }
+
+    /// The same under the id that it has given up last. The coordinator may still have that member,
+    /// if only its responses were lost.
+    pub(crate) fn former_farewell(&self) -> Option<v1::HeartbeatRequest> {
+        Some(v1::HeartbeatRequest {
+            member_id: self.id_of(self.incarnation.checked_sub(1)?),
+            ..self.farewell()
+        })
     }
 
     /// Records that the caller paused or resumed a partition. The next heartbeat reports it.

@@ -369,7 +369,7 @@ impl GroupConsumer {
     /// anyway, if it can reach the coordinator.
     pub async fn close(mut self) -> Result<(), Error> {
         let committed = self.give_up_all().await;
-        leave(&self.shared, self.presence, self.heartbeats).await;
+        leave(self.presence, self.heartbeats).await;
         committed
     }
 
@@ -390,10 +390,9 @@ impl Stream for GroupConsumer {
 }
 
 /// Stops the heartbeats, and waits until the member has left its group.
-async fn leave(shared: &Shared, presence: AbortOnDropHandle<()>, heartbeats: JoinHandle<()>) {
-    let has_joined = shared.membership().has_joined();
+async fn leave(presence: AbortOnDropHandle<()>, heartbeats: JoinHandle<()>) {
     drop(presence);
-    if has_joined && let Err(error) = heartbeats.await {
+    if let Err(error) = heartbeats.await {
         tracing::debug!(%error, "the member did not leave; its session will expire");
     }
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures::future::join_all;
 use futures::task::AtomicWaker;
 use highwater_proto::{ApiError, Reason, v1};
 use tokio::sync::Notify;
@@ -154,7 +155,14 @@ impl Task {
 
     /// Also sent if the join is unconfirmed: its response may be in flight.
     async fn leave(&self) {
-        let farewell = self.shared.membership().farewell();
+        let farewells = {
+            let membership = self.shared.membership();
+            [membership.former_farewell(), Some(membership.farewell())]
+        };
+        join_all(farewells.iter().flatten().map(|it| self.say(it))).await;
+    }
+
+    async fn say(&self, farewell: &v1::HeartbeatRequest) {
         let call = |line| send(line, farewell.clone(), FAREWELL_TIME);
         let left =
             self.cluster

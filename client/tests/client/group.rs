@@ -64,6 +64,32 @@ async fn a_removed_member_that_is_closed_is_not_told_again_what_is_revoked() {
 }
 
 #[tokio::test]
+async fn a_member_that_is_closed_while_it_joins_has_left_afterwards() {
+    let broker = FakeBroker::start().await;
+    broker.add_topic("t", 1);
+    broker.change(|state| state.group.holds_joins = true);
+    let client = Client::connect(&broker.address()).await.unwrap();
+    let member = client.consumer().group("g").topics(["t"]).join().unwrap();
+    broker.until(|state| !state.group.members.is_empty()).await;
+    member.close().await;
+    assert!(broker.state().group.members.is_empty());
+}
+
+#[tokio::test]
+async fn a_member_that_has_changed_its_id_leaves_under_both() {
+    let broker = FakeBroker::start().await;
+    broker.add_topic("t", 1);
+    broker.assign("t", &[0]);
+    let client = Client::connect(&broker.address()).await.unwrap();
+    let mut member = client.consumer().group("g").topics(["t"]).join().unwrap();
+    member.next().await.unwrap();
+    broker.change(|state| state.group.is_removed = true);
+    broker.until(|state| state.group.members.len() == 2).await;
+    member.close().await;
+    assert!(broker.state().group.members.is_empty());
+}
+
+#[tokio::test]
 async fn a_commit_waits_for_a_partition_that_has_no_leader_at_the_moment() {
     let broker = FakeBroker::start().await;
     broker.add_topic("t", 2);

@@ -1,6 +1,7 @@
 //! The coordinator of a group with one member, which gives it partitions of a topic, takes them
 //! back, and removes it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_proto::{ApiError, Reason, v1};
@@ -22,8 +23,12 @@ pub(crate) struct Group {
     pub(crate) removes_member: bool,
     /// How many commits find no leader of the first partition that they name.
     pub(crate) commits_without_leader: u32,
+    /// It takes a member in, but the response does not come.
+    pub(crate) holds_joins: bool,
+    /// Those that have joined and not left.
+    pub(crate) members: BTreeSet<String>,
     /// Heartbeats and commits of the member are refused until it joins again.
-    is_removed: bool,
+    pub(crate) is_removed: bool,
 }
 
 fn removed() -> Status {
@@ -39,6 +44,16 @@ impl GroupsService for Service {
         let request = request.into_inner();
         if request.member_epoch <= 0 {
             self.state().group.is_removed = false;
+        }
+        if request.member_epoch < 0 {
+            self.state().group.members.remove(&request.member_id);
+        }
+        if request.member_epoch == 0 {
+            self.state().group.members.insert(request.member_id.clone());
+            self.changed();
+            if self.state().group.holds_joins {
+                std::future::pending::<()>().await;
+            }
         }
         let wait = Duration::from_millis(request.max_wait_ms.into());
         let has_news = |state: &mut super::State| {
