@@ -9,29 +9,35 @@ use std::time::Duration;
 use highwater_client::GroupMember;
 
 use super::assignment::Assignment;
+use super::partition_of;
 use super::session::{End, Session, next_change};
-use super::{partition_of, superseded};
 use crate::error::{Error, Result};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long to wait for all tasks, beyond the session timeout of a copy that may have died.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// Follows the group until this copy has all tasks, unless the session ends first.
+pub(super) async fn await_all_tasks(
+    session: &Session,
+    member: &mut GroupMember,
+    assignment: &mut Assignment<'_>,
+) -> Result<Option<End>> {
+    let patience = session.instance.settings.session_timeout + PATIENCE;
+    while !assignment.has_all_tasks() {
+        let change = tokio::time::timeout(patience, next_change(member, assignment)).await;
+        if let Some(end) = change.map_err(|_| not_alone())?? {
+            return Ok(Some(end));
+        }
+    }
+    Ok(None)
+}
+
 pub(super) async fn run(
     session: &Session,
     member: &mut GroupMember,
     assignment: &mut Assignment<'_>,
 ) -> Result<End> {
-    let patience = session.instance.settings.session_timeout + PATIENCE;
-    while !assignment.has_all_tasks() {
-        let change = tokio::time::timeout(patience, next_change(member, assignment)).await;
-        if let Some(end) = change.map_err(|_| not_alone())?? {
-            return Ok(end);
-        }
-    }
-    if superseded::has_missed_upgrade(session).await? {
-        return Ok(End::Outdated);
-    }
     set_ends(session).await?;
     for task in assignment.tasks_to_start() {
         assignment.start(task).await;

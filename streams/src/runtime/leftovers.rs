@@ -81,10 +81,8 @@ async fn check_moved_topics<'a>(
         let is_dropped = !plan.can_read(topic, format);
         let change = if is_dropped {
             "no longer reads it or expects another type".to_owned()
-        } else if routes.is_some_and(|(old, new)| old.differ_behind(new, topic)) {
-            "leads its events to other steps or outputs".to_owned()
-        } else if let Some(kind) = routes.and_then(|(old, new)| old.kind_that_crosses(new, topic)) {
-            format!("has a `{kind}` on the other side of that topic")
+        } else if let Some(change) = routes.and_then(|(old, new)| old.change_behind(new, topic)) {
+            change
         } else {
             continue;
         };
@@ -257,7 +255,7 @@ async fn check_placement(
 }
 
 /// Whether events that a stage has read where their producers put them may be moved from now on.
-/// Of one that comes back, the plan no longer says what it has read.
+/// The plan does not record the inputs of a stage that comes back.
 fn may_get_first_moved_topic(old: &stored::Plan, stage: &stored::Stage) -> bool {
     let mut moved = stage.inputs.iter().filter(|it| it.moved_format.is_some());
     let Some(before) = old.stages.iter().find(|it| it.name == stage.name) else {

@@ -183,14 +183,19 @@ async fn follow_group(
     member: &mut GroupMember,
     assignment: &mut Assignment<'_>,
 ) -> Result<End> {
-    if session.instance.until == Until::EndOfInput {
-        return bounded::run(session, member, assignment).await;
-    }
-    if let Some(end) = next_change(member, assignment).await? {
+    let is_bounded = session.instance.until == Until::EndOfInput;
+    let joined = match is_bounded {
+        true => bounded::await_all_tasks(session, member, assignment).await?,
+        false => next_change(member, assignment).await?,
+    };
+    if let Some(end) = joined {
         return Ok(end);
     }
     if superseded::has_missed_upgrade(session).await? {
         return Ok(End::Outdated);
+    }
+    if is_bounded {
+        return bounded::run(session, member, assignment).await;
     }
     loop {
         let has_waiting_tasks = superseded::start_tasks(session, assignment).await?;

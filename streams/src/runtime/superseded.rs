@@ -96,9 +96,7 @@ fn rerouted_topic<'a>(own: &'a Plan, stored: &'a Plan) -> Option<&'a str> {
         if stored.input(topic).and_then(|it| it.moved_format) != input.moved_format {
             return Routes::leads_to_kept(own, stored, topic);
         }
-        routes.as_ref().is_some_and(|(own, stored)| {
-            own.differ_behind(stored, topic) || own.kind_that_crosses(stored, topic).is_some()
-        })
+        (routes.as_ref()).is_some_and(|(own, stored)| own.change_behind(stored, topic).is_some())
     });
     rerouted.map(|input| &*input.topic)
 }

@@ -83,18 +83,22 @@ impl<'a> Routes<'a> {
         Self { plan, links }
     }
 
-    /// Whether the events of a moved topic go on to a step with state or an output that both plans
-    /// have, and do so in only one of them.
-    pub(crate) fn differ_behind(&self, other: &Self, topic: &'a str) -> bool {
-        let topic = Place::Topic(topic);
-        self.leads_further(other, topic) || other.leads_further(self, topic)
+    /// What `next` does otherwise with the events of a moved topic that both plans have. It counts
+    /// if they go on to a step with state or an output of both, and do so in only one.
+    pub(crate) fn change_behind(&self, next: &Self, topic: &'a str) -> Option<String> {
+        let from = Place::Topic(topic);
+        if self.leads_further(next, from) || next.leads_further(self, from) {
+            return Some("leads its events to other steps or outputs".to_owned());
+        }
+        let kind = self.kind_that_crosses(next, topic)?;
+        Some(format!("has a `{kind}` on the other side of that topic"))
     }
 
     /// The kind of a step without state that is before a moved topic in one plan, and behind it in
     /// the other. The events in that topic would pass it twice, or never.
     ///
     /// Such steps have no names, so it counts if one side has fewer of a kind and the other more.
-    pub(crate) fn kind_that_crosses(&self, other: &Self, topic: &'a str) -> Option<&'a str> {
+    fn kind_that_crosses(&self, other: &Self, topic: &'a str) -> Option<&'a str> {
         let (plans, topic) = ([self, other], Place::Topic(topic));
         let before = plans.map(|it| it.leading_to(&[topic]));
         let behind = plans.map(|it| it.behind(topic, |_| true));
