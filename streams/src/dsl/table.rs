@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::Stream;
 use crate::steps::regroup::{self, Exchange};
-use crate::steps::{expiry, fold, foreign_key, suppress, table_join, versioned, window};
+use crate::steps::{expiry, fold, foreign_key, suppress, table_join, versioned};
 use crate::topology::{Edge, Node, Rows};
 use crate::{Key, Retract, Stored, Topic, Value};
 
@@ -236,8 +236,7 @@ fn is_computed<'a>(nodes: &'a [Node], mut edge: &'a Edge) -> bool {
     loop {
         let node = &nodes[edge.from.node];
         edge = match (node.rows, &node.inputs[..]) {
-            (Rows::Aggregates | Rows::Derives, _) => return true,
-            _ if node.kind == window::TABLE => return true,
+            (Rows::Aggregates | Rows::Derives | Rows::ShowsWindows, _) => return true,
             (Rows::Passes | Rows::LooksUp, [first, ..]) => first,
             (_, [only]) if !node.scatters_keys && !node.uses_time => only,
             _ => return false,

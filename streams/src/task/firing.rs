@@ -78,12 +78,7 @@ impl Pass<'_> {
     /// The step may drop what only older events need, and has perhaps done so when it had a shorter
     /// history. A fill does not take this past the watermark that the task goes on with.
     pub(crate) fn history_start(&mut self, history: Duration) -> Time {
-        let committed = self.inputs.iter().map(|it| it.opened_at.task_watermark);
-        let limit = self.fill.and_then(|_| committed.max());
-        let start = self
-            .before
-            .min(limit.unwrap_or(Time::MAX))
-            .held_back(history);
+        let start = self.before.min(self.resumes_at).held_back(history);
         let known = &mut self.outlets[self.index].history_start;
         if start < Time::MAX {
             *known = start.max(*known);

@@ -131,6 +131,8 @@ pub(crate) struct Task {
     host: Arc<Host>,
     /// The upgrade whose new steps it fills.
     fill: Option<u64>,
+    /// See [`Pass::resumes_at`].
+    resumes_at: Time,
     has_timed_stream: bool,
     /// A moved input is not in the order of time, so rows may pass events that look them up.
     reads_rows_ahead: bool,
@@ -206,6 +208,7 @@ impl Task {
             },
             host: Arc::clone(opening.host),
             fill,
+            resumes_at: fill.map_or(Time::MAX, |_| watermark),
             has_timed_stream: inputs.iter().any(|input| input.counts && !input.is_table),
             reads_rows_ahead: inputs.iter().any(|it| it.is_moved() && is_ordered(it)),
             watermark: if fill.is_some() { Time::MIN } else { watermark },
@@ -360,6 +363,7 @@ impl Task {
                 frontier,
                 lookups_from,
                 fill: self.fill.map(|epoch| planned[open.index].fills[&epoch]),
+                resumes_at: self.resumes_at,
                 jobs: Jobs::None,
                 host: &self.host,
                 origin: Origin::NONE,

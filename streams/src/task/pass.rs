@@ -53,6 +53,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) lookups_from: Time,
     /// The step's part while the task fills new steps from history.
     pub(crate) fill: Option<FillRole>,
+    /// The watermark that the task goes on with after its fill, or else the end of time.
+    pub(super) resumes_at: Time,
     pub(crate) jobs: Jobs,
     pub(crate) host: &'a Arc<Host>,
     /// The record that is blamed if the step panics.

@@ -183,6 +183,8 @@ pub(crate) enum Rows {
     Delays,
     /// It aggregates events into rows, and can give all of them at once.
     Aggregates,
+    /// It makes rows of the results of windows.
+    ShowsWindows,
 }
 
 impl Node {

@@ -20,13 +20,11 @@ use super::{LATE, RESULTS, stateless};
 use crate::error::{Error, Result};
 use crate::state::{Persist, Store};
 use crate::task::{Event, Pass, Setup, Step};
-use crate::topology::{Edge, Node};
+use crate::topology::{Edge, Node, Rows};
 use crate::{Aggregate, Key, LateReason, Stored, Time, Value};
 
 /// The output with the starts that sessions have lost after an early result.
 pub(crate) const WITHDRAWN: usize = 2;
-/// The kind of the step that [`table`] makes.
-pub(crate) const TABLE: &str = "table";
 
 /// Of several aggregates over the same windows only one `reports_late` events.
 pub(crate) fn node<K: Key, V: Value + Stored, A: Aggregate<V>>(
@@ -77,7 +75,7 @@ pub(crate) fn node<K: Key, V: Value + Stored, A: Aggregate<V>>(
 
 /// Makes a table by key and start of a window step's results and of what it has withdrawn.
 pub(crate) fn table<K: Key, A: Value>(results: Edge, withdrawn: Edge) -> Node {
-    let node = stateless::node(TABLE, vec![results, withdrawn], |pass| {
+    let node = stateless::node("table", vec![results, withdrawn], |pass| {
         let row = |key, start, value, time| Event::computed((key, start), value, time);
         let gone = pass.take::<K, Time>(1).into_iter();
         let gone = gone.map(|event| row(event.key, event.value, None, event.time));
@@ -88,7 +86,7 @@ pub(crate) fn table<K: Key, A: Value>(results: Edge, withdrawn: Edge) -> Node {
     });
     Node {
         scatters_keys: true,
-        ..node
+        ..node.with_rows(Rows::ShowsWindows)
     }
 }
 
