@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::RESULTS;
 use super::regroup::Membership;
+use super::row_times::RowTimes;
 use crate::error::{Error, Result};
 use crate::state::{Cache, HashMap, Persist};
 use crate::task::{Event, Pass, Side, Step, interleave};
@@ -292,6 +293,7 @@ pub(crate) fn collect<K: Key, W: Value>(answers: Edge) -> Node {
     let node = Node::step("join_on", vec![answers], |setup| {
         Ok(Collector::<K, W> {
             newest: Cache::new(setup, 0),
+            times: RowTimes::new(setup, 1),
             rows: PhantomData,
         })
     });
@@ -301,6 +303,7 @@ pub(crate) fn collect<K: Key, W: Value>(answers: Edge) -> Node {
 struct Collector<K, W> {
     /// The highest number of each key, and whether the result has a row for it.
     newest: Cache<K, (u64, bool), ()>,
+    times: RowTimes<K>,
     rows: PhantomData<W>,
 }
 
@@ -308,7 +311,7 @@ impl<K: Key, W: Value> Step for Collector<K, W> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let mut out = Vec::new();
         for answer in pass.take::<K, Answer<W>>(0) {
-            let (event, (number, row)) = answer.split();
+            let (mut event, (number, row)) = answer.split();
             let is_news = self.newest.update(pass.store, &event.key, |entry| {
                 let ((newest, has_row), ()) = entry.get_or_insert_default();
                 if number < *newest {
@@ -317,13 +320,16 @@ impl<K: Key, W: Value> Step for Collector<K, W> {
                 *newest = number;
                 std::mem::replace(has_row, row.is_some()) || row.is_some()
             })?;
-            out.extend(is_news.then(|| event.with(row)));
+            if is_news {
+                self.times.raise(pass.store, &mut event)?;
+                out.push(event.with(row));
+            }
         }
         pass.put(RESULTS, out);
         Ok(())
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.newest]
+        vec![&mut self.newest, self.times.cache()]
     }
 }

@@ -13,6 +13,7 @@ pub(crate) mod pattern;
 pub(crate) mod process;
 pub(crate) mod regroup;
 pub(crate) mod reorder;
+mod row_times;
 pub(crate) mod sink;
 pub(crate) mod source;
 pub(crate) mod stateless;

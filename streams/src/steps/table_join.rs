@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::RESULTS;
+use super::row_times::RowTimes;
 use crate::error::{Result, catch_panic};
 use crate::state::{Cache, Persist};
 use crate::task::{Event, Pass, Side, Step, interleave};
@@ -20,6 +21,7 @@ pub(crate) fn node<K: Key, L: Value + Stored, R: Value + Stored, W: Value + Part
         Ok(TableJoin::<K, L, R, W> {
             left: Cache::new(setup, 0),
             right: Cache::new(setup, 1),
+            times: RowTimes::new(setup, 2),
             combine: Arc::clone(&combine),
         })
     });
@@ -29,6 +31,8 @@ pub(crate) fn node<K: Key, L: Value + Stored, R: Value + Stored, W: Value + Part
 struct TableJoin<K, L, R, W> {
     left: Cache<K, (), L>,
     right: Cache<K, (), R>,
+    /// For the keys that a side has.
+    times: RowTimes<K>,
     combine: Combine<L, R, W>,
 }
 
@@ -39,13 +43,18 @@ impl<K: Key, L: Value + Stored, R: Value + Stored, W: Value + PartialEq> Step
         let Self {
             left,
             right,
+            times,
             combine,
         } = self;
         let mut out = Vec::new();
         for side in interleave::<K, Option<L>, Option<R>>(pass.take(0), pass.take(1)) {
             out.extend(match side {
-                Side::Left(change) => apply(pass, change, left, right, |l, r| combine(l, r))?,
-                Side::Right(change) => apply(pass, change, right, left, |r, l| combine(l, r))?,
+                Side::Left(change) => {
+                    apply(pass, change, (left, right, times), |l, r| combine(l, r))?
+                }
+                Side::Right(change) => {
+                    apply(pass, change, (right, left, times), |r, l| combine(l, r))?
+                }
             });
         }
         pass.put(RESULTS, out);
@@ -53,7 +62,7 @@ impl<K: Key, L: Value + Stored, R: Value + Stored, W: Value + PartialEq> Step
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.left, &mut self.right]
+        vec![&mut self.left, &mut self.right, self.times.cache()]
     }
 }
 
@@ -61,19 +70,25 @@ impl<K: Key, L: Value + Stored, R: Value + Stored, W: Value + PartialEq> Step
 fn apply<K: Key, A: Stored, B: Stored, W: PartialEq>(
     pass: &mut Pass<'_>,
     change: Event<K, Option<A>>,
-    own: &mut Cache<K, (), A>,
-    other: &mut Cache<K, (), B>,
+    (own, other, times): (&mut Cache<K, (), A>, &mut Cache<K, (), B>, &mut RowTimes<K>),
     combine: impl Fn(Option<&A>, Option<&B>) -> Option<W>,
 ) -> Result<Option<Event<K, Option<W>>>> {
-    let (event, row) = change.split();
+    let (mut event, row) = change.split();
     let partner = other.get(pass.store, &event.key)?.map(|(_, row)| row);
     let result =
         |row: Option<&A>| (row.is_some() || partner.is_some()).then(|| combine(row, partner))?;
     let Some(new) = pass.attempt(&event, || Ok(result(row.as_ref())))? else {
         return Ok(None);
     };
+    let is_gone = row.is_none() && partner.is_none();
     let old = own.replace(pass.store, &event.key, row.map(|row| ((), row)))?;
     // A program that panics on the old row must still be able to replace it.
     let is_same = catch_panic(|| result(old.as_ref().map(|(_, row)| row)) == new) == Ok(true);
+    if !is_same {
+        times.raise(pass.store, &mut event)?;
+    }
+    if is_gone {
+        times.forget(pass.store, &event.key)?;
+    }
     Ok((!is_same).then(|| event.with(new)))
 }

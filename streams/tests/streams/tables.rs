@@ -228,3 +228,26 @@ fn the_time_of_a_row_does_not_fall_if_a_lookup_needs_each_change() {
     let rows = [1, 2].map(|count| ("k".to_owned(), Some(count), at("10:05")));
     assert_eq!(test.driver.output(&test.out).take_timed(), rows);
 }
+
+#[test]
+fn the_time_of_a_joined_row_does_not_fall() {
+    for is_by_foreign_key in [false, true] {
+        let test = Fixture::of(|app| {
+            let [left, right] = ["left", "right"].map(|name| app.table(&patient(name)));
+            let joined = match is_by_foreign_key {
+                true => left.join_on(&right, String::clone, |_, right| right.cloned()),
+                false => left.join(&right, |_, right| right.clone()),
+            };
+            joined.changes()
+        });
+        test.send_to("right", "k", "1", "10:00");
+        test.send_to("left", "k", "k", "10:05");
+        test.restart();
+        test.send_to("right", "k", "2", "10:01");
+        test.restart();
+        test.send_to("right", "k", "3", "10:06");
+        let rows = [("1", "10:05"), ("2", "10:05"), ("3", "10:06")];
+        let rows = rows.map(|(row, time)| ("k".to_owned(), Some(row.to_owned()), at(time)));
+        assert_eq!(test.driver.output(&test.out).take_timed(), rows);
+    }
+}
