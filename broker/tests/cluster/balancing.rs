@@ -1,10 +1,11 @@
 //! The cluster moves replicas by itself.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_broker::{Broker, Config};
 use highwater_kit::embedded::Cluster;
-use highwater_kit::{in_time, until};
+use highwater_kit::{eventually, in_time, until};
 use highwater_proto::{Reason, v1};
 use highwater_storage::fs::{Fault, FsOperation, SimFs};
 use tonic::transport::Endpoint;
@@ -97,6 +98,45 @@ async fn a_broker_whose_data_directory_failed_is_replaced_although_it_runs() {
     let refused = Client { channel }.create("v", 1, 3).await.unwrap_err();
     assert!(refused.is_retriable() && refused.is_definite());
     assert!(refused.message.contains("ask another broker"), "{refused}");
+    in_time(failing.shutdown()).await;
+    cluster.stop_all(&[1, 2, 3]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_refuses_writes_is_found_although_none_gets_as_far_as_the_journal() {
+    use FsOperation::{Create, Rename, Write};
+    let mut cluster = with_topic(|_, config| config.cluster.balance_after_ms = 3_600_000).await;
+    let (first, disk) = (cluster.client(1), SimFs::new(1));
+    let builder = cluster.builder(4).file_system(Arc::new(disk.clone()));
+    let builder = builder.configure(|config| config.storage.min_free_bytes = 0);
+    let failing = in_time(builder.start()).await.unwrap();
+    cluster.until_up(4).await;
+    // The controller's log gets a file only once it has a few KiB.
+    let is_its_file = |path: &String| path.contains("controller") && path.ends_with(".segment");
+    for number in (0..u32::MAX).take_while(|_| !disk.files().keys().any(is_its_file)) {
+        first.create(&format!("{number:0200}"), 1, 1).await.unwrap();
+    }
+    first.create("u", 4, 4).await.unwrap();
+    let address = format!("http://{}", failing.address());
+    let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
+    let fourth = Client { channel };
+    let followed = eventually(async || {
+        let mut partitions = first.describe("u").await.unwrap().partitions.into_iter();
+        partitions.find(|it| it.in_sync_broker_ids.len() == 4 && it.leader_broker_id != Some(4))
+    })
+    .await;
+    for (operation, file) in [(Write, ".segment"), (Create, ""), (Rename, "")] {
+        disk.inject(Fault::new(operation, file).lasting());
+    }
+    // It asks for a new replica, and its replica of the controller fails at the answer.
+    cluster.produce("u", followed.partition, "a").await;
+    let found = until("the finding", async || {
+        let findings = fourth.findings().await;
+        findings.iter().any(|it| it.reason == "DIRECTORY_FAILED")
+    });
+    // The checkpoint of an idle broker would find it after a minute.
+    let found = tokio::time::timeout(Duration::from_secs(45), found).await;
+    found.unwrap();
     in_time(failing.shutdown()).await;
     cluster.stop_all(&[1, 2, 3]).await;
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use highwater_kit::eventually;
 use highwater_proto::{ApiError, Reason, v1};
 use highwater_storage::fs::{Fault, FsOperation, SimFs};
 use tokio_stream::StreamExt as _;
@@ -500,28 +499,6 @@ async fn a_disk_that_failed_is_told_with_the_replicas_that_it_stops() {
         assert_eq!(failed.map(|one| &one.reason[..]), of_broker, "{file}");
         assert!(described.request_memory_limit_bytes > described.request_memory_bytes);
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_directory_that_refuses_writes_is_found_although_none_gets_as_far_as_the_journal() {
-    use FsOperation::{Create, Rename, Write};
-    let disk = SimFs::new(1);
-    let broker = TestBroker::start_on(config(), Arc::new(disk.clone())).await;
-    broker.create("t", 1).await;
-    broker.append_values("t", 0, &["before"]).await;
-    for (operation, file) in [(Write, ".segment"), (Create, ""), (Rename, "")] {
-        disk.inject(Fault::new(operation, file).lasting());
-    }
-    broker.append("t", 0, batch(&["while"])).await.unwrap_err();
-    let found = eventually(async || {
-        let request = v1::DescribeClusterRequest {};
-        let described = broker.cluster().describe_cluster(request).await;
-        let mut findings = described.unwrap().into_inner().findings.into_iter();
-        findings.find(|one| one.reason == "DIRECTORY_FAILED")
-    });
-    // The checkpoint of an idle broker would find it after a minute.
-    let found = tokio::time::timeout(Duration::from_secs(45), found).await;
-    assert_eq!(found.unwrap().state(), v1::HealthState::Critical);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -84,22 +84,17 @@ impl ReplicaRepair {
             if may_retry {
                 retried_at = Instant::now();
             }
-            let known = failed_logs;
-            failed_logs = self.look(controller, may_retry).await;
-            // The whole directory may refuse writes. A checkpoint finds that out, also if no log is
-            // left that writes to the journal.
-            if !failed_logs.is_subset(&known) {
-                self.shards.request_checkpoint();
-            }
+            self.look(controller, may_retry, &mut failed_logs).await;
         }
     }
 
-    /// Returns the replicas whose logs have failed a write.
+    /// `failed_logs` are the replicas whose logs had failed a write at the last look.
     async fn look(
         &self,
         controller: Option<HealthFinding>,
         may_retry: bool,
-    ) -> BTreeSet<ReplicaId> {
+        failed_logs: &mut BTreeSet<ReplicaId>,
+    ) {
         let image = self.cluster.image();
         self.stop_damaged(&image);
         let mut findings = self.being_rebuilt(&image);
@@ -108,11 +103,9 @@ impl ReplicaRepair {
         let mut room = AT_ONCE.saturating_sub(image.rebuilds_in_progress(self.me, &down));
         findings.extend(self.lost(&image));
         findings.extend(self.damaged_alone(&image));
-        let mut failed_logs = BTreeSet::new();
-        for patient in self.patients(&image).await {
-            if patient.failure.failure_kind == FailureKind::LogFailed {
-                failed_logs.insert(patient.replica);
-            }
+        let patients = self.patients(&image).await;
+        self.check_directory(&patients, failed_logs);
+        for patient in patients {
             let Some(repair_plan) = self.case(&patient).repair_plan() else {
                 continue;
             };
@@ -142,7 +135,17 @@ impl ReplicaRepair {
         }
         told.extend(lost_cache::findings(hosted.replicas().map(AsRef::as_ref)));
         self.health.set_told(told);
-        failed_logs
+    }
+
+    /// When a further log has failed, the whole directory may refuse writes. A checkpoint finds
+    /// that out, also if no log is left that writes to the journal.
+    fn check_directory(&self, patients: &[Patient<'_>], failed_logs: &mut BTreeSet<ReplicaId>) {
+        let failed = patients.iter();
+        let failed = failed.filter(|it| it.failure.failure_kind == FailureKind::LogFailed);
+        let known = std::mem::replace(failed_logs, failed.map(|it| it.replica).collect());
+        if !failed_logs.is_subset(&known) {
+            self.shards.request_checkpoint();
+        }
     }
 
     /// Why a partition gets no leader that could rebuild a replica, if it gets none.

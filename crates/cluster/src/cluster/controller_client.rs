@@ -304,12 +304,18 @@ impl ControllerClient {
             .map_or(ControllerLocation::Unknown, ControllerLocation::At)
     }
 
-    /// This broker's image once it is at least of this version; `None` when it is not in time.
+    /// This broker's image once it is at least of this version; `None` when it is not in time, or
+    /// its replica of the controller has failed.
     async fn await_image(&self, version: u64, deadline: Instant) -> Option<Arc<ClusterImage>> {
-        let mut images = self.cluster.watch();
-        let newer = images.wait_for(|image| image.version() >= version);
-        let image = tokio::time::timeout_at(deadline, newer).await.ok()?.ok()?;
-        Some(Arc::clone(&image))
+        let (mut images, mut role) = (self.cluster.watch(), self.cluster.watch_role());
+        tokio::select! {
+            biased;
+            image = images.wait_for(|image| image.version() >= version) => {
+                image.ok().map(|image| Arc::clone(&image))
+            }
+            _ = role.wait_for(|role| *role == Some(Role::Quarantined)) => None,
+            () = tokio::time::sleep_until(deadline) => None,
+        }
     }
 }
 
