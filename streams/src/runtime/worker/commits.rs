@@ -53,7 +53,7 @@ impl Worker {
             }
         }
         if commits.is_empty() {
-            self.session.instance.board().finished.extend(finished);
+            self.settle(finished);
             return Ok(());
         }
         if announce != Announce::Nothing {
@@ -89,12 +89,17 @@ impl Worker {
                 .expect("a task stops only between commits");
             slot.committed(commit, committed.state_offsets.get(&id).copied());
         }
+        self.settle(committed.finished);
+    }
+
+    /// All that was sealed is committed. That may be nothing, although timers have loaded state.
+    fn settle(&mut self, finished: Vec<TaskId>) {
         let instance = &self.session.instance;
         let cached: usize = self.slots.tasks().map(Task::cached_bytes).sum();
         for task in self.slots.tasks() {
             task.committed(cached > instance.settings.cache_bytes);
         }
-        instance.board().finished.extend(committed.finished);
+        instance.board().finished.extend(finished);
     }
 
     pub(super) async fn await_commit(&mut self) -> Result<()> {

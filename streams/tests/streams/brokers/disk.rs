@@ -2,12 +2,15 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use highwater_broker::Broker;
-use highwater_streams::{App, Backend, Topic};
+use highwater_streams::{App, Backend, Topic, at};
+use serde::{Deserialize, Serialize};
 
 use super::{Cluster, app, bare_word_count, runs, until};
-use crate::fixture::{minutes, text};
+use crate::fixture::{minutes, patient, text};
 
 fn in_folder(folder: &Path) -> App {
     bare_word_count(app().state(Backend::Disk(folder.into())).cache_bytes(0))
@@ -155,5 +158,56 @@ async fn new_entries_that_are_large_bring_the_commit_forward() {
         .to(&Topic::json("out"));
     let mut copy = cluster.start(app).await;
     until(&mut copy, |status| status.summary.records >= 16).await;
+    copy.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn state_that_timers_only_read_leaves_the_cache() {
+    static LOADED: AtomicUsize = AtomicUsize::new(0);
+    static DROPPED: AtomicUsize = AtomicUsize::new(0);
+
+    /// With whether it was loaded.
+    #[derive(Serialize, Deserialize)]
+    struct State(#[serde(deserialize_with = "load")] bool);
+
+    fn load<'a, D: serde::Deserializer<'a>>(from: D) -> Result<bool, D::Error> {
+        bool::deserialize(from)?;
+        LOADED.fetch_add(1, Relaxed);
+        Ok(true)
+    }
+
+    impl Clone for State {
+        fn clone(&self) -> Self {
+            Self(false)
+        }
+    }
+
+    impl Drop for State {
+        fn drop(&mut self) {
+            DROPPED.fetch_add(usize::from(self.0), Relaxed);
+        }
+    }
+
+    let (cluster, app) = (Cluster::new(1).await, app().cache_bytes(0));
+    app.stream(&patient("in"))
+        .fold(State(false), |_, _| {})
+        .expire_after(minutes(10));
+    let mut copy = cluster.start(app).await;
+    // The last event makes the timers of `a` and `b` fire too early.
+    let events = [
+        ("a", "10:00"),
+        ("b", "10:00"),
+        ("a", "10:05"),
+        ("b", "10:05"),
+        ("c", "10:06"),
+        ("c", "10:07"),
+        ("c", "10:11"),
+    ];
+    for (records, (key, time)) in (1..).zip(events) {
+        cluster.send_to("in", key, "x", at(time)).await;
+        until(&mut copy, |status| status.summary.records == records).await;
+    }
+    until(&mut copy, |_| DROPPED.load(Relaxed) == LOADED.load(Relaxed)).await;
+    assert!(LOADED.load(Relaxed) >= 2);
     copy.stop().await.unwrap();
 }
