@@ -12,7 +12,8 @@ use crate::{Key, Retract, Stored, Topic, Value};
 /// The newest value of each key.
 ///
 /// At each commit a table reports the newest value of each changed key, and not every value that
-/// the key had on the way.
+/// the key had on the way. If a step with state follows without a change of key, it also reports
+/// whenever 4,096 keys have changed.
 #[derive(Clone)]
 pub struct Table<K, V> {
     pub(super) updates: Stream<K, Option<V>>,

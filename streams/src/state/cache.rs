@@ -36,6 +36,8 @@ struct Slot<E> {
     /// The size of its record in the state log, or 0 if it has none.
     stored_bytes: usize,
     is_changed: bool,
+    /// [`Cache::report`] has not visited it since its last change.
+    is_unreported: bool,
     is_used: bool,
 }
 
@@ -46,7 +48,10 @@ pub(crate) struct Cache<K, M, V> {
     paired_store: Option<u8>,
     format: Format<V>,
     slots: HashMap<K, Slot<(M, V)>>,
+    /// A key that changes after it was reported is here once more.
     changed: Vec<K>,
+    /// How many of `changed` were reported.
+    reported: usize,
     /// Keys whose deletion is being committed.
     deleted: Vec<K>,
     /// Every entry has a slot, so a miss needs no read.
@@ -88,6 +93,7 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             format: Format::new(setup.upgrades),
             slots: HashMap::default(),
             changed: Vec::new(),
+            reported: 0,
             deleted: Vec::new(),
             stored_bytes: 0,
             written: 0,
@@ -134,8 +140,8 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
                 self.slots.entry(key.clone()).or_insert(slot)
             }
         };
-        if !slot.is_changed {
-            (slot.is_changed, slot.is_used) = (true, true);
+        if !slot.is_unreported {
+            (slot.is_changed, slot.is_unreported, slot.is_used) = (true, true, true);
             self.changed.push(key.clone());
         }
         Ok(change(&mut slot.entry))
@@ -151,11 +157,23 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
         self.update(store, key, |entry| std::mem::replace(entry, new))
     }
 
-    /// The keys that were updated since the last flush, in the order of their first update.
-    pub(crate) fn changed(&self) -> impl Iterator<Item = (&K, Option<&(M, V)>)> {
-        self.changed
-            .iter()
-            .map(|key| (key, self.slots[key].entry.as_ref()))
+    /// The number of keys that were updated since the last report or flush.
+    pub(crate) fn unreported(&self) -> usize {
+        self.changed.len() - self.reported
+    }
+
+    /// Visits those keys in the order of their first update.
+    pub(crate) fn report(
+        &mut self,
+        mut visit: impl FnMut(&K, Option<&(M, V)>) -> Result<()>,
+    ) -> Result<()> {
+        for key in &self.changed[self.reported..] {
+            let slot = (self.slots.get_mut(key)).expect("changed slots are not evicted");
+            slot.is_unreported = false;
+            visit(key, slot.entry.as_ref())?;
+        }
+        self.reported = self.changed.len();
+        Ok(())
     }
 
     fn load(&mut self, store: &Store, key: &K) -> Result<Slot<(M, V)>> {
@@ -163,6 +181,7 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             entry: None,
             stored_bytes: 0,
             is_changed: false,
+            is_unreported: false,
             is_used: true,
         };
         if self.is_complete {
@@ -214,12 +233,12 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
 
     fn write_changes(&mut self, log: &mut StateLog) -> Result<(), BoxError> {
         let (mut stored_key, mut bytes) = (Vec::new(), Vec::new());
+        self.reported = 0;
         for key in self.changed.drain(..) {
-            let slot = self
-                .slots
-                .get_mut(&key)
-                .expect("changed slots are not evicted");
-            slot.is_changed = false;
+            let Some(slot) = self.slots.get_mut(&key).filter(|slot| slot.is_changed) else {
+                continue;
+            };
+            (slot.is_changed, slot.is_unreported) = (false, false);
             let old_bytes = std::mem::take(&mut slot.stored_bytes);
             self.stored_bytes -= old_bytes;
             if slot.entry.is_none() && old_bytes == 0 {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::RESULTS;
 use crate::error::Result;
 use crate::state::{Cache, Persist};
-use crate::task::{Event, Occasion, Pass, Step};
+use crate::task::{Event, Pass, Step};
 use crate::time::{Expiry, Timers};
 use crate::topology::{Edge, FillRole, Node, Rows};
 use crate::{Aggregate, Key, Time, Value};
@@ -136,19 +136,20 @@ where
         }
         let expired = self.expire(pass)?.into_iter().filter(|_| is_eager);
         out.extend(expired.map(|(key, time)| Event::computed(key, None, time)));
-        if !is_eager && self.states.changed().next().is_some() {
-            if pass.occasion == Occasion::Chunk {
+        if !is_eager && self.states.unreported() > 0 {
+            if !pass.releases(self.states.unreported()) {
                 pass.hold();
                 return Ok(());
             }
-            for (key, entry) in self.states.changed() {
+            self.states.report(|key, entry| {
                 let time = entry.map_or(self.newest, |((time, _), _)| *time);
                 let event = Event::computed(key.clone(), (), time);
                 let result = pass.attempt(&event, || {
                     Ok(entry.map(|(_, state)| aggregate.finish(state)))
                 })?;
                 out.extend(result.map(|result| event.with(result)));
-            }
+                Ok(())
+            })?;
         }
         pass.put(RESULTS, out);
         Ok(())

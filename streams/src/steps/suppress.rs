@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::RESULTS;
 use crate::error::Result;
 use crate::state::{Cache, HashMap, Persist};
-use crate::task::{Event, Occasion, Origin, Pass, Step};
+use crate::task::{Event, Origin, Pass, Step};
 use crate::time::Timers;
 use crate::topology::{Edge, Node};
 use crate::{Key, Stored, Time, Value};
@@ -39,7 +39,7 @@ impl<K: Key, V: Value> Step for UntilCommit<K, V> {
                 self.held.push(event);
             }
         }
-        if pass.occasion != Occasion::Chunk {
+        if pass.releases(self.held.len()) {
             self.places.clear();
             self.bytes = 0;
             pass.put(RESULTS, std::mem::take(&mut self.held));

@@ -21,6 +21,9 @@ use crate::{BoxError, Key, Time, Value};
 
 type Written = Result<(), BoxError>;
 
+/// A step with state loads the entries of all rows that it gets in one pass.
+const MAX_HELD_ROWS: usize = 4096;
+
 /// What a step hands to the steps after it.
 pub(super) struct Outlet {
     /// By output.
@@ -143,6 +146,11 @@ impl<'a> Pass<'a> {
         } else {
             held.append(&mut events);
         }
+    }
+
+    /// Whether the step passes on the rows that it holds until a commit.
+    pub(crate) fn releases(&self, rows: usize) -> bool {
+        self.occasion != Occasion::Chunk || (self.step().needs.state && rows >= MAX_HELD_ROWS)
     }
 
     /// The step turns to an event. Its record is blamed for a panic.

@@ -18,6 +18,8 @@ pub(crate) struct Needs {
     pub(crate) place: bool,
     /// That each event is in the partition of its key.
     pub(crate) placed_keys: bool,
+    /// Its events reach a later step with state, without a moved topic in between.
+    pub(crate) state: bool,
 }
 
 impl Needs {
@@ -49,11 +51,13 @@ pub(super) fn propagate(placed: &mut [Placed]) -> Vec<Needs> {
         all[index].place |= node.shows_place;
         let (own, is_lookup) = (all[index], node.rows == Rows::LooksUp);
         let placed_keys = node.is_keyed || (own.placed_keys && !node.scatters_keys);
+        let state = node.is_keyed || (own.state && !node.is_move);
         let needs_every_change = node.needs_every_change;
         for (input, source) in sources(placed, index) {
             placed[source].node.needs_every_change |= needs_every_change;
             let needs = &mut all[source];
             needs.placed_keys |= placed_keys && !placed[source].node.is_move;
+            needs.state |= state;
             // A lookup takes nothing from its table but the rows.
             if is_lookup && input == 1 {
                 needs.rows = true;

@@ -1,6 +1,8 @@
 //! Tables and aggregates.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use highwater_streams::aggregate::{count, distinct, max, mean, min, sum, top};
 use highwater_streams::{Session, TestDriver, Tumbling, at};
@@ -249,5 +251,34 @@ fn the_time_of_a_joined_row_does_not_fall() {
         let rows = [("1", "10:05"), ("2", "10:05"), ("3", "10:06")];
         let rows = rows.map(|(row, time)| ("k".to_owned(), Some(row.to_owned()), at(time)));
         assert_eq!(test.driver.output(&test.out).take_timed(), rows);
+    }
+}
+
+#[test]
+fn a_step_with_state_gets_the_rows_of_a_commit_in_parts() {
+    const KEYS: usize = 5000;
+    for is_aggregate in [true, false] {
+        let passed = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&passed);
+        let test = Fixture::of(|app| {
+            let rows = match is_aggregate {
+                true => app.stream(&text("in")).reduce(|_, new| new),
+                false => app.table(&text("in")).changes().latest_with_deletes(),
+            };
+            let rows = rows.map(move |_, row| {
+                counter.fetch_add(1, Ordering::Relaxed);
+                row.clone()
+            });
+            rows.outer_join(&app.table(&text("right")), |row, _| row.cloned())
+                .changes()
+        });
+        for key in 0..KEYS {
+            test.send_to("in", &key.to_string(), "old", "10:00");
+        }
+        assert_eq!(passed.load(Ordering::Relaxed), 4096);
+        test.send_to("in", "0", "new", "10:00");
+        test.restart();
+        let rows = BTreeMap::from_iter(test.rows());
+        assert_eq!((rows.len(), rows["0"].as_deref()), (KEYS, Some("new")));
     }
 }
