@@ -197,8 +197,10 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             slot.entry = Some(entry.map_err(|error| self.unreadable(error))?);
             slot.stored_bytes = stored_key.len() + bytes.len();
             self.stored_bytes += slot.stored_bytes;
-            self.since_flush.loaded_bytes += slot.stored_bytes;
         }
+        // A key without an entry takes a slot too.
+        self.since_flush.loaded_bytes +=
+            size_of::<(K, Slot<(M, V)>)>() + slot.stored_bytes.max(stored_key.len());
         Ok(slot)
     }
 

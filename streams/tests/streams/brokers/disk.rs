@@ -211,3 +211,25 @@ async fn state_that_timers_only_read_leaves_the_cache() {
     assert!(LOADED.load(Relaxed) >= 2);
     copy.stop().await.unwrap();
 }
+
+#[tokio::test]
+async fn keys_that_a_lookup_does_not_find_bring_the_commit_forward() {
+    let cluster = Cluster::new(1).await;
+    let look_up = |app: App| {
+        app.stream(&text("in"))
+            .with_table(&app.table(&text("rows")), |_, row| row.cloned())
+            .to(&text("out"));
+        app
+    };
+    cluster.create("rows", 1).await;
+    cluster.send_to("rows", "k", "row", at("10:00")).await;
+    cluster.run(look_up(app())).await;
+    for key in 0..1100 {
+        let key = format!("{key:16000}");
+        cluster.send_to("in", &key, "x", at("10:00")).await;
+    }
+    let app = look_up(app().commit_every(minutes(60)));
+    let mut copy = cluster.start(app).await;
+    until(&mut copy, |status| status.summary.records >= 1000).await;
+    copy.stop().await.unwrap();
+}
