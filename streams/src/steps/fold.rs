@@ -110,7 +110,6 @@ where
         let mut out = Vec::new();
         for mut event in pass.take::<K, E>(0) {
             pass.begin(event.origin);
-            self.newest = self.newest.max(event.time);
             let result = self.states.update(pass.store, &event.key, |entry| {
                 match (&mut self.expiry, &*entry) {
                     (Some(expiry), None) => expiry.watch(event.key.clone(), event.time),
@@ -127,6 +126,7 @@ where
                 *values += (self.apply)(aggregate, state, &event.value, event.time);
                 // As at a commit, a row has the time of its newest event.
                 event.time = *time;
+                self.newest = self.newest.max(*time);
                 if *values <= 0 {
                     *entry = None;
                 }

@@ -282,3 +282,20 @@ fn a_step_with_state_gets_the_rows_of_a_commit_in_parts() {
         assert_eq!((rows.len(), rows["0"].as_deref()), (KEYS, Some("new")));
     }
 }
+
+#[test]
+fn the_delete_of_a_group_is_not_older_than_its_row() {
+    let test = Fixture::of(|app| {
+        let rows = app.table(&patient("in"));
+        let groups = rows.regroup(|_, group| (group.clone(), ()));
+        groups.aggregate(count()).changes()
+    });
+    let input = test.driver.input(&patient("in"));
+    test.send_to("in", "early", "group", "10:00");
+    test.send_to("in", "late", "group", "10:05");
+    input.delete("late".to_owned(), at("10:06"));
+    test.restart();
+    input.delete("early".to_owned(), at("10:01"));
+    let last = test.driver.output(&test.out).take_timed().pop();
+    assert_eq!(last, Some(("group".to_owned(), None, at("10:06"))));
+}
