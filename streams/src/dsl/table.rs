@@ -129,6 +129,7 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// A table with the keys that both tables have. An unchanged result is not sent again.
     ///
     /// A result has the time of its change, or that of its key's last result if that is newer.
+    /// That time is forgotten once neither table has the key.
     pub fn join<R: Value + Stored, W: Value + PartialEq>(
         &self,
         right: &Table<K, R>,
