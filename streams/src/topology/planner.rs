@@ -442,10 +442,14 @@ impl<'a> Planner<'a> {
         topics::moved(self.given.app, &format!("{}{suffix}", node.name))
     }
 
-    fn add_move(&mut self, reader: &Node, side: usize, partitions: u32) -> Port {
+    fn add_move(&mut self, reader: &Node, side: usize, mut partitions: u32) -> Port {
         let (edge, name) = (&reader.inputs[side], self.moved_topic(reader, side));
         let mut moves = self.moves.iter();
-        if let Some(kept) = moves.find(|moved| moved.topic == name && moved.from == edge.from) {
+        if !reader.is_keyed {
+            // Merges may have one name. A stage could feed itself if they shared a topic, and the
+            // topic of each side may have got its size from another of them.
+            partitions = *self.given.existing.get(&name).unwrap_or(&partitions);
+        } else if let Some(kept) = moves.find(|it| it.topic == name && it.from == edge.from) {
             return kept.source();
         }
         let mover = edge

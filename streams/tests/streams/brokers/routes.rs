@@ -230,3 +230,46 @@ async fn a_new_step_gets_no_old_records_that_wait_for_another() {
     cluster.run(program(Some(true))).await;
     assert_eq!(cluster.shown("out").await, "b=1");
 }
+
+#[tokio::test]
+async fn merges_of_one_name_read_all_partitions_of_their_moved_topics() {
+    let cluster = Cluster::new(1).await;
+    for round in 0..3 {
+        let app = app();
+        let events = app.stream(&text("in"));
+        let firsts = events.deduplicate(minutes(1));
+        events.merge(&firsts).count().to(&Topic::json("out"));
+        firsts.merge(&events).to(&Topic::text("both"));
+        cluster.send(&["a", "b", "c", "d"]).await;
+        cluster.run(app).await;
+        if round == 0 {
+            let admin = cluster.client.admin();
+            admin.add_partitions("in", 2).await.unwrap();
+        }
+    }
+    assert_eq!(cluster.shown("out").await, "a=4 b=4 c=4 d=4");
+    assert_eq!(cluster.records("both").await.len(), 16);
+}
+
+#[tokio::test]
+async fn merges_of_one_name_that_need_the_same_moved_topic_go_on_once_one_is_named() {
+    let program = |name: &str| {
+        let app = app();
+        let events = app.stream(&text("in"));
+        let firsts = events.deduplicate(minutes(1));
+        let both = events.merge(&firsts);
+        events.merge(&both).named(name).to(&Topic::text("all"));
+        both.with_table(&firsts.count(), |event, _| Some(event));
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a"]).await;
+    cluster.run(program("merge")).await;
+    let admin = cluster.client.admin();
+    admin.add_partitions("in", 2).await.unwrap();
+    cluster.send(&["a"]).await;
+    let reason = "Give one another name";
+    cluster.assert_refused(program("merge"), reason).await;
+    cluster.run(program("all")).await;
+    assert_eq!(cluster.records("all").await.len(), 5);
+}
