@@ -14,6 +14,7 @@ mod network;
 mod past;
 mod processes;
 mod routes;
+mod savepoints;
 mod stored_format;
 mod time;
 mod traffic;

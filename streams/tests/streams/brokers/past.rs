@@ -14,12 +14,16 @@ pub(super) async fn reset(cluster: &Cluster, to: &str) {
     command(cluster, &format!("app reset app --to {to}")).await;
 }
 
-async fn command(cluster: &Cluster, line: &str) {
+pub(super) async fn command(cluster: &Cluster, line: &str) {
+    let outcome = attempt(cluster, line).await;
+    assert!(outcome.failures.is_empty(), "{:?}", outcome.failures);
+}
+
+pub(super) async fn attempt(cluster: &Cluster, line: &str) -> embedded::Outcome {
     let words = Vec::from_iter(line.split(' ').map(String::from));
     let command = Parser::default().parse(&words).unwrap();
     let address = cluster.brokers[0].address().to_owned();
-    let outcome = embedded::run(command, cluster.client.clone(), address).await;
-    assert!(outcome.failures.is_empty(), "{:?}", outcome.failures);
+    embedded::run(command, cluster.client.clone(), address).await
 }
 
 async fn change_plan(cluster: &Cluster, change: impl FnOnce(&mut Plan)) {

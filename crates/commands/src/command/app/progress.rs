@@ -19,6 +19,10 @@ pub(super) struct Progress {
     next: u64,
     /// The offsets before `next` that are to be tried again.
     kept: BTreeSet<u64>,
+    /// The records of moved topics from here on are to be sent again, because a restore has undone
+    /// their replay. It is below `next`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    moved_from: Option<u64>,
     /// Whether an input may have a record twice.
     pub(super) has_copies: bool,
 }
@@ -42,19 +46,33 @@ impl Progress {
     /// Forgets the records before `start`, which the dead topic no longer has.
     pub(super) fn trim(&mut self, start: u64) {
         self.kept = self.kept.split_off(&start);
+        self.set_next_moved(self.next_moved().max(start));
+    }
+
+    /// The offset from which the records of moved topics are pending.
+    pub(super) fn next_moved(&self) -> u64 {
+        self.moved_from.unwrap_or(self.next)
+    }
+
+    pub(super) fn set_next_moved(&mut self, offset: u64) {
+        self.moved_from = (offset < self.next).then_some(offset);
     }
 
     pub(super) fn first_pending(&self) -> u64 {
-        self.kept.first().copied().unwrap_or(self.next)
+        let kept = self.kept.first().copied();
+        kept.unwrap_or(self.next).min(self.next_moved())
     }
 
-    pub(super) fn is_pending(&self, offset: u64) -> bool {
-        offset >= self.next || self.kept.contains(&offset)
+    pub(super) fn is_pending(&self, offset: u64, is_moved: bool) -> bool {
+        let is_undone = is_moved && offset >= self.next_moved();
+        offset >= self.next || is_undone || self.kept.contains(&offset)
     }
 
+    /// Records are passed in the order of their offsets.
     pub(super) fn pass(&mut self, offset: u64) {
         self.kept.remove(&offset);
         self.next = self.next.max(offset + 1);
+        self.set_next_moved(self.next_moved().max(offset + 1));
     }
 
     /// Leaves a record that was passed to the next replay. `false` if there is no room for it.

@@ -174,11 +174,11 @@ impl Replay<'_> {
         while let Some(record) = reader.next_until_end().await?
             && record.offset < end
         {
-            let offset = record.offset;
-            if !progress.is_pending(offset) {
+            let (offset, origin) = (record.offset, Origin::of(&record));
+            let is_moved = |it: &Origin| target::is_moved(&self.app.name, &self.plan, &it.topic);
+            if !progress.is_pending(offset, origin.as_ref().is_some_and(is_moved)) {
                 continue;
             }
-            let origin = Origin::of(&record);
             let place = match &origin {
                 Some(origin) => origin.to_string(),
                 None => format!("{}/0@{offset}", dead.name),

@@ -1,4 +1,4 @@
-//! Which dead records a reset has made the app read again. A replay would double them.
+//! Which dead records a reset or a restore has made the app read again. A replay would double them.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,7 @@ use highwater_client::{Admin, ConsumedRecord, Error};
 use highwater_streams_plan::{PLAN_KEY, Plan, topics};
 use serde::{Deserialize, Serialize};
 
+use super::progress::Progress;
 use super::set_aside::Origin;
 use super::stored::StoredApp;
 
@@ -15,8 +16,8 @@ pub(super) const REREADINGS_KEY: &str = "rereadings";
 /// The id of an input, and the offset at which each of its partitions is read again.
 pub(super) type Reread = (String, Vec<u64>);
 
-/// What one reset has made the app read again.
-#[derive(Debug, Serialize, Deserialize)]
+/// What one reset or restore has made the app read again.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Rereading {
     /// The id of the dead topic, and its end at the reset.
     dead_id: String,
@@ -25,6 +26,71 @@ pub(super) struct Rereading {
     starts: BTreeMap<String, Vec<u64>>,
     /// Whether any events are read again, which fills the moved topics anew.
     has_events: bool,
+    /// A restore has taken the app back to when the dead topic ended here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    undone_from: Option<u64>,
+}
+
+/// What a savepoint notes about the dead topic.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct SavedDead {
+    id: String,
+    end: u64,
+    /// See [`Progress::next_moved`].
+    next_moved: u64,
+    rereadings: Vec<Rereading>,
+}
+
+impl SavedDead {
+    pub(super) async fn of(admin: &Admin, app: &StoredApp) -> Result<Self, Error> {
+        let Some(dead) = app.topic(&topics::dead(&app.name)) else {
+            return Ok(Self::default());
+        };
+        Ok(Self {
+            id: dead.id.to_string(),
+            end: app.dead_end(admin).await?,
+            next_moved: Progress::read(admin, app).await?.next_moved(),
+            rereadings: Rereading::all(app),
+        })
+    }
+
+    /// The list after a restore. What has failed since the savepoint no longer counts.
+    pub(super) async fn rereadings(
+        &self,
+        admin: &Admin,
+        app: &StoredApp,
+    ) -> Result<Vec<Rereading>, Error> {
+        let Some(dead) = app.topic(&topics::dead(&app.name)) else {
+            return Ok(Vec::new());
+        };
+        let undone = Rereading {
+            dead_id: dead.id.to_string(),
+            dead_end: app.dead_end(admin).await?,
+            starts: BTreeMap::new(),
+            has_events: false,
+            undone_from: Some(if self.is_of(app) { self.end } else { 0 }),
+        };
+        Ok([&self.rereadings[..], &[undone]].concat())
+    }
+
+    /// A restore drops what later replays have sent to moved topics, so that is to be sent again.
+    pub(super) async fn rewind_replay(&self, admin: &Admin, app: &StoredApp) -> Result<(), Error> {
+        if !self.is_of(app) {
+            return Ok(());
+        }
+        let mut progress = Progress::read(admin, app).await?;
+        if progress.next_moved() == self.next_moved {
+            return Ok(());
+        }
+        progress.set_next_moved(self.next_moved);
+        let commits = [progress.to_commit(app)];
+        admin.set_group_commits(&app.replay_group(), &commits).await
+    }
+
+    fn is_of(&self, app: &StoredApp) -> bool {
+        let dead = app.topic(&topics::dead(&app.name));
+        dead.is_some_and(|dead| dead.id.to_string() == self.id)
+    }
 }
 
 impl Rereading {
@@ -68,6 +134,7 @@ impl Rereading {
             dead_end,
             starts: same.map(|(topic, (_, starts))| (topic, starts)).collect(),
             has_events,
+            undone_from: None,
         });
         Ok(all)
     }
@@ -75,7 +142,9 @@ impl Rereading {
     pub(super) fn covers(&self, dead: &ConsumedRecord, origin: &Origin, is_moved: bool) -> bool {
         let starts = self.starts.get(&origin.topic);
         let start = starts.and_then(|starts| starts.get(origin.partition as usize));
-        dead.offset < self.dead_end
-            && (is_moved && self.has_events || start.is_some_and(|start| origin.offset >= *start))
+        let is_read_again =
+            is_moved && self.has_events || start.is_some_and(|start| origin.offset >= *start);
+        let is_undone = self.undone_from.is_some_and(|from| dead.offset >= from);
+        dead.offset < self.dead_end && (is_read_again || is_undone)
     }
 }

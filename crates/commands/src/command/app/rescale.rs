@@ -156,6 +156,7 @@ mod tests {
             },
             offsets: Vec::new(),
             topics: Vec::new(),
+            dead: Default::default(),
         };
         let mut rescaling = Rescaling::new(&mut head, 3).unwrap();
         for (partition, watermark) in (0..).zip(stored) {

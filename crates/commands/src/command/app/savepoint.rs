@@ -12,6 +12,7 @@ use highwater_streams_plan::{Plan, VERSION, topics};
 use highwater_terminal::counted;
 use serde_json::json;
 
+use super::rereading::SavedDead;
 use super::savepoint_file::{self, Binary, Head, SavedOffset, SavedRecord, SavedTopic, Writer};
 use super::stored::{StoredApp, or_no_group};
 use crate::context::CommandContext;
@@ -54,7 +55,8 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let commits = async || or_no_group(client.admin().commits(&app.name).await).map_err(failure);
     let before = commits().await?;
     let existing = client.admin().topics().await.map_err(failure)?;
-    let head = head(&app, plan, &before, &existing);
+    let dead = SavedDead::of(&client.admin(), &app).await;
+    let head = head(&app, plan, &before, &existing, dead.map_err(failure)?);
     let mut file = Writer::beside(path).map_err(unwritable)?;
     file.line(&head).map_err(unwritable)?;
     let mut records = 0;
@@ -92,7 +94,13 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     )
 }
 
-fn head(app: &StoredApp, plan: Plan, commits: &GroupCommits, existing: &[TopicSummary]) -> Head {
+fn head(
+    app: &StoredApp,
+    plan: Plan,
+    commits: &GroupCommits,
+    existing: &[TopicSummary],
+    dead: SavedDead,
+) -> Head {
     let logs = plan.stages.iter().filter_map(|it| it.state_topic.clone());
     let of_steps = plan
         .state
@@ -130,6 +138,7 @@ fn head(app: &StoredApp, plan: Plan, commits: &GroupCommits, existing: &[TopicSu
             .collect(),
         topics: topics.map(saved_topic).collect(),
         plan,
+        dead,
     }
 }
 

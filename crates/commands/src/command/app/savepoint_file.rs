@@ -1,7 +1,7 @@
 //! The file of a savepoint: lines of JSON.
 //!
 //! ```text
-//! the head      {"savepoint":1,"app":..,"plan":..,"offsets":[..],"topics":[..]}
+//! the head      {"savepoint":1,"app":..,"plan":..,"offsets":[..],"topics":[..],"dead":..}
 //! each record   {"topic":..,"partition":..,"key":..,"value":..,"headers":[..]}, bytes in base64
 //! the end       {"crc32":..}, of the lines before it
 //! ```
@@ -17,6 +17,8 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tempfile::NamedTempFile;
 
+use super::rereading::SavedDead;
+
 pub(super) const VERSION: u32 = 1;
 /// Above the largest record of an app in base64.
 const MAX_LINE_BYTES: u64 = 32 << 20;
@@ -30,6 +32,8 @@ pub(super) struct Head {
     pub(super) offsets: Vec<SavedOffset>,
     /// The plan topic, the state logs and the moved topics.
     pub(super) topics: Vec<SavedTopic>,
+    #[serde(default)]
+    pub(super) dead: SavedDead,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ const NAMED: usize = 10;
 pub(super) enum Skip {
     /// The dead topic has only a note, or an event that the app computed.
     NoRecord,
-    /// A reset has made the app read it again.
+    /// A reset or a restore has made the app read it again.
     ReadAgain,
     /// Its partition has a later record of its key.
     Replaced,
@@ -57,7 +57,7 @@ impl Skip {
             format!("produce again what is still current (see: highwater app dead {app})");
         match self {
             Self::NoRecord => "the dead topic has no copy of an input record".to_owned(),
-            Self::ReadAgain => "a reset has made the app read that input again".to_owned(),
+            Self::ReadAgain => "a reset or a restore has made the app read it again".to_owned(),
             Self::Replaced => "the key has a newer record".to_owned(),
             Self::KeyElsewhere => format!(
                 "another partition or input has a record of the key, which may be newer; {by_hand}"

@@ -1,0 +1,103 @@
+//! What a restore brings back besides the state.
+
+use highwater_streams::{App, Topic};
+
+use super::past::{command, reset};
+use super::{Cluster, app};
+use crate::fixture::text;
+
+/// Counts by key. With the bug, `early` fails before the moved topic, and `late` behind it.
+fn counting(has_bug: bool) -> App {
+    let app = app();
+    let events = app.stream(&text("in"));
+    events
+        .inspect(move |_, value, _| assert!(!has_bug || value != "early"))
+        .key_by(String::clone)
+        .fold(0_u64, move |count, value| {
+            assert!(!has_bug || value != "late");
+            *count += 1;
+        })
+        .to(&Topic::json("out"));
+    app
+}
+
+struct Savepoint(tempfile::TempDir);
+
+impl Savepoint {
+    async fn make(cluster: &Cluster) -> Self {
+        let saved = Self(tempfile::tempdir().unwrap());
+        command(cluster, &saved.line("savepoint")).await;
+        saved
+    }
+
+    fn line(&self, verb: &str) -> String {
+        format!("app {verb} app {}/file", self.0.path().display())
+    }
+}
+
+async fn cluster_with_dead_records() -> Cluster {
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["early", "late"]).await;
+    cluster.run(counting(true)).await;
+    cluster
+}
+
+/// Replays, and runs the corrected program.
+async fn replay(cluster: &Cluster) {
+    command(cluster, "app dead app --replay").await;
+    cluster.run(counting(false)).await;
+}
+
+/// One more event of each key shows what the state holds.
+async fn counts(cluster: &Cluster) -> String {
+    cluster.send(&["early", "late"]).await;
+    cluster.run(counting(false)).await;
+    cluster.shown("out").await
+}
+
+#[tokio::test]
+async fn a_replay_after_a_restore_sends_the_records_that_were_dead_at_the_savepoint() {
+    let cluster = cluster_with_dead_records().await;
+    let saved = Savepoint::make(&cluster).await;
+    cluster.send(&["early", "late"]).await;
+    cluster.run(counting(true)).await;
+    command(&cluster, &saved.line("restore")).await;
+    replay(&cluster).await;
+    assert_eq!(counts(&cluster).await, "early=3 late=3");
+}
+
+#[tokio::test]
+async fn a_replay_that_a_restore_has_undone_is_made_once_more() {
+    let cluster = cluster_with_dead_records().await;
+    let saved = Savepoint::make(&cluster).await;
+    for _ in 0..2 {
+        replay(&cluster).await;
+        command(&cluster, &saved.line("restore")).await;
+    }
+    for _ in 0..2 {
+        replay(&cluster).await;
+    }
+    let later = Savepoint::make(&cluster).await;
+    command(&cluster, &later.line("restore")).await;
+    replay(&cluster).await;
+    assert_eq!(counts(&cluster).await, "early=2 late=2");
+}
+
+#[tokio::test]
+async fn a_reset_counts_for_a_replay_only_if_the_savepoint_was_made_after_it() {
+    let cluster = cluster_with_dead_records().await;
+    let before = Savepoint::make(&cluster).await;
+    reset(&cluster, "earliest").await;
+    cluster.run(counting(true)).await;
+    command(&cluster, &before.line("restore")).await;
+    replay(&cluster).await;
+    assert_eq!(counts(&cluster).await, "early=2 late=2");
+
+    let cluster = cluster_with_dead_records().await;
+    reset(&cluster, "earliest").await;
+    cluster.run(counting(false)).await;
+    let after = Savepoint::make(&cluster).await;
+    command(&cluster, &after.line("restore")).await;
+    replay(&cluster).await;
+    assert_eq!(counts(&cluster).await, "early=2 late=2");
+}
