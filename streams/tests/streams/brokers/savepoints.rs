@@ -2,7 +2,7 @@
 
 use highwater_streams::{App, Topic};
 
-use super::past::{command, reset};
+use super::past::{attempt, command, reset};
 use super::{Cluster, app};
 use crate::fixture::text;
 
@@ -100,4 +100,20 @@ async fn a_reset_counts_for_a_replay_only_if_the_savepoint_was_made_after_it() {
     command(&cluster, &after.line("restore")).await;
     replay(&cluster).await;
     assert_eq!(counts(&cluster).await, "early=2 late=2");
+}
+
+#[tokio::test]
+async fn a_reset_after_a_restore_that_has_failed_knows_the_inputs() {
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["early"]).await;
+    cluster.run(counting(false)).await;
+    let saved = Savepoint::make(&cluster).await;
+    command(&cluster, "app delete app").await;
+    cluster.create("app-fold-state", 1).await;
+    let failures = attempt(&cluster, &saved.line("restore")).await.failures;
+    assert_eq!(failures.len(), 1);
+    let admin = cluster.client.admin();
+    admin.delete_topic("app-fold-state", None).await.unwrap();
+    reset(&cluster, "latest").await;
+    assert_eq!(counts(&cluster).await, "early=1 late=1");
 }

@@ -160,9 +160,10 @@ async fn clear(
     head: &Head,
 ) -> Result<(), Error> {
     let (admin, plan_topic) = (client.admin().override_owner(), topics::plan(&head.app));
+    // A reset that follows instead of a second restore needs the inputs.
     let unfinished = Plan {
         version: UNFINISHED,
-        ..Plan::default()
+        ..head.plan.clone()
     };
     let (plans, others): (Vec<_>, Vec<_>) =
         head.topics.iter().partition(|it| it.name == plan_topic);
