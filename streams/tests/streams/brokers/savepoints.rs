@@ -1,6 +1,8 @@
 //! What a restore brings back besides the state.
 
+use crc_fast::{CrcAlgorithm, checksum};
 use highwater_streams::{App, Topic};
+use serde_json::{Value, json};
 
 use super::past::{attempt, command, reset};
 use super::{Cluster, app};
@@ -33,6 +35,20 @@ impl Savepoint {
     fn line(&self, verb: &str) -> String {
         format!("app {verb} app {}/file", self.0.path().display())
     }
+
+    /// Takes a field out of its head.
+    fn remove(&self, field: &str) {
+        let path = self.0.path().join("file");
+        let text = std::fs::read_to_string(&path).unwrap();
+        let mut lines = Vec::from_iter(text.lines().map(String::from));
+        let mut head: Value = serde_json::from_str(&lines[0]).unwrap();
+        head.as_object_mut().unwrap().remove(field).unwrap();
+        lines[0] = head.to_string();
+        lines.pop();
+        let crc32 = checksum(CrcAlgorithm::Crc32IsoHdlc, lines.concat().as_bytes());
+        lines.push(json!({ "crc32": crc32 }).to_string());
+        std::fs::write(path, lines.join("\n") + "\n").unwrap();
+    }
 }
 
 async fn cluster_with_dead_records() -> Cluster {
@@ -64,6 +80,20 @@ async fn a_replay_after_a_restore_sends_the_records_that_were_dead_at_the_savepo
     command(&cluster, &saved.line("restore")).await;
     replay(&cluster).await;
     assert_eq!(counts(&cluster).await, "early=3 late=3");
+}
+
+#[tokio::test]
+async fn a_savepoint_without_a_note_of_the_dead_topic_goes_by_its_offsets() {
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["early"]).await;
+    cluster.run(counting(true)).await;
+    let saved = Savepoint::make(&cluster).await;
+    saved.remove("dead");
+    cluster.send(&["early", "late"]).await;
+    cluster.run(counting(true)).await;
+    command(&cluster, &saved.line("restore")).await;
+    replay(&cluster).await;
+    assert_eq!(counts(&cluster).await, "early=3 late=2");
 }
 
 #[tokio::test]

@@ -156,7 +156,7 @@ mod tests {
             },
             offsets: Vec::new(),
             topics: Vec::new(),
-            dead: Default::default(),
+            dead: None,
         };
         let mut rescaling = Rescaling::new(&mut head, 3).unwrap();
         for (partition, watermark) in (0..).zip(stored) {

@@ -1,6 +1,6 @@
 //! `highwater app restore`
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -10,7 +10,7 @@ use highwater_client::{
 use highwater_streams_plan::{PLAN_KEY, Plan, UNFINISHED, progress, topics};
 use serde_json::json;
 
-use super::rereading::REREADINGS_KEY;
+use super::rereading::{REREADINGS_KEY, Reread, Rereading};
 use super::rescale::Rescaling;
 use super::reset::{discard_state, write_plan};
 use super::savepoint_file::{Head, Reader, SavedRecord, SavedTopic};
@@ -71,7 +71,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let app = found.map_err(|error| explain(&what, &error))?;
     app.as_ref()
         .map_or(Ok(()), |it| it.require_stopped(&what))?;
-    check_inputs(&client.admin(), &head, &what).await?;
+    let inputs = check_inputs(&client.admin(), &head, &what).await?;
     let deed = format!("replace the state of app {}", head.app);
     options.consent.ask_of_cluster(context, &what, &deed)?;
 
@@ -80,7 +80,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         .producer()
         .max_batch_bytes(highwater_streams_plan::MAX_WRITE_BYTES);
     let producer = producer.override_owner().build().map_err(failure)?;
-    let cleared = clear(&client, &producer, app, &head).await;
+    let cleared = clear(&client, &producer, app, &head, inputs).await;
     cleared.map_err(failure)?;
     let (_, mut file) = Reader::open(path).map_err(unreadable)?;
     while let Some(record) = file.record().map_err(unreadable)? {
@@ -123,12 +123,17 @@ fn check_names(head: &Head, mut written: BTreeSet<String>, app: &str) -> Result<
     }
 }
 
-/// Checks that the inputs still have what the app reads next.
-async fn check_inputs(admin: &Admin, head: &Head, what: &str) -> Result<(), Failure> {
+/// Checks that the inputs still have what the app reads next. Returns where that is.
+async fn check_inputs(
+    admin: &Admin,
+    head: &Head,
+    what: &str,
+) -> Result<BTreeMap<String, Reread>, Failure> {
     let refusal = |why: String| {
         Failure::new(what, format!("{why}; nothing was done"))
             .remedy("use a newer savepoint, or: highwater app reset")
     };
+    let mut inputs = BTreeMap::new();
     let planned = head.plan.stages.iter().flat_map(|stage| &stage.inputs);
     for input in planned.filter(|input| input.moved_format.is_none()) {
         let (name, topic) = (&input.topic, admin.topic(&input.topic).await);
@@ -138,6 +143,7 @@ async fn check_inputs(admin: &Admin, head: &Head, what: &str) -> Result<(), Fail
                 "its input {name} is another topic of that name"
             )));
         }
+        let mut offsets = Vec::new();
         for position in positions::find(admin, what, name, &[], OffsetSpec::Start).await? {
             let (partition, held) = (position.partition, position.held);
             let mut saved = head.offsets.iter();
@@ -147,9 +153,11 @@ async fn check_inputs(admin: &Admin, head: &Head, what: &str) -> Result<(), Fail
                 let place = format!("{name}/{partition}");
                 return Err(refusal(format!("{place} no longer has offset {offset}")));
             }
+            offsets.push(offset);
         }
+        inputs.insert(name.clone(), (input.id.clone(), offsets));
     }
-    Ok(())
+    Ok(inputs)
 }
 
 /// Leaves the app with empty topics, no offsets, and a plan on which no program starts.
@@ -158,6 +166,7 @@ async fn clear(
     producer: &Producer,
     app: Option<StoredApp>,
     head: &Head,
+    inputs: BTreeMap<String, Reread>,
 ) -> Result<(), Error> {
     let (admin, plan_topic) = (client.admin().override_owner(), topics::plan(&head.app));
     // A reset that follows instead of a second restore needs the inputs.
@@ -170,15 +179,18 @@ async fn clear(
     for topic in plans.into_iter().filter(|_| app.is_none()) {
         admin.create_topic(new_topic(topic)).await?;
     }
-    let rereadings = match &app {
-        Some(app) => head.dead.rereadings(&admin, app).await?,
-        None => Vec::new(),
+    let rereadings = match (&app, &head.dead) {
+        (Some(app), Some(dead)) => dead.rereadings(&admin, app).await?,
+        (Some(app), None) => Rereading::after_reset(&admin, app, &head.plan, inputs, true).await?,
+        (None, _) => Vec::new(),
     };
     write_plan(producer, &head.app, &unfinished).await?;
     // This fails if a copy has started meanwhile.
     or_no_group(admin.delete_group(&head.app).await)?;
     if let Some(app) = app {
-        head.dead.rewind_replay(&admin, &app).await?;
+        if let Some(dead) = &head.dead {
+            dead.rewind_replay(&admin, &app).await?;
+        }
         let left = [
             (PLAN_KEY, json!(unfinished)),
             (REREADINGS_KEY, json!(rereadings)),

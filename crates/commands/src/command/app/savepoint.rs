@@ -138,7 +138,7 @@ fn head(
             .collect(),
         topics: topics.map(saved_topic).collect(),
         plan,
-        dead,
+        dead: Some(dead),
     }
 }
 

@@ -32,8 +32,8 @@ pub(super) struct Head {
     pub(super) offsets: Vec<SavedOffset>,
     /// The plan topic, the state logs and the moved topics.
     pub(super) topics: Vec<SavedTopic>,
-    #[serde(default)]
-    pub(super) dead: SavedDead,
+    /// Without it, a restore counts for a replay as a reset to `offsets`.
+    pub(super) dead: Option<SavedDead>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
