@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_proto::{PartitionIndex, TopicId};
 
+/// What `highwater app dead --replay` appends to the name of an app for its own group.
+const REPLAY_SUFFIX: &str = "-dead-replay";
+
 /// A topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CatalogTopic {
@@ -63,8 +66,11 @@ impl Catalog {
         }
     }
 
-    pub(super) fn is_owner(&self, group: &str) -> bool {
-        self.owners.contains(group)
+    /// Whether a group is the owner of a topic, or notes how far an owner's dead records have been
+    /// replayed.
+    pub(super) fn is_of_owner(&self, group: &str) -> bool {
+        let replayed = group.strip_suffix(REPLAY_SUFFIX);
+        self.owners.contains(group) || replayed.is_some_and(|app| self.owners.contains(app))
     }
 
     /// Version of the metadata. Catalogs of one version are equal; a higher one is newer.

@@ -115,7 +115,8 @@ impl StoredApp {
         }
     }
 
-    /// The group whose offsets say which dead records were replayed.
+    /// The group whose offsets say which dead records were replayed. Brokers know its name, and do
+    /// not let them expire.
     pub(super) fn replay_group(&self) -> String {
         format!("{}-replay", topics::dead(&self.name))
     }
