@@ -13,6 +13,7 @@ mod kills;
 mod network;
 mod past;
 mod processes;
+mod replays;
 mod routes;
 mod savepoints;
 mod stored_format;

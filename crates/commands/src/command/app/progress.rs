@@ -23,6 +23,10 @@ pub(super) struct Progress {
     /// their replay. It is below `next`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     moved_from: Option<u64>,
+    /// Where a replay began that has not come to its end. A record that it has sent may have
+    /// further failures behind `next`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) began_at: Option<u64>,
     /// Whether an input may have a record twice.
     pub(super) has_copies: bool,
 }
@@ -98,7 +102,11 @@ mod tests {
 
     #[test]
     fn as_many_records_are_kept_as_the_metadata_of_an_offset_holds() {
-        let mut progress = Progress::default();
+        let mut progress = Progress {
+            moved_from: Some(1 << 60),
+            began_at: Some(1 << 60),
+            ..Progress::default()
+        };
         let offsets = 1 << 60..(1 << 60) + 1_000;
         assert_eq!(
             offsets.filter(|offset| progress.keep(*offset)).count(),

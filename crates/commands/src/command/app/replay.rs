@@ -164,10 +164,10 @@ impl Replay<'_> {
         let producer = producer.transactional(&self.app.replay_group()).await?;
         let mut progress = Progress::read(&client.admin(), self.app).await?;
         progress.trim(held.start.0);
-        let (place, start) = (
-            (dead.name.clone(), 0),
-            progress.first_pending().max(self.position),
-        );
+        let (first, resumes) = (progress.first_pending(), progress.began_at.is_some());
+        let began_at = progress.began_at.map_or(first, |at| at.min(first));
+        progress.began_at = Some(began_at);
+        let (place, start) = ((dead.name.clone(), 0), began_at.max(self.position));
         let mut reader = rows::reader(client, &place, start, Isolation::Committed).await?;
         let (mut batch, mut needed) = (Batch::default(), None);
         // A running app may set the copies aside again, behind `end`.
@@ -177,6 +177,7 @@ impl Replay<'_> {
             let (offset, origin) = (record.offset, Origin::of(&record));
             let is_moved = |it: &Origin| target::is_moved(&self.app.name, &self.plan, &it.topic);
             if !progress.is_pending(offset, origin.as_ref().is_some_and(is_moved)) {
+                self.recall(&record, origin.filter(|_| resumes));
                 continue;
             }
             let place = match &origin {
@@ -207,6 +208,7 @@ impl Replay<'_> {
             }
         }
         if batch.records > 0 {
+            progress.began_at = needed.and(progress.began_at);
             self.commit(&producer, batch, &mut progress).await?;
         }
         Ok(needed)
@@ -222,10 +224,7 @@ impl Replay<'_> {
             return Ok(Admission::Skip(Skip::NoRecord));
         };
         let (app, topic) = (&self.app.name, &origin.topic);
-        let is_moved = target::is_moved(app, &self.plan, topic);
-        // This does not count as seen, since the record may have failed again after the reset.
-        let mut rereadings = self.rereadings.iter();
-        if rereadings.any(|reset| reset.covers(&record, &origin, is_moved)) {
+        if self.is_read_again(&record, &origin) {
             return Ok(Admission::Skip(Skip::ReadAgain));
         }
         // One record can fail several times, as after a `flat_map`. The timestamp tells it from one
@@ -234,8 +233,7 @@ impl Replay<'_> {
         if self.seen.contains(&identity) {
             return Ok(Admission::Repeated);
         }
-        let step = header(&record, headers::STEP).unwrap_or_default();
-        if is_deduplicated(&self.plan, topic, &step) {
+        if self.is_duplicate(&record, &origin) {
             return Ok(Admission::Skip(Skip::Duplicate));
         }
         if !self.targets.contains_key(topic) {
@@ -257,6 +255,28 @@ impl Replay<'_> {
         };
         self.seen.insert(identity);
         Ok(admission)
+    }
+
+    /// Counts a record that an interrupted replay has passed as seen, if [`Replay::admit`] would.
+    fn recall(&mut self, record: &ConsumedRecord, origin: Option<Origin>) {
+        if let Some(origin) = origin
+            && !self.is_read_again(record, &origin)
+            && !self.is_duplicate(record, &origin)
+        {
+            self.seen.insert((origin, record.timestamp_ms));
+        }
+    }
+
+    /// Such a record does not count as seen, since it may have failed again after the reset.
+    fn is_read_again(&self, record: &ConsumedRecord, origin: &Origin) -> bool {
+        let is_moved = target::is_moved(&self.app.name, &self.plan, &origin.topic);
+        let mut rereadings = self.rereadings.iter();
+        rereadings.any(|reset| reset.covers(record, origin, is_moved))
+    }
+
+    fn is_duplicate(&self, record: &ConsumedRecord, origin: &Origin) -> bool {
+        let step = header(record, headers::STEP).unwrap_or_default();
+        is_deduplicated(&self.plan, &origin.topic, &step)
     }
 
     async fn commit(

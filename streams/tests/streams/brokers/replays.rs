@@ -1,0 +1,48 @@
+//! A replay gives the app no record a second time.
+
+use highwater_client::{NewTopic, Record};
+use highwater_streams::App;
+
+use super::past::{attempt, command};
+use super::{Cluster, app};
+use crate::fixture::text;
+
+const REPLAY: &str = "app dead app --replay";
+
+/// Each record of `in` fails three times, and each of `rows` once.
+fn failing() -> App {
+    let app = app();
+    let fail = |_| Err::<String, _>("not yet");
+    let thrice = app.stream(&text("in")).flat_map(|value| vec![value; 3]);
+    let all = thrice.merge(&app.stream(&text("rows")));
+    all.try_map(fail).to(&text("out"));
+    app
+}
+
+#[tokio::test]
+async fn a_record_with_several_failures_goes_back_once_if_the_replay_is_interrupted() {
+    // The first transaction ends among the failures of the last record.
+    const RECORDS: usize = 334;
+    let cluster = Cluster::new(1).await;
+    let rows = NewTopic::new("rows").config("cleanup.policy", "compact");
+    let admin = cluster.client.admin();
+    admin.create_topic(rows.partitions(1)).await.unwrap();
+    super::send_numbers(&cluster.producer, 0..RECORDS as u64).await;
+    cluster.run(failing()).await;
+    let row = || Record::to("rows").key("a").value("row");
+    cluster.producer.send(row()).await.unwrap().await.unwrap();
+    cluster.run(failing()).await;
+    assert_eq!(cluster.records("app-dead").await.len(), 3 * RECORDS + 1);
+
+    // The second one fails, because another producer writes the row.
+    let other = cluster.client.producer().transactional("other");
+    let other = other.await.unwrap();
+    let open = other.transaction().await.unwrap();
+    open.send(row()).await.unwrap().await.unwrap();
+    assert_eq!(attempt(&cluster, REPLAY).await.failures.len(), 1);
+    open.abort().await.unwrap();
+    assert_eq!(cluster.records("rows").await.len(), 1);
+    command(&cluster, REPLAY).await;
+    assert_eq!(cluster.records("in").await.len(), 2 * RECORDS);
+    assert_eq!(cluster.records("rows").await.len(), 2);
+}
