@@ -1,9 +1,9 @@
 //! A replay gives the app no record a second time.
 
 use highwater_client::{NewTopic, Record};
-use highwater_streams::App;
+use highwater_streams::{App, Topic};
 
-use super::past::{attempt, command};
+use super::past::{attempt, command, reset};
 use super::{Cluster, app};
 use crate::fixture::text;
 
@@ -45,4 +45,34 @@ async fn a_record_with_several_failures_goes_back_once_if_the_replay_is_interrup
     command(&cluster, REPLAY).await;
     assert_eq!(cluster.records("in").await.len(), 2 * RECORDS);
     assert_eq!(cluster.records("rows").await.len(), 2);
+}
+
+/// Counts the changes of a table by their values. The bug is behind the moved topic.
+fn counting_changes(has_bug: bool) -> App {
+    let app = app();
+    let changes = app.table(&text("in")).changes();
+    changes
+        .key_by(|value| value.clone().unwrap_or_default())
+        .fold(0_u64, move |count, _| {
+            assert!(!has_bug);
+            *count += 1;
+        })
+        .to(&Topic::json("out"));
+    app
+}
+
+#[tokio::test]
+async fn a_change_of_a_table_that_a_reset_reads_again_is_not_replayed() {
+    for resets in [1, 2] {
+        let cluster = Cluster::new(1).await;
+        cluster.send(&["a"]).await;
+        cluster.run(counting_changes(true)).await;
+        for _ in 0..resets {
+            reset(&cluster, "earliest").await;
+        }
+        cluster.run(counting_changes(false)).await;
+        command(&cluster, REPLAY).await;
+        cluster.run(counting_changes(false)).await;
+        assert_eq!(cluster.shown("out").await, "a=1");
+    }
 }

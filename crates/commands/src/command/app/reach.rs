@@ -96,6 +96,16 @@ pub(super) fn is_deduplicated(plan: &Plan, topic: &str, step: &str) -> bool {
     })
 }
 
+/// Whether the changes of a table may reach a moved topic as events. The plan that a reset leaves
+/// does not tell.
+pub(super) fn moves_changes(plan: &Plan) -> bool {
+    let moves_events = |output: &String| {
+        (plan.input(output)).is_some_and(|input| input.moved_format.is_some() && !input.is_table)
+    };
+    let mut stages = plan.stages.iter().filter(|stage| stage.has_step("changes"));
+    plan.stages.is_empty() || stages.any(|stage| stage.outputs.iter().any(moves_events))
+}
+
 /// Whether the stage reads the topic as a stream. The rows of a table become one with `changes`.
 fn has_events(stage: &Stage, topic: &str) -> bool {
     event_inputs(stage).any(|input| input.topic == topic)

@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::progress::Progress;
+use super::reach::moves_changes;
 use super::rereading::{REREADINGS_KEY, Rereading};
 use super::stored::{StoredApp, or_no_group};
 use crate::confirm::Consent;
@@ -70,7 +71,8 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
             partition: position.partition,
             offset: position.nearest_held(),
         }));
-        has_events |= !is_table && found.iter().any(|at| at.nearest_held() < at.held.end);
+        let is_read_again = found.iter().any(|at| at.nearest_held() < at.held.end);
+        has_events |= is_read_again && (!is_table || moves_changes(&plan));
         let offsets = Vec::from_iter(found.iter().map(Position::nearest_held));
         reread.insert(topic.clone(), (input.id.to_string(), offsets));
     }
