@@ -26,7 +26,7 @@ pub(super) async fn attempt(cluster: &Cluster, line: &str) -> embedded::Outcome 
     embedded::run(command, cluster.client.clone(), address).await
 }
 
-async fn change_plan(cluster: &Cluster, change: impl FnOnce(&mut Plan)) {
+pub(super) async fn change_plan(cluster: &Cluster, change: impl FnOnce(&mut Plan)) {
     let stored = cluster.table("app-plan").await;
     let mut plan: Plan = serde_json::from_str(&stored[PLAN_KEY]).unwrap();
     change(&mut plan);

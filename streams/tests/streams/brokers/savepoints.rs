@@ -2,9 +2,10 @@
 
 use crc_fast::{CrcAlgorithm, checksum};
 use highwater_streams::{App, Topic};
+use highwater_streams_plan::UNFINISHED;
 use serde_json::{Value, json};
 
-use super::past::{attempt, command, reset};
+use super::past::{attempt, change_plan, command, reset};
 use super::{Cluster, app};
 use crate::fixture::text;
 
@@ -146,4 +147,20 @@ async fn a_reset_after_a_restore_that_has_failed_knows_the_inputs() {
     admin.delete_topic("app-fold-state", None).await.unwrap();
     reset(&cluster, "latest").await;
     assert_eq!(counts(&cluster).await, "early=1 late=1");
+}
+
+#[tokio::test]
+async fn no_replay_runs_before_an_interrupted_restore_has_finished() {
+    let cluster = Cluster::new(1).await;
+    cluster.run(counting(true)).await;
+    let saved = Savepoint::make(&cluster).await;
+    cluster.send(&["early", "late"]).await;
+    cluster.run(counting(true)).await;
+    // A restore begins with this.
+    change_plan(&cluster, |plan| plan.version = UNFINISHED).await;
+    let failures = attempt(&cluster, "app dead app --replay").await.failures;
+    command(&cluster, &saved.line("restore")).await;
+    replay(&cluster).await;
+    assert_eq!(counts(&cluster).await, "early=2 late=2");
+    assert!(format!("{failures:?}").contains("has not finished"));
 }

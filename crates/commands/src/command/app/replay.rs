@@ -110,6 +110,10 @@ pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Fail
                        record would overwrite; nothing was done";
             return Err(Failure::new(what, why).remedy("start the app, and run the command again"));
         }
+        Some(_) if app.is_unfinished() => {
+            let why = "`app reset` or `app restore` has not finished; nothing was done";
+            return Err(Failure::new(what, why).remedy("wait for it, or run it again"));
+        }
         Some(dead) => replay.all(dead).await,
         None => Ok(()),
     };
