@@ -164,3 +164,30 @@ async fn no_replay_runs_before_an_interrupted_restore_has_finished() {
     assert_eq!(counts(&cluster).await, "early=2 late=2");
     assert!(format!("{failures:?}").contains("has not finished"));
 }
+
+#[tokio::test]
+async fn a_restore_warns_of_a_replay_that_it_cannot_take_back() {
+    let cluster = cluster_with_dead_records().await;
+    let saved = Savepoint::make(&cluster).await;
+    let restore = async || {
+        let mut notes = attempt(&cluster, &saved.line("restore")).await.notes;
+        notes.retain(|note| note.starts_with("warning"));
+        notes
+    };
+    reset(&cluster, "earliest").await;
+    cluster.run(counting(false)).await;
+    replay(&cluster).await;
+    let notes = restore().await;
+    assert!(notes.concat().contains("has skipped"), "{notes:?}");
+    assert_eq!(notes.len(), 1);
+
+    replay(&cluster).await;
+    cluster.send(&["early"]).await;
+    cluster.run(counting(true)).await;
+    assert_eq!(restore().await, [""; 0]);
+    cluster.run(counting(true)).await;
+    replay(&cluster).await;
+    let notes = restore().await;
+    assert!(notes.concat().contains("twice"), "{notes:?}");
+    assert_eq!(notes.len(), 1);
+}

@@ -53,6 +53,10 @@ impl Progress {
         self.set_next_moved(self.next_moved().max(start));
     }
 
+    pub(super) fn next(&self) -> u64 {
+        self.next
+    }
+
     /// The offset from which the records of moved topics are pending.
     pub(super) fn next_moved(&self) -> u64 {
         self.moved_from.unwrap_or(self.next)

@@ -17,7 +17,7 @@ pub(super) const REREADINGS_KEY: &str = "rereadings";
 pub(super) type Reread = (String, Vec<u64>);
 
 /// What one reset or restore has made the app read again.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Rereading {
     /// The id of the dead topic, and its end at the reset.
     dead_id: String,
@@ -68,9 +68,35 @@ impl SavedDead {
             dead_end: app.dead_end(admin).await?,
             starts: BTreeMap::new(),
             has_events: false,
-            undone_from: Some(if self.is_of(app) { self.end } else { 0 }),
+            undone_from: Some(self.end_in(app)),
         };
         Ok([&self.rereadings[..], &[undone]].concat())
+    }
+
+    /// What a restore cannot take back of the replays since the savepoint.
+    pub(super) async fn warnings(&self, admin: &Admin, app: &StoredApp) -> Vec<String> {
+        // A restore that needs the progress fails when it sets it.
+        let progress = Progress::read(admin, app).await.unwrap_or_default();
+        let (end, next) = (self.end_in(app), progress.next());
+        let mut warnings = Vec::new();
+        if progress.has_copies && next > end {
+            warnings.push(
+                "warning: a replay may have appended copies of records that failed after the \
+                 savepoint. The app then reads both, and processes such a record twice"
+                    .to_owned(),
+            );
+        }
+        let is_taken_back =
+            |one: &Rereading| !self.rereadings.contains(one) && one.undone_from.unwrap_or(0) < end;
+        if self.next_moved < next.min(end) && Rereading::all(app).iter().any(is_taken_back) {
+            warnings.push(format!(
+                "warning: this takes back a reset or a restore. If a replay has skipped records of \
+                 an input as read again by that, the restored state lacks them, and no replay \
+                 sends them. Produce them again (see: highwater app dead {})",
+                app.name
+            ));
+        }
+        warnings
     }
 
     /// A restore drops what later replays have sent to moved topics, so that is to be sent again.
@@ -85,6 +111,11 @@ impl SavedDead {
         progress.set_next_moved(self.next_moved);
         let commits = [progress.to_commit(app)];
         admin.set_group_commits(&app.replay_group(), &commits).await
+    }
+
+    /// Where the savepoint is in the dead topic that the app has now.
+    fn end_in(&self, app: &StoredApp) -> u64 {
+        if self.is_of(app) { self.end } else { 0 }
     }
 
     fn is_of(&self, app: &StoredApp) -> bool {

@@ -72,6 +72,11 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     app.as_ref()
         .map_or(Ok(()), |it| it.require_stopped(&what))?;
     let inputs = check_inputs(&client.admin(), &head, &what).await?;
+    if let Some((app, dead)) = app.as_ref().zip(head.dead.as_ref()) {
+        for warning in dead.warnings(&client.admin(), app).await {
+            context.note(&warning);
+        }
+    }
     let deed = format!("replace the state of app {}", head.app);
     options.consent.ask_of_cluster(context, &what, &deed)?;
 
