@@ -1,7 +1,9 @@
 //! Upgrades that change the ways of events.
 
 use std::sync::mpsc;
+use std::time::Duration;
 
+use highwater_client::Record;
 use highwater_streams::{App, Client, OnUnreadable, Topic, at};
 use tokio::sync::oneshot;
 
@@ -37,6 +39,27 @@ async fn a_step_neither_misses_nor_repeats_the_events_on_their_way_to_another() 
         assert!(error.contains("leads its events to other steps"), "{error}");
         cluster.run(counting(!only_firsts, true)).await;
     }
+}
+
+#[tokio::test]
+async fn a_start_waits_until_a_moved_topic_knows_the_outcome_of_its_last_transaction() {
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a"]).await;
+    let set_aside = counting(true, false).unreadable(OnUnreadable::Dead);
+    cluster.run(set_aside).await;
+    let event = cluster.records("app-dead").await.remove(0).value.unwrap();
+    let producer = cluster.client.producer().override_owner();
+    let producer = producer.transactional("last").await.unwrap();
+    let open = producer.transaction().await.unwrap();
+    let record = Record::to("app-deduplicate-moved").key("a").value(&event);
+    open.send(record).await.unwrap().await.unwrap();
+
+    let mut start = std::pin::pin!(counting(false, true).start(&cluster.client));
+    let early = tokio::time::timeout(Duration::from_secs(1), &mut start).await;
+    assert!(early.is_err(), "it has not waited");
+    open.commit().await.unwrap();
+    let error = start.await.err().unwrap().to_string();
+    assert!(error.contains("has unprocessed events"), "{error}");
 }
 
 #[tokio::test]
