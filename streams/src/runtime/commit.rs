@@ -16,11 +16,6 @@ use crate::error::Result;
 use crate::state::Landmark;
 use crate::task::{Batch, Commit, TaskId};
 
-enum Lane {
-    Transactional(TransactionalProducer),
-    Plain(Producer),
-}
-
 enum Target<'a> {
     Transaction(&'a Transaction),
     Producer(&'a Producer),
@@ -31,7 +26,11 @@ pub(super) type StateOffsets = BTreeMap<TaskId, Landmark>;
 
 pub(super) struct Committer {
     session: Arc<Session>,
-    lane: Lane,
+    /// State and offsets always take it, since a part of a commit's changes is no state to go on
+    /// from: an entry may lack its rest, and a step may have passed on what the next has not got.
+    lane: TransactionalProducer,
+    /// For the results, with [`Delivery::AtLeastOnce`].
+    plain: Option<Producer>,
     /// The topics that it has created or found when it first wrote to them.
     created: BTreeSet<Arc<str>>,
     /// The inputs in which keys are misplaced although they have not grown.
@@ -40,18 +39,18 @@ pub(super) struct Committer {
 
 impl Committer {
     pub(super) async fn new(session: &Arc<Session>, lane: u32) -> Result<Self> {
-        let producer = session.instance.producer();
-        let lane = match session.instance.settings.delivery {
-            Delivery::ExactlyOnce => {
-                Lane::Transactional(session.member.lane(lane, producer).await?)
-            }
-            Delivery::AtLeastOnce => Lane::Plain(producer.override_owner().build()?),
+        let instance = &session.instance;
+        let lane = session.member.lane(lane, instance.producer()).await?;
+        let plain = match instance.settings.delivery {
+            Delivery::ExactlyOnce => None,
+            Delivery::AtLeastOnce => Some(instance.producer().override_owner().build()?),
         };
         // A lane belongs to the id under which it was made, so that fences all its transactions.
         require_same_member(session)?;
         Ok(Self {
             session: Arc::clone(session),
             lane,
+            plain,
             created: BTreeSet::new(),
             misplaced: BTreeSet::new(),
         })
@@ -82,28 +81,18 @@ impl Committer {
         for (_, batch) in &output {
             self.create_if_needed(&batch.topic).await?;
         }
-        let Session {
-            instance, member, ..
-        } = &*self.session;
-        let state_offsets;
-        match &self.lane {
-            Lane::Transactional(lane) => {
-                let mut transaction = lane.transaction().await?;
-                output.append(&mut state);
-                let sent = send(Target::Transaction(&transaction), output).await?;
-                transaction.commit_offsets(&instance.settings.name, offsets);
-                transaction.commit().await?;
-                state_offsets = acknowledged(sent).await?;
-            }
-            Lane::Plain(producer) => {
-                // Results go first: a window must not be deleted before its result is stored.
-                acknowledged(send(Target::Producer(producer), output).await?).await?;
-                require_same_member(&self.session)?;
-                state_offsets =
-                    acknowledged(send(Target::Producer(producer), state).await?).await?;
-                member.commit(offsets).await?;
-            }
+        if let Some(producer) = &self.plain {
+            // Results go first: a window must not be deleted before its result is stored.
+            let results = std::mem::take(&mut output);
+            acknowledged(send(Target::Producer(producer), results).await?).await?;
         }
+        let instance = &self.session.instance;
+        let mut transaction = self.lane.transaction().await?;
+        output.append(&mut state);
+        let sent = send(Target::Transaction(&transaction), output).await?;
+        transaction.commit_offsets(&instance.settings.name, offsets);
+        transaction.commit().await?;
+        let state_offsets = acknowledged(sent).await?;
         let totals = &mut instance.board().totals;
         totals.commits += 1;
         totals.commit_time += started.elapsed();

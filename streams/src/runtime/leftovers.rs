@@ -9,8 +9,8 @@ use highwater_client::{
 use highwater_proto::batch::Record;
 use highwater_streams_plan::{self as stored, state_log};
 
+use super::Instance;
 use super::deployment::Catalog;
-use super::{Delivery, Instance};
 use crate::error::{Error, Result};
 use crate::steps::moved;
 use crate::task::{Progress, read_records};
@@ -322,8 +322,7 @@ async fn has_state_without_offsets(
     log: &str,
     partitions: u32,
 ) -> Result<bool> {
-    Ok(instance.settings.delivery == Delivery::ExactlyOnce
-        && commits.count() == 0
+    Ok(commits.count() == 0
         && has_unread(instance, commits, log, partitions, |_| true).await?
         && fetch_commits(instance).await?.count() == 0)
 }

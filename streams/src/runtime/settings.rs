@@ -25,9 +25,10 @@ pub enum Backend {
 pub enum Delivery {
     /// Results, state and input offsets are committed in one transaction.
     ExactlyOnce,
-    /// No transactions. After a failure results may repeat, and state may hold an event twice.
-    /// Nothing fences the writes of a copy that has frozen: when it wakes, it can overwrite what
-    /// its successor has stored for a key, and the next restore then lacks those events.
+    /// Results and moved events are written before the transaction with the state and the offsets,
+    /// so their readers do not wait for it. After a failure results may repeat, and state behind a
+    /// moved topic may hold an event twice. Nothing fences the results of a copy that has frozen:
+    /// when it wakes, they can follow the newer ones of its successor.
     AtLeastOnce,
 }
 

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_broker::Broker;
-use highwater_client::{Header, NewTopic, Record};
+use highwater_client::{ConfigChanges, Header, NewTopic, Record};
 use highwater_kit::embedded::start_brokers;
 use highwater_streams::aggregate::{max, sum};
-use highwater_streams::{Client, Topic, Tumbling, at};
+use highwater_streams::{Client, Delivery, Topic, Tumbling, at};
 use highwater_streams_plan::headers;
 
 use super::{Cluster, app, in_time, runs, send_numbers, until, word_count};
-use crate::fixture::{minutes, seconds, text};
+use crate::fixture::{minutes, patient, seconds, text};
 
 #[tokio::test]
 async fn poison_records_and_results_that_are_too_large_are_dead() {
@@ -153,9 +153,12 @@ async fn lost_records_offsets_and_topics_end_the_app_with_the_reason() {
         .assert_refused(word_count(app()), "was deleted and created again")
         .await;
     admin.delete_group("app").await.unwrap();
-    cluster
-        .assert_refused(word_count(app()), "the offsets of its group were deleted")
-        .await;
+    for delivery in [Delivery::ExactlyOnce, Delivery::AtLeastOnce] {
+        let app = word_count(app().delivery(delivery));
+        cluster
+            .assert_refused(app, "the offsets of its group were deleted")
+            .await;
+    }
 }
 
 #[tokio::test]
@@ -384,4 +387,35 @@ async fn frequent_panics_hold_back_neither_commits_nor_the_lag() {
     // Each good record runs before the panic that follows it, and once more after the rollback.
     let calls = calls.load(Ordering::Relaxed);
     assert!(calls <= 2 * 80 + 20, "{calls}");
+}
+
+#[tokio::test]
+async fn a_commit_that_ends_halfway_leaves_no_state_also_with_at_least_once() {
+    let cluster = Cluster::new(1).await;
+    let collecting = || {
+        let app = app().delivery(Delivery::AtLeastOnce);
+        app.stream(&patient("in"))
+            .deduplicate(minutes(10))
+            .fold(String::new(), |state, _| *state += &"x".repeat(1 << 20))
+            .map(|_, state| state.len() >> 20)
+            .to(&Topic::json("out"));
+        app
+    };
+    let mut copy = cluster.start(collecting()).await;
+    until(&mut copy, runs(1)).await;
+    let (admin, stage) = (cluster.client.admin(), &copy.status().tasks[0].stage);
+    let limit_state_log = async |bytes: u32| {
+        let limit = ConfigChanges::new().set("max.message.bytes", bytes);
+        let (admin, log) = (admin.override_owner(), format!("app-{stage}-state"));
+        admin.alter_topic(&log, limit).await.unwrap();
+    };
+
+    // The log takes the entry of the first step, and not that of the second.
+    limit_state_log(1 << 20).await;
+    cluster.send_to("in", "a", "x", at("10:00")).await;
+    in_time(copy.wait()).await.unwrap_err();
+    limit_state_log(8 << 20).await;
+    cluster.send_to("in", "a", "x", at("11:00")).await;
+    cluster.run(collecting()).await;
+    assert_eq!(cluster.shown("out").await, "a=2");
 }
