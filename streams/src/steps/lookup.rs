@@ -1,11 +1,12 @@
 //! Joins each event with the value that a table has at that moment.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::RESULTS;
 use crate::error::Result;
-use crate::state::{Cache, Persist};
-use crate::task::{Event, Pass, Side, Step, interleave};
+use crate::state::{Cache, HashMap, Persist, Store};
+use crate::task::{Event, Pass, Setup, Side, Step, interleave};
 use crate::time::Timers;
 use crate::topology::{Edge, Node, Rows};
 use crate::{Key, Stored, Time, Value};
@@ -18,18 +19,11 @@ pub(crate) fn node<K: Key, V: Value, R: Value + Stored, W: Value>(
     combine: Combine<V, R, W>,
 ) -> Node {
     let node = Node::step("with_table", vec![stream, table], move |setup| {
-        let mut step = Lookup::<K, V, R, W> {
+        Ok(Lookup::<K, V, R, W> {
             rows: Cache::new(setup, 0),
-            replaced: Cache::new(setup, 1),
-            timers: Timers::new(),
+            replaced: Replaced::open(setup, 1)?,
             combine: Arc::clone(&combine),
-        };
-        step.replaced.scan(setup.store, |key, times| {
-            for time in times {
-                step.timers.add(time, key.clone());
-            }
-        })?;
-        Ok(step)
+        })
     });
     Node {
         needs_every_change: true,
@@ -39,10 +33,7 @@ pub(crate) fn node<K: Key, V: Value, R: Value + Stored, W: Value>(
 
 struct Lookup<K, V, R, W> {
     rows: Cache<K, (), R>,
-    /// The rows that older events on their way still need, after the ascending times at which they
-    /// were replaced. It is empty unless a backlog comes through a moved topic.
-    replaced: Cache<K, Vec<Time>, Vec<Option<R>>>,
-    timers: Timers<K>,
+    replaced: Replaced<K, R>,
     combine: Combine<V, R, W>,
 }
 
@@ -51,27 +42,18 @@ impl<K: Key, V: Value, R: Value + Stored, W: Value> Lookup<K, V, R, W> {
         let row = change.value.map(|row| ((), row));
         let old = self.rows.replace(pass.store, &change.key, row)?;
         if pass.is_early(change.origin) {
-            let time = self.replaced.update(pass.store, &change.key, |entry| {
-                let (times, rows) = entry.get_or_insert_default();
-                let time = times.last().map_or(change.time, |it| change.time.max(*it));
-                times.push(time);
-                rows.push(old.map(|(_, row)| row));
-                time
-            })?;
-            self.timers.add(time, change.key);
+            let old = old.map(|(_, row)| row);
+            (self.replaced).keep(pass.store, change.key, change.time, old)?;
         }
         Ok(())
     }
 
     fn look_up(&mut self, pass: &mut Pass<'_>, event: Event<K, V>) -> Result<Option<Event<K, W>>> {
         let (event, value) = event.split();
-        let mut row = self.rows.get(pass.store, &event.key)?.map(|(_, row)| row);
-        if self.timers.next_due().is_some()
-            && let Some((times, rows)) = self.replaced.get(pass.store, &event.key)?
-            && let Some(then) = rows.get(times.partition_point(|time| *time <= event.time))
-        {
-            row = then.as_ref();
-        }
+        let row = match self.replaced.row_at(pass.store, &event.key, event.time)? {
+            Some(then) => then.as_ref(),
+            None => self.rows.get(pass.store, &event.key)?.map(|(_, row)| row),
+        };
         let result = pass.attempt(&event, || Ok((self.combine)(value, row)))?;
         Ok(result.flatten().map(|result| event.with(result)))
     }
@@ -86,21 +68,75 @@ impl<K: Key, V: Value, R: Value + Stored, W: Value> Step for Lookup<K, V, R, W> 
                 Side::Left(event) => out.extend(self.look_up(pass, event)?),
             }
         }
-        while let Some((due, _, key)) = pass.fire(&mut self.timers, pass.lookups_from) {
-            self.replaced.update(pass.store, &key, |entry| {
-                entry.take_if(|(times, rows)| {
-                    let passed = times.partition_point(|time| *time <= due);
-                    times.drain(..passed);
-                    rows.drain(..passed);
-                    times.is_empty()
-                });
-            })?;
-        }
+        self.replaced.forget(pass)?;
         pass.put(RESULTS, out);
         Ok(())
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.rows, &mut self.replaced]
+        vec![&mut self.rows, &mut self.replaced.rows]
+    }
+}
+
+/// The rows that older events on their way still need. There are none unless a backlog comes
+/// through a moved topic, and then a key can have as many as the table's backlog.
+struct Replaced<K, R> {
+    /// By sequence number and key, with the time at which the row was replaced.
+    rows: Cache<(u64, K), Time, Option<R>>,
+    /// The times and sequence numbers of each key's rows, ascending.
+    by_key: HashMap<K, VecDeque<(Time, u64)>>,
+    timers: Timers<K>,
+}
+
+impl<K: Key, R: Stored> Replaced<K, R> {
+    fn open(setup: &Setup<'_>, number: u8) -> Result<Self> {
+        let (rows, mut timers) = (Cache::paired(setup, number), Timers::new());
+        let mut by_key = HashMap::<K, VecDeque<_>>::default();
+        rows.scan(setup.store, |(sequence, key): (u64, K), time| {
+            timers.restore(time, sequence, key.clone());
+            by_key.entry(key).or_default().push_back((time, sequence));
+        })?;
+        for own in by_key.values_mut() {
+            own.make_contiguous().sort_unstable();
+        }
+        Ok(Self {
+            rows,
+            by_key,
+            timers,
+        })
+    }
+
+    fn keep(&mut self, store: &Store, key: K, time: Time, row: Option<R>) -> Result<()> {
+        let own = self.by_key.entry(key.clone()).or_default();
+        let time = own.back().map_or(time, |(last, _)| time.max(*last));
+        let sequence = self.timers.add(time, key.clone());
+        own.push_back((time, sequence));
+        let id = (sequence, key);
+        self.rows.replace(store, &id, Some((time, row))).map(drop)
+    }
+
+    /// What the table had for a key at `time`, if that has been replaced since.
+    fn row_at(&mut self, store: &Store, key: &K, time: Time) -> Result<Option<&Option<R>>> {
+        let own = self.by_key.get(key);
+        let next = own.and_then(|own| own.get(own.partition_point(|(until, _)| *until <= time)));
+        let Some((_, sequence)) = next else {
+            return Ok(None);
+        };
+        let entry = self.rows.get(store, &(*sequence, key.clone()))?;
+        Ok(entry.map(|(_, row)| row))
+    }
+
+    /// Drops the rows that no event needs any more.
+    fn forget(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        while let Some((_, sequence, key)) = pass.fire(&mut self.timers, pass.lookups_from) {
+            if let Some(own) = self.by_key.get_mut(&key) {
+                own.pop_front();
+                if own.is_empty() {
+                    self.by_key.remove(&key);
+                }
+            }
+            self.rows.replace(pass.store, &(sequence, key), None)?;
+        }
+        Ok(())
     }
 }

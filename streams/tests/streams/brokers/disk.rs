@@ -1,16 +1,18 @@
 //! State on disk.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use highwater_broker::Broker;
+use highwater_client::Record;
 use highwater_streams::{App, Backend, Topic, at};
 use serde::{Deserialize, Serialize};
 
-use super::{Cluster, app, bare_word_count, runs, until};
-use crate::fixture::{minutes, patient, text};
+use super::{Cluster, app, bare_word_count, pair, runs, until};
+use crate::fixture::{minutes, patient, seconds, text};
 
 fn in_folder(folder: &Path) -> App {
     bare_word_count(app().state(Backend::Disk(folder.into())).cache_bytes(0))
@@ -232,4 +234,36 @@ async fn keys_that_a_lookup_does_not_find_bring_the_commit_forward() {
     let mut copy = cluster.start(app).await;
     until(&mut copy, |status| status.summary.records >= 1000).await;
     copy.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_rows_that_a_lookup_keeps_for_a_backlog_are_not_one_entry() {
+    // So large that a commit comes while they are kept.
+    const ROW_BYTES: usize = 256 << 10;
+    let (cluster, app) = (Cluster::new(2).await, app());
+    cluster.create("rows", 2).await;
+    for second in 0..100 {
+        let row = format!("{second}{}", " ".repeat(ROW_BYTES));
+        let time = at("10:00") + seconds(second);
+        cluster.send_to("rows", "k", &row, time).await;
+    }
+    // One event of each sender, so the first is handled while the other may still come.
+    for (partition, time) in [(0, "10:01:35"), (1, "10:01:30")] {
+        let event = Record::to("in").partition(partition).value("k");
+        let event = event.timestamp_ms(at(time).as_millis());
+        cluster.producer.send(event).await.unwrap().await.unwrap();
+    }
+    let found = |_, row: Option<&String>| Some(row?.trim().to_owned());
+    app.stream(&Topic::<(), _>::text("in"))
+        .key_by(String::clone)
+        .with_table(&app.table(&text("rows")), found)
+        .to(&text("out"));
+    cluster.run(app).await;
+
+    let out = cluster.records("out").await;
+    let out = BTreeSet::from_iter(out.iter().map(|record| pair(record).1));
+    assert_eq!(Vec::from_iter(out), ["90", "95"]);
+    for record in cluster.records("app-with_table-state").await {
+        assert!(record.value.map_or(0, |value| value.len()) < 2 * ROW_BYTES);
+    }
 }
