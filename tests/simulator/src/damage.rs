@@ -140,6 +140,8 @@ impl World {
             newest.and_then(|(path, bytes)| Some((path, flip_written(bytes, &mut self.rot)?)));
         if let Some((path, harmed)) = harmed {
             self.put(id, &path, Some(&harmed));
+            // The checkpoint before it may name a trimmed segment that has been harmed.
+            self.note_lost(id, &self.survey(id));
             self.note(format_args!("a bit flips in {path} of {id}"));
         }
     }

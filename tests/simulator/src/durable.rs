@@ -12,7 +12,8 @@ use super::ledger::SENT_FROM;
 /// What is read of a log at once, in bytes.
 pub(super) const READ_BYTES: u64 = 64 << 10;
 
-/// Whether a start from this image finds `batch` at `offset` in the log of `replica`.
+/// Whether a start from this image finds `batch` at `offset` in the log of `replica`, or that
+/// the log begins behind it.
 pub(super) fn holds(
     image: SimFs,
     config: &Config,
@@ -28,6 +29,10 @@ pub(super) fn holds(
     let Some(found) = found else {
         return false;
     };
+    // A retry may be acknowledged after its batch was trimmed or has expired.
+    if offset < found.log.log_start() {
+        return true;
+    }
     let read = found.log.reader().read(offset, offset.plus(1), 1);
     read.is_ok_and(|read| {
         read.frames.first().is_some_and(|frame| {

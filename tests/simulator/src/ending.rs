@@ -82,12 +82,13 @@ impl World {
         }
     }
 
-    /// Producers that send a batch once send another: an unstarted group of one voter wakes up only
-    /// on a request.
+    /// Producers that send a batch once send another, and so do those without a leader: an unstarted
+    /// group of one voter wakes up only on a request.
     fn nudge(&mut self) {
         for number in 0..self.producers.len() {
             let producer = &self.producers[number];
-            if !producer.is_idempotent() && producer.pending.is_empty() {
+            let is_due = !producer.is_idempotent() || self.leader_of(producer.group).is_none();
+            if is_due && producer.pending.is_empty() {
                 self.make_batch(number);
                 self.send_batches(number);
             }

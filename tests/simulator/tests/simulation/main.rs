@@ -16,6 +16,10 @@ const KEPT_PLAIN: [u64; 3] = [1307, 1491, 1637];
 const KEPT_MANAGED: [u64; 3] = [49, 57, 58];
 /// In this a broker's first read of the registry paused, and missed a deletion.
 const KEPT_SCHEMAS: u64 = 20;
+/// In these an older checkpoint brought a harmed segment back, and an expired batch was retried.
+const KEPT_ENDS: [u64; 2] = [119, 235];
+/// In this the only voter of a group started after its producers were done.
+const KEPT_RECOVERED: u64 = 309;
 /// In these a proposal is overruled before Raft has handed it over, unless the replica does so.
 const OVERRULING: [u64; 2] = [7, 23];
 /// Seeds that reach what few do. Others may do so after a change of the simulator.
@@ -74,11 +78,14 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
     let administered = with(|it| it.administered = true);
     counts += clean(seeds(2, 4), &administered);
     let recovered = with(|it| it.recovered = true);
-    counts += clean(seeds(1, 4).chain([RARE_RECOVERED]), &recovered);
+    counts += clean(
+        seeds(1, 4).chain([RARE_RECOVERED, KEPT_RECOVERED]),
+        &recovered,
+    );
     let schemas = with(|it| it.schemas = true);
     counts += clean(seeds(1, 6).chain([KEPT_SCHEMAS]), &schemas);
     let ends = with(|it| it.asks_for_ends = true);
-    counts += clean(seeds(1, 4).chain([RARE_ENDS]), &ends);
+    counts += clean(seeds(1, 4).chain([RARE_ENDS]).chain(KEPT_ENDS), &ends);
     // Few seeds get there, and which ones changes with the simulator.
     for (counter, options) in [
         (Counter::RepairedWhileFilling, &usual),
