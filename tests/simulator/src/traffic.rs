@@ -1,7 +1,7 @@
 //! What the simulated clients do: produce, read, trim.
 
 use highwater_consensus::machine::Refusal;
-use highwater_consensus::{GroupId, Outcome, ReplicaId};
+use highwater_consensus::{GroupId, Members, Outcome, ReplicaId};
 use highwater_coordinator as coordinator;
 use highwater_machines::{self as replica, GroupMachine};
 use highwater_partition::{self as partition, PartitionRole, Response};
@@ -246,7 +246,16 @@ impl World {
                 holders.push(replica);
             }
         }
-        if is_durable(&holders) {
+        // A retry may be answered during a change, of a batch that the old members have committed.
+        let is_earlier = || {
+            let hosted = process.and_then(|process| process.hosted().get(&group));
+            let read = hosted.and_then(|it| it.reader.read(offset, offset.plus(1), 1).ok());
+            let index = read.and_then(|read| Some(read.frames.first()?.index));
+            index.is_some_and(|index| index < status.members_since)
+        };
+        let old = Members::of_voters(members.outgoing.clone());
+        let was_durable = !old.voters.is_empty() && durable::is_majority(&old, &holders);
+        if is_durable(&holders) || (was_durable && is_earlier()) {
             return Ok(());
         }
         broken(

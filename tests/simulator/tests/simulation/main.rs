@@ -14,8 +14,9 @@ const KEPT: [u64; 3] = [532, 682, 1069];
 const KEPT_PLAIN: [u64; 3] = [1307, 1491, 1637];
 /// In these a coordinator lost replicas, because the brokers that could take them were dead.
 const KEPT_MANAGED: [u64; 3] = [49, 57, 58];
-/// In this a broker's first read of the registry paused, and missed a deletion.
-const KEPT_SCHEMAS: u64 = 20;
+/// In these a broker's first read of the registry paused and missed a deletion, and a retry met a
+/// move.
+const KEPT_SCHEMAS: [u64; 2] = [20, 728];
 /// In these an older checkpoint brought a harmed segment back, and an expired batch was retried.
 const KEPT_ENDS: [u64; 2] = [119, 235];
 /// In this the only voter of a group started after its producers were done.
@@ -83,7 +84,7 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
         &recovered,
     );
     let schemas = with(|it| it.schemas = true);
-    counts += clean(seeds(1, 6).chain([KEPT_SCHEMAS]), &schemas);
+    counts += clean(seeds(1, 6).chain(KEPT_SCHEMAS), &schemas);
     let ends = with(|it| it.asks_for_ends = true);
     counts += clean(seeds(1, 4).chain([RARE_ENDS]).chain(KEPT_ENDS), &ends);
     // Few seeds get there, and which ones changes with the simulator.
