@@ -21,7 +21,7 @@ pub(crate) fn node<K: Key, V: Value, R: Value + Stored, W: Value>(
     let node = Node::step("with_table", vec![stream, table], move |setup| {
         Ok(Lookup::<K, V, R, W> {
             rows: Cache::new(setup, 0),
-            replaced: Replaced::open(setup, 1)?,
+            replaced: Replaced::open(setup)?,
             combine: Arc::clone(&combine),
         })
     });
@@ -61,6 +61,7 @@ impl<K: Key, V: Value, R: Value + Stored, W: Value> Lookup<K, V, R, W> {
 
 impl<K: Key, V: Value, R: Value + Stored, W: Value> Step for Lookup<K, V, R, W> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        self.replaced.convert_lists(pass.store)?;
         let mut out = Vec::new();
         for side in interleave::<K, V, Option<R>>(pass.take(0), pass.take(1)) {
             match side {
@@ -74,7 +75,8 @@ impl<K: Key, V: Value, R: Value + Stored, W: Value> Step for Lookup<K, V, R, W> 
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.rows, &mut self.replaced.rows]
+        let Replaced { lists, rows, .. } = &mut self.replaced;
+        vec![&mut self.rows, lists, rows]
     }
 }
 
@@ -86,11 +88,16 @@ struct Replaced<K, R> {
     /// The times and sequence numbers of each key's rows, ascending.
     by_key: HashMap<K, VecDeque<(Time, u64)>>,
     timers: Timers<K>,
+    /// Another form that a state log may have: all times and rows of a key in one entry.
+    lists: Cache<K, Vec<Time>, Vec<Option<R>>>,
+    listed: Vec<K>,
 }
 
 impl<K: Key, R: Stored> Replaced<K, R> {
-    fn open(setup: &Setup<'_>, number: u8) -> Result<Self> {
-        let (rows, mut timers) = (Cache::paired(setup, number), Timers::new());
+    fn open(setup: &Setup<'_>) -> Result<Self> {
+        let (lists, mut listed) = (Cache::new(setup, 1), Vec::new());
+        lists.scan(setup.store, |key, _| listed.push(key))?;
+        let (rows, mut timers) = (Cache::paired(setup, 2), Timers::new());
         let mut by_key = HashMap::<K, VecDeque<_>>::default();
         rows.scan(setup.store, |(sequence, key): (u64, K), time| {
             timers.restore(time, sequence, key.clone());
@@ -103,7 +110,19 @@ impl<K: Key, R: Stored> Replaced<K, R> {
             rows,
             by_key,
             timers,
+            lists,
+            listed,
         })
+    }
+
+    fn convert_lists(&mut self, store: &Store) -> Result<()> {
+        while let Some(key) = self.listed.pop() {
+            let (times, rows) = self.lists.replace(store, &key, None)?.unwrap_or_default();
+            for (time, row) in times.into_iter().zip(rows) {
+                self.keep(store, key.clone(), time, row)?;
+            }
+        }
+        Ok(())
     }
 
     fn keep(&mut self, store: &Store, key: K, time: Time, row: Option<R>) -> Result<()> {

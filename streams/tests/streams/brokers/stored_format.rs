@@ -94,6 +94,39 @@ async fn state_of_version_1_is_read() {
 }
 
 #[tokio::test]
+async fn the_replaced_rows_of_a_lookup_are_read_from_one_entry() {
+    let looking_up = || {
+        let app = app();
+        let events = app.stream(&text("in")).key_by(String::clone);
+        let found = events.with_table(&app.table(&text("rows")), |_, row| row.cloned());
+        found.to(&text("out"));
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.create("rows", 1).await;
+    cluster.send_to("rows", "k", "new", at("10:05")).await;
+    let mut copy = cluster.start(looking_up()).await;
+    until(&mut copy, |status| status.summary.records == 1).await;
+    copy.stop().await.unwrap();
+
+    let plan = &cluster.table("app-plan").await[PLAN_KEY];
+    let plan: Plan = serde_json::from_str(plan).unwrap();
+    let format = plan.state["with_table"].formats[1].first().unwrap();
+    let mut entry = postcard::to_stdvec(&vec![at("10:05")]).unwrap();
+    entry.extend(format.to_be_bytes());
+    entry.extend(postcard::to_stdvec(&vec![Some("old")]).unwrap());
+    let entry = Record::to("app-with_table-state")
+        .key("with_table/1/k")
+        .value(&entry);
+    let producer = cluster.client.producer().override_owner().build().unwrap();
+    producer.send(entry).await.unwrap().await.unwrap();
+
+    cluster.send_to("in", "any", "k", at("10:00")).await;
+    cluster.run(looking_up()).await;
+    assert_eq!(cluster.shown("out").await, "k=old");
+}
+
+#[tokio::test]
 #[ignore = "writes the file for a new version of the format, unless it exists"]
 async fn record() {
     let Ok(mut file) = std::fs::File::create_new(FILE) else {
