@@ -82,8 +82,8 @@ impl World {
         }
     }
 
-    /// Producers that send a batch once send another, and so do those without a leader: an unstarted
-    /// group of one voter wakes up only on a request.
+    /// Producers that send a batch once send another, and so do those without a leader: an
+    /// unstarted group of one voter wakes up only on a request.
     fn nudge(&mut self) {
         for number in 0..self.producers.len() {
             let producer = &self.producers[number];
