@@ -50,10 +50,10 @@ impl<K: Key, L: Value + Stored, R: Value + Stored, W: Value + PartialEq> Step
         for side in interleave::<K, Option<L>, Option<R>>(pass.take(0), pass.take(1)) {
             out.extend(match side {
                 Side::Left(change) => {
-                    apply(pass, change, (left, right, times), |l, r| combine(l, r))?
+                    apply(pass, change, left, right, times, |l, r| combine(l, r))?
                 }
                 Side::Right(change) => {
-                    apply(pass, change, (right, left, times), |r, l| combine(l, r))?
+                    apply(pass, change, right, left, times, |r, l| combine(l, r))?
                 }
             });
         }
@@ -70,7 +70,9 @@ impl<K: Key, L: Value + Stored, R: Value + Stored, W: Value + PartialEq> Step
 fn apply<K: Key, A: Stored, B: Stored, W: PartialEq>(
     pass: &mut Pass<'_>,
     change: Event<K, Option<A>>,
-    (own, other, times): (&mut Cache<K, (), A>, &mut Cache<K, (), B>, &mut RowTimes<K>),
+    own: &mut Cache<K, (), A>,
+    other: &mut Cache<K, (), B>,
+    times: &mut RowTimes<K>,
     combine: impl Fn(Option<&A>, Option<&B>) -> Option<W>,
 ) -> Result<Option<Event<K, Option<W>>>> {
     let (mut event, row) = change.split();
