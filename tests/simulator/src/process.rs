@@ -59,7 +59,7 @@ pub(super) struct Process {
     hosted: BTreeMap<GroupId, Hosted>,
     /// Logs that were found at the start and in which nothing runs.
     aside: BTreeMap<ReplicaId, FoundLog>,
-    members_before: BTreeMap<GroupId, Members>,
+    before_turn: BTreeMap<GroupId, (Members, RaftIndex)>,
     pub(super) sync: Option<Syncing>,
     /// Syncs that ended.
     pub(super) syncs: u64,
@@ -152,7 +152,7 @@ impl Process {
             starting: Vec::new(),
             hosted: BTreeMap::new(),
             aside: BTreeMap::new(),
-            members_before: BTreeMap::new(),
+            before_turn: BTreeMap::new(),
             sync: None,
             syncs: 0,
             checkpoint: Checkpointing::Idle,
@@ -334,8 +334,9 @@ impl Process {
     pub(super) fn turn(&mut self, now: Timestamp) -> Turned {
         self.is_turn_planned = false;
         let groups = self.hosted.keys();
-        let members = groups.filter_map(|group| Some((*group, self.shard.status(*group)?.members)));
-        self.members_before = members.collect();
+        let statuses = groups.filter_map(|group| Some((*group, self.shard.status(*group)?)));
+        let before = statuses.map(|(group, it)| (group, (it.members, it.applied)));
+        self.before_turn = before.collect();
         if self.store.checkpoint_pressure() < Pressure::TurnsMustWait {
             self.inbox.messages.append(&mut self.withheld.messages);
             self.inbox.requests.append(&mut self.withheld.requests);
@@ -372,9 +373,9 @@ impl Process {
         failed
     }
 
-    /// The members of a group when the last turn began.
-    pub(super) fn members_before(&self, group: GroupId) -> Option<&Members> {
-        self.members_before.get(&group)
+    /// The members of a group and its applied index when the last turn began.
+    pub(super) fn before_turn(&self, group: GroupId) -> Option<&(Members, RaftIndex)> {
+        self.before_turn.get(&group)
     }
 
     pub(super) fn hosted(&self) -> &BTreeMap<GroupId, Hosted> {

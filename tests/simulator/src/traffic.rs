@@ -217,8 +217,8 @@ impl World {
         };
         let members = status.members;
         // Entries committed together with a membership change were committed by the old members.
-        let before = process.and_then(|process| process.members_before(group));
-        let before = before.unwrap_or(&members).clone();
+        let before = process.and_then(|process| process.before_turn(group));
+        let (before, applied) = before.cloned().unwrap_or((members.clone(), status.applied));
         let is_durable = |holders: &[ReplicaId]| {
             durable::is_majority(&members, holders) || durable::is_majority(&before, holders)
         };
@@ -251,7 +251,7 @@ impl World {
             let hosted = process.and_then(|process| process.hosted().get(&group));
             let read = hosted.and_then(|it| it.reader.read(offset, offset.plus(1), 1).ok());
             let index = read.and_then(|read| Some(read.frames.first()?.index));
-            index.is_some_and(|index| index < status.members_since)
+            index.is_some_and(|index| index <= applied)
         };
         let old = Members::of_voters(members.outgoing.clone());
         let was_durable = !old.voters.is_empty() && durable::is_majority(&old, &holders);

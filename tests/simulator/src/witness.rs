@@ -97,6 +97,7 @@ impl Witness {
 
     /// The serving leader of `term` showed high watermark and log start. A later one never shows
     /// less, and one of an earlier term, which may not know yet that it is over, never more.
+    /// But one without room may have taken the log start of the newest leader.
     pub(super) fn showed(
         &mut self,
         group: GroupId,
@@ -113,7 +114,8 @@ impl Witness {
             .next()
             .map(|(term, seen)| (*term, seen.first));
         let went_back = before.filter(|(_, seen)| marks.0 < seen.0 || marks.1 < seen.1);
-        let went_ahead = after.filter(|(_, seen)| marks.0 > seen.0 || marks.1 > seen.1);
+        let newest_start = terms.values().next_back().map(|seen| seen.last.1);
+        let went_ahead = after.filter(|(_, seen)| marks.0 > seen.0 || Some(marks.1) > newest_start);
         if let Some((other, seen)) = went_back.or(went_ahead) {
             return broken(
                 Check::MarksOnlyGrow,
@@ -222,6 +224,9 @@ mod tests {
         assert_eq!(show(2, 13, 1), Some(Check::MarksOnlyGrow));
         assert_eq!(show(5, 15, 0), Some(Check::MarksOnlyGrow));
         assert_eq!(show(4, 14, 1), Some(Check::MarksOnlyGrow));
+        assert_eq!(show(4, 15, 3), None);
+        assert_eq!(show(2, 12, 4), Some(Check::MarksOnlyGrow));
+        assert_eq!(show(2, 12, 3), None, "it has learned of a trim");
     }
 
     #[test]

@@ -9,11 +9,12 @@ use std::collections::BTreeSet;
 use highwater_simulator::{self as sim, Counter, Counts, Options};
 
 /// Seeds that were red once.
-const KEPT: [u64; 3] = [532, 682, 1069];
+const KEPT: [u64; 4] = [532, 682, 1069, 1559];
 /// The same, without transactions and compaction.
 const KEPT_PLAIN: [u64; 3] = [1307, 1491, 1637];
-/// In these a coordinator lost replicas, because the brokers that could take them were dead.
-const KEPT_MANAGED: [u64; 3] = [49, 57, 58];
+/// In these a coordinator lost replicas, because the brokers that could take them were dead, or a
+/// retry met a move.
+const KEPT_MANAGED: [u64; 4] = [49, 57, 58, 1780];
 /// In these a broker's first read of the registry paused and missed a deletion, and a retry met a
 /// move.
 const KEPT_SCHEMAS: [u64; 2] = [20, 728];
