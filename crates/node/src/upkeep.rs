@@ -133,9 +133,10 @@ async fn retain_one(partition: &HostedPartition, ages: &mut SegmentAges, now: Op
     tokio::task::coop::consume_budget().await;
     let shared = &partition.shared;
     let config = shared.config();
+    let committed = shared.high_watermark();
     let segments = partition.reader.segments();
     if let Some(now) = now {
-        ages.observe(&segments, now);
+        ages.observe(&segments, committed, now);
     }
     let marks = &shared.marks();
     let appended = Appended { ages, marks };

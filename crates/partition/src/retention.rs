@@ -3,8 +3,8 @@
 //! A record's age counts from its append, not its timestamp, so imported history gets the full
 //! retention and future timestamps do not keep a segment forever. A segment is as old as its newest
 //! record. Its append time is taken as the earlier of the first [mark](TimeMarks) after it and the
-//! time this broker first saw the segment sealed. Both are upper bounds, so nothing is deleted
-//! early.
+//! time this broker first saw the segment sealed and committed. Both are upper bounds, so nothing
+//! is deleted early.
 //!
 //! Undated segments, written by a version without marks, use their records' timestamps.
 
@@ -37,8 +37,9 @@ struct Seen {
 }
 
 impl SegmentAges {
-    /// Records the current segments and drops the deleted ones.
-    pub fn observe(&mut self, segments: &[SegmentInfo], now: Timestamp) {
+    /// Records the current segments and drops the deleted ones. The high watermark must have been
+    /// read before them.
+    pub fn observe(&mut self, segments: &[SegmentInfo], high_watermark: Offset, now: Timestamp) {
         let mut seen = BTreeMap::new();
         for segment in segments.iter().filter(|segment| has_records(segment)) {
             // Compaction and log copies move the bounds of segments: times follow the records.
@@ -46,12 +47,14 @@ impl SegmentAges {
             let sealed = self
                 .holder_of(Offset(segment.next_offset.0 - 1))
                 .and_then(|seen| seen.sealed);
+            // Another leader may put newer records at offsets that are not committed.
+            let is_final = segment.sealed && segment.next_offset <= high_watermark;
             seen.insert(
                 segment.base_offset,
                 Seen {
                     next_offset: segment.next_offset,
                     with_records: known.map_or(now, |seen| seen.with_records),
-                    sealed: sealed.or(segment.sealed.then_some(now)),
+                    sealed: sealed.or(is_final.then_some(now)),
                 },
             );
         }
@@ -194,6 +197,7 @@ mod tests {
     use crate::testing::config;
 
     const NOW: Timestamp = Timestamp(1_000_000);
+    const ALL_COMMITTED: Offset = Offset(u64::MAX);
     /// What records carry that are loaded again after a year or so.
     const LONG_AGO: i64 = 5;
 
@@ -229,7 +233,7 @@ mod tests {
         high_watermark: u64,
     ) -> Option<Offset> {
         let mut ages = SegmentAges::default();
-        ages.observe(segments, NOW);
+        ages.observe(segments, ALL_COMMITTED, NOW);
         let appended = Appended { ages: &ages, marks };
         let (log_start, high_watermark) = (Offset(0), Offset(high_watermark));
         new_log_start(
@@ -281,7 +285,7 @@ mod tests {
                 // They leave like all others.
                 let later = Timestamp(NOW.0 + 1_001);
                 let mut ages = SegmentAges::default();
-                ages.observe(&loaded, NOW);
+                ages.observe(&loaded, ALL_COMMITTED, NOW);
                 let appended = Appended {
                     ages: &ages,
                     marks: &marks,
@@ -335,7 +339,7 @@ mod tests {
         for dated in [i64::MAX, -1, i64::MIN] {
             let segments = segments(&[dated, dated]);
             let mut ages = SegmentAges::default();
-            ages.observe(&segments, NOW);
+            ages.observe(&segments, ALL_COMMITTED, NOW);
             let at = |now_ms| {
                 let appended = Appended {
                     ages: &ages,
@@ -430,7 +434,7 @@ mod tests {
         };
         let one = segments(&[NOW.0]);
         let mut ages = SegmentAges::default();
-        ages.observe(&one, NOW);
+        ages.observe(&one, ALL_COMMITTED, NOW);
         let ends = |marks: &TimeMarks, config: &TopicConfig, now_ms| {
             let appended = Appended { ages: &ages, marks };
             should_roll(&one, appended, config, Timestamp(now_ms))
@@ -481,21 +485,33 @@ mod tests {
         let mut one = segments(&[0]);
         one[0].next_offset = one[0].base_offset;
         let mut ages = SegmentAges::default();
-        ages.observe(&one, Timestamp(0));
+        ages.observe(&one, ALL_COMMITTED, Timestamp(0));
         let marks = &marks(&[(1, 0)]);
         let appended = Appended { ages: &ages, marks };
         assert!(!should_roll(&one, appended, &config(), Timestamp(i64::MAX)));
     }
 
     #[test]
+    fn records_do_not_get_the_age_of_uncommitted_ones_that_had_their_offsets() {
+        let (three, mut ages) = (segments(&[NOW.0; 3]), SegmentAges::default());
+        ages.observe(&three, Offset(10), Timestamp(0));
+        ages.observe(&three, Offset(30), NOW);
+        let marks = &marks(&[(30, NOW.0)]);
+        let appended = Appended { ages: &ages, marks };
+        let config = kept_for(1_000);
+        let start = new_log_start(&three, appended, &config, Some(NOW), Offset(0), Offset(30));
+        assert_eq!(start, Some(Offset(10)));
+    }
+
+    #[test]
     fn the_time_of_first_sight_stays() {
         let two = segments(&[i64::MAX, i64::MAX]);
         let mut ages = SegmentAges::default();
-        ages.observe(&two, NOW);
+        ages.observe(&two, ALL_COMMITTED, NOW);
         let before = ages.clone();
-        ages.observe(&two, Timestamp(NOW.0 + 77));
+        ages.observe(&two, ALL_COMMITTED, Timestamp(NOW.0 + 77));
         assert_eq!(ages, before);
-        ages.observe(&two[1..], NOW);
+        ages.observe(&two[1..], ALL_COMMITTED, NOW);
         assert_eq!(ages.seen.len(), 1);
     }
 }

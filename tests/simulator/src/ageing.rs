@@ -290,7 +290,7 @@ fn due(ages: &mut SegmentAges, hosted: &Hosted, now: Option<Timestamp>) -> Vec<D
     );
     let segments = hosted.reader.segments();
     if let Some(now) = now {
-        ages.observe(&segments, now);
+        ages.observe(&segments, high_watermark, now);
     }
     let appended = Appended {
         ages,

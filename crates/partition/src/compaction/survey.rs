@@ -62,9 +62,10 @@ impl Survey {
         ages: &mut SegmentAges,
         now: Option<Timestamp>,
     ) -> Self {
+        let committed = shared.high_watermark();
         let (cleaned, segments) = (log.cleaned(), log.segments());
         if let Some(now) = now {
-            ages.observe(&segments, now);
+            ages.observe(&segments, committed, now);
         }
         let appended = Appended {
             ages,
