@@ -8,7 +8,6 @@ use highwater_kit::embedded::Cluster;
 use highwater_kit::{eventually, in_time, until};
 use highwater_proto::{Reason, v1};
 use highwater_storage::fs::{Fault, FsOperation, SimFs};
-use tonic::transport::Endpoint;
 
 use crate::cluster::brokers::{Client, Clients as _};
 use crate::cluster::members::{decommission, until_gone};
@@ -93,9 +92,7 @@ async fn a_broker_whose_data_directory_failed_is_replaced_although_it_runs() {
     first.create("u", 1, 3).await.unwrap();
     until("the replacement", async || held_by(&first, 4).await == 0).await;
 
-    let address = format!("http://{}", failing.address());
-    let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
-    let refused = Client { channel }.create("v", 1, 3).await.unwrap_err();
+    let refused = Client::of(&failing).create("v", 1, 3).await.unwrap_err();
     assert!(refused.is_retriable() && refused.is_definite());
     assert!(refused.message.contains("ask another broker"), "{refused}");
     in_time(failing.shutdown()).await;
@@ -117,9 +114,7 @@ async fn a_directory_that_refuses_writes_is_found_although_none_gets_as_far_as_t
         first.create(&format!("{number:0200}"), 1, 1).await.unwrap();
     }
     first.create("u", 4, 4).await.unwrap();
-    let address = format!("http://{}", failing.address());
-    let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
-    let fourth = Client { channel };
+    let fourth = Client::of(&failing);
     let followed = eventually(async || {
         let mut partitions = first.describe("u").await.unwrap().partitions.into_iter();
         partitions.find(|it| it.in_sync_broker_ids.len() == 4 && it.leader_broker_id != Some(4))

@@ -1,6 +1,7 @@
 //! Brokers that found a cluster, and what their clients do.
 
 use bytes::Bytes;
+use highwater_broker::Broker;
 use highwater_kit::embedded::Cluster;
 use highwater_kit::{eventually, http_get, until};
 use highwater_proto::{ApiError, v1};
@@ -81,10 +82,7 @@ pub(crate) trait Clients {
 
 impl Clients for Cluster {
     fn client(&self, id: u32) -> Client {
-        let address = format!("http://{}", self.brokers()[&id].address());
-        Client {
-            channel: Endpoint::from_shared(address).unwrap().connect_lazy(),
-        }
+        Client::of(&self.brokers()[&id])
     }
 
     fn clients(&self) -> Vec<Client> {
@@ -117,6 +115,12 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    pub(crate) fn of(broker: &Broker) -> Self {
+        let address = format!("http://{}", broker.address());
+        let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
+        Self { channel }
+    }
+
     pub(crate) async fn create(
         &self,
         topic: &str,

@@ -4,7 +4,6 @@ use highwater_kit::embedded::Cluster;
 use highwater_kit::{eventually, in_time, until};
 use highwater_proto::{ApiError, Reason, v1};
 use serde_json::Value;
-use tonic::transport::Endpoint;
 
 use crate::cluster::brokers::{Client, Clients as _, running};
 
@@ -147,10 +146,7 @@ async fn a_move_and_a_decommissioning_name_their_user_in_the_audit_log() {
     let audited = cluster.builder(3);
     let audited = audited.configure(|config| config.audit.file = file.path().to_owned());
     let audited = in_time(audited.start()).await.unwrap();
-    let address = format!("http://{}", audited.address());
-    let client = Client {
-        channel: Endpoint::from_shared(address).unwrap().connect_lazy(),
-    };
+    let client = Client::of(&audited);
     cluster.until_up(3).await;
     client.create("t", 1, 3).await.unwrap();
     cluster.produce("t", 0, "a").await;
