@@ -1,5 +1,7 @@
 //! Finding offsets and trimming partitions.
 
+use std::time::Duration;
+
 use highwater_proto::{ApiError, Offset, Reason, v1};
 use v1::admin_service_client::AdminServiceClient;
 
@@ -18,6 +20,21 @@ impl Admin {
             .find_offset(topic, partition, StartOffset::Latest)
             .await?
             .offset)
+    }
+
+    /// Waits until the transactions that are open in a partition have ended there. One may be
+    /// committed already, while its records are still hidden from readers of committed ones.
+    ///
+    /// # Errors
+    /// As [`Admin::high_watermark`].
+    pub async fn await_transactions(&self, topic: &str, partition: u32) -> Result<(), Error> {
+        const INTERVAL: Duration = Duration::from_millis(50);
+        let end = self.high_watermark(topic, partition).await?;
+        let stable = || self.find_offset(topic, partition, StartOffset::Latest);
+        while stable().await?.offset < end {
+            tokio::time::sleep(INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Deletes the records of a partition before an offset, or all committed records if it is

@@ -1,7 +1,6 @@
 //! Checks what earlier runs left on the brokers, so that a start loses and repeats nothing.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use highwater_client::{
     BatchEvent, GroupCommits, MemberDescription, Reason, StartOffset, partition_of_key,
@@ -17,8 +16,6 @@ use crate::task::{Progress, read_records};
 use crate::topology::{FillRole, Place, Plan, Routes};
 
 const SAMPLED_KEYS: usize = 1000;
-/// The pause between two looks at a partition with an open transaction.
-const TRANSACTION_INTERVAL: Duration = Duration::from_millis(50);
 
 /// `commits` may be a moment old. Where a copy has gone on since, that errs towards a refusal.
 pub(super) async fn check(
@@ -99,27 +96,16 @@ async fn check_moved_topics<'a>(
         if !existing.contains_key(topic) {
             continue;
         }
-        await_transactions(instance, topic, input.partitions).await?;
+        let admin = instance.client.admin();
+        for partition in 0..input.partitions {
+            admin.await_transactions(topic, partition).await?;
+        }
         if has_unread(instance, commits, topic, input.partitions, moved::is_event).await? {
             return Err(Error::Incompatible(format!(
                 "{topic} has unprocessed events, and this program {change}. Pause the input, and \
                  let the program that ran last process them; or convert another type with \
                  `state_from`; or go back to a savepoint with `highwater app restore`"
             )));
-        }
-    }
-    Ok(())
-}
-
-/// Waits until the transactions that are open in a topic have ended there. One may be committed
-/// already, and readers do not get its records before that.
-async fn await_transactions(instance: &Instance, topic: &str, partitions: u32) -> Result<()> {
-    let admin = instance.client.admin();
-    for partition in 0..partitions {
-        let end = admin.high_watermark(topic, partition).await?;
-        let stable = || admin.find_offset(topic, partition, StartOffset::Latest);
-        while stable().await?.offset < end {
-            tokio::time::sleep(TRANSACTION_INTERVAL).await;
         }
     }
     Ok(())

@@ -54,7 +54,7 @@ impl SavedDead {
         })
     }
 
-    /// The list after a restore. What has failed since the savepoint no longer counts.
+    /// The list after a restore, which voids the dead records behind the savepoint.
     pub(super) async fn rereadings(
         &self,
         admin: &Admin,

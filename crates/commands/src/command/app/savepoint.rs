@@ -172,12 +172,7 @@ async fn unread(
     partition: u32,
     commits: &GroupCommits,
 ) -> Result<Consumer, Error> {
-    let admin = client.admin();
-    let end = admin.high_watermark(topic, partition).await?;
-    let stable = || admin.find_offset(topic, partition, StartOffset::Latest);
-    while stable().await?.offset < end {
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    client.admin().await_transactions(topic, partition).await?;
     let committed = commits
         .offsets
         .iter()
