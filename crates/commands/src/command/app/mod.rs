@@ -11,6 +11,7 @@ mod rescale;
 mod reset;
 mod restore;
 mod rows;
+mod saved_dead;
 mod savepoint;
 mod savepoint_file;
 mod set_aside;

@@ -11,7 +11,7 @@ use highwater_client::{
     ApiError, Client, Compression, ConsumedRecord, Delivery, Error, Header, Isolation, NewRecord,
     Reason, Record, TopicDescription, Transaction, TransactionalProducer,
 };
-use highwater_streams_plan::{PLAN_KEY, Plan, headers, topics};
+use highwater_streams_plan::{PLAN_KEY, Plan, headers};
 use highwater_terminal::counted;
 use serde::Serialize;
 use tokio::sync::OnceCell;
@@ -104,7 +104,7 @@ pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Fail
         skipped: Skipped::default(),
         timed: 0,
     };
-    let replayed = match app.topic(&topics::dead(name)) {
+    let replayed = match app.dead() {
         Some(_) if !app.records.contains_key(PLAN_KEY) => {
             let why = "it has not started since its reset, so it has no plan that shows what a \
                        record would overwrite; nothing was done";

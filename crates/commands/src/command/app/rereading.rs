@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use highwater_client::{Admin, ConsumedRecord, Error};
-use highwater_streams_plan::{PLAN_KEY, Plan, topics};
+use highwater_client::{Admin, ConsumedRecord, Error, TopicDescription};
+use highwater_streams_plan::{PLAN_KEY, Plan};
 use serde::{Deserialize, Serialize};
 
-use super::progress::Progress;
 use super::set_aside::Origin;
 use super::stored::StoredApp;
 
@@ -31,103 +30,10 @@ pub(super) struct Rereading {
     undone_from: Option<u64>,
 }
 
-/// What a savepoint notes about the dead topic.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct SavedDead {
-    id: String,
-    end: u64,
-    /// See [`Progress::next_moved`].
-    next_moved: u64,
-    rereadings: Vec<Rereading>,
-}
-
-impl SavedDead {
-    pub(super) async fn of(admin: &Admin, app: &StoredApp) -> Result<Self, Error> {
-        let Some(dead) = app.topic(&topics::dead(&app.name)) else {
-            return Ok(Self::default());
-        };
-        Ok(Self {
-            id: dead.id.to_string(),
-            end: app.dead_end(admin).await?,
-            next_moved: Progress::read(admin, app).await?.next_moved(),
-            rereadings: Rereading::all(app),
-        })
-    }
-
-    /// The list after a restore, which voids the dead records behind the savepoint.
-    pub(super) async fn rereadings(
-        &self,
-        admin: &Admin,
-        app: &StoredApp,
-    ) -> Result<Vec<Rereading>, Error> {
-        let Some(dead) = app.topic(&topics::dead(&app.name)) else {
-            return Ok(Vec::new());
-        };
-        let undone = Rereading {
-            dead_id: dead.id.to_string(),
-            dead_end: app.dead_end(admin).await?,
-            starts: BTreeMap::new(),
-            has_events: false,
-            undone_from: Some(self.end_in(app)),
-        };
-        Ok([&self.rereadings[..], &[undone]].concat())
-    }
-
-    /// What a restore cannot take back of the replays since the savepoint.
-    pub(super) async fn warnings(&self, admin: &Admin, app: &StoredApp) -> Vec<String> {
-        // A restore that needs the progress fails when it sets it.
-        let progress = Progress::read(admin, app).await.unwrap_or_default();
-        let (end, next) = (self.end_in(app), progress.next());
-        let mut warnings = Vec::new();
-        if progress.has_copies && next > end {
-            warnings.push(
-                "warning: a replay may have appended copies of records that failed after the \
-                 savepoint. The app then reads both, and processes such a record twice"
-                    .to_owned(),
-            );
-        }
-        let is_taken_back =
-            |one: &Rereading| !self.rereadings.contains(one) && one.undone_from.unwrap_or(0) < end;
-        if self.next_moved < next.min(end) && Rereading::all(app).iter().any(is_taken_back) {
-            warnings.push(format!(
-                "warning: this takes back a reset or a restore. If a replay has skipped records of \
-                 an input as read again by that, the restored state lacks them, and no replay \
-                 sends them. Produce them again (see: highwater app dead {})",
-                app.name
-            ));
-        }
-        warnings
-    }
-
-    /// A restore drops what later replays have sent to moved topics, so that is to be sent again.
-    pub(super) async fn rewind_replay(&self, admin: &Admin, app: &StoredApp) -> Result<(), Error> {
-        if !self.is_of(app) {
-            return Ok(());
-        }
-        let mut progress = Progress::read(admin, app).await?;
-        if progress.next_moved() == self.next_moved {
-            return Ok(());
-        }
-        progress.set_next_moved(self.next_moved);
-        let commits = [progress.to_commit(app)];
-        admin.set_group_commits(&app.replay_group(), &commits).await
-    }
-
-    /// Where the savepoint is in the dead topic that the app has now.
-    fn end_in(&self, app: &StoredApp) -> u64 {
-        if self.is_of(app) { self.end } else { 0 }
-    }
-
-    fn is_of(&self, app: &StoredApp) -> bool {
-        let dead = app.topic(&topics::dead(&app.name));
-        dead.is_some_and(|dead| dead.id.to_string() == self.id)
-    }
-}
-
 impl Rereading {
     /// Those that concern records which the dead topic still has.
     pub(super) fn all(app: &StoredApp) -> Vec<Self> {
-        let Some(dead) = app.topic(&topics::dead(&app.name)) else {
+        let Some(dead) = app.dead() else {
             return Vec::new();
         };
         let stored = app.records.get(REREADINGS_KEY);
@@ -147,7 +53,7 @@ impl Rereading {
         has_events: bool,
     ) -> Result<Vec<Self>, Error> {
         let mut all = Self::all(app);
-        let Some(dead) = app.topic(&topics::dead(&app.name)) else {
+        let Some(dead) = app.dead() else {
             return Ok(all);
         };
         let dead_end = app.dead_end(admin).await?;
@@ -168,6 +74,22 @@ impl Rereading {
             undone_from: None,
         });
         Ok(all)
+    }
+
+    /// What a restore adds to the list: the dead records from `from` to `dead_end` are void.
+    pub(super) fn undoing(dead: &TopicDescription, from: u64, dead_end: u64) -> Self {
+        Self {
+            dead_id: dead.id.to_string(),
+            dead_end,
+            starts: BTreeMap::new(),
+            has_events: false,
+            undone_from: Some(from),
+        }
+    }
+
+    /// Whether it can cover a dead record before this offset.
+    pub(super) fn begins_before(&self, offset: u64) -> bool {
+        self.undone_from.unwrap_or(0) < offset
     }
 
     pub(super) fn covers(&self, dead: &ConsumedRecord, origin: &Origin, is_moved: bool) -> bool {

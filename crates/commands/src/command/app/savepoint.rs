@@ -12,7 +12,7 @@ use highwater_streams_plan::{Plan, VERSION, topics};
 use highwater_terminal::counted;
 use serde_json::json;
 
-use super::rereading::SavedDead;
+use super::saved_dead::SavedDead;
 use super::savepoint_file::{self, Binary, Head, SavedOffset, SavedRecord, SavedTopic, Writer};
 use super::stored::{StoredApp, or_no_group};
 use crate::context::CommandContext;

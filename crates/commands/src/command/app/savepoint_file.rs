@@ -17,7 +17,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tempfile::NamedTempFile;
 
-use super::rereading::SavedDead;
+use super::saved_dead::SavedDead;
 
 pub(super) const VERSION: u32 = 1;
 /// Above the largest record of an app in base64.

@@ -107,9 +107,14 @@ impl StoredApp {
         self.topics.iter().find(|topic| topic.name == name)
     }
 
+    /// Its dead topic, which it creates when it first needs it.
+    pub(super) fn dead(&self) -> Option<&TopicDescription> {
+        self.topic(&topics::dead(&self.name))
+    }
+
     /// Where its dead topic ends, as confirmed by the leader; 0 if it has none.
     pub(super) async fn dead_end(&self, admin: &Admin) -> Result<u64, Error> {
-        match self.topic(&topics::dead(&self.name)) {
+        match self.dead() {
             Some(dead) => Ok(admin.high_watermark(&dead.name, 0).await?.0),
             None => Ok(0),
         }
@@ -195,4 +200,20 @@ async fn owned_topics(admin: &Admin, app: &str) -> Result<Vec<TopicDescription>,
         }
     }
     Ok(owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_replay_group_has_the_name_whose_offsets_brokers_keep() {
+        let app = StoredApp {
+            name: "shop".to_owned(),
+            topics: Vec::new(),
+            copies: Vec::new(),
+            records: HashMap::new(),
+        };
+        assert_eq!(app.replay_group(), "shop-dead-replay");
+    }
 }
