@@ -131,10 +131,11 @@ impl TopicWriter {
         std::mem::take(&mut self.closed)
     }
 
+    /// What the next commit sends. An empty builder has the size of a header, which none frees.
     fn bytes(&self) -> usize {
-        let open = self.open.iter().map(BatchBuilder::batch_bytes);
-        open.chain(self.closed.iter().map(|batch| batch.records.batch_bytes()))
-            .sum()
+        let open = self.open.iter().filter(|open| !open.is_empty());
+        let all = open.chain(self.closed.iter().map(|batch| &batch.records));
+        all.map(BatchBuilder::batch_bytes).sum()
     }
 }
 

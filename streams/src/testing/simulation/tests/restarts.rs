@@ -431,3 +431,16 @@ fn the_rows_that_wait_for_a_commit_count_as_uncommitted() {
     driver.commit();
     assert!(bytes() < 1000, "{}", bytes());
 }
+
+#[test]
+fn nothing_is_uncommitted_after_a_commit_to_many_partitions() {
+    let (app, input) = (App::new("app"), topic("in"));
+    app.stream(&input).to(&topic("out").partitions(1000));
+    let driver = app.test();
+    for key in 0..10 {
+        driver.input(&input).send(key, 0, at("10:00"));
+    }
+    driver.commit();
+    let bytes = driver.run(|simulation| Ok(simulation.tasks[0].task.uncommitted_bytes()));
+    assert_eq!(bytes, 0);
+}
