@@ -31,8 +31,11 @@ impl<K, V> Rows<K, V> {
 impl<K: Key, V: Value> Everywhere<K, V> {
     pub(super) fn new(graph: &SharedGraph, topic: &Topic<K, V>) -> Self {
         let rows = Rows(Arc::default());
-        let (settings, topic, shared) =
-            (topic.settings.clone(), topic.clone(), Arc::clone(&rows.0));
+        let (settings, topic, shared) = (
+            topic.settings.clone(),
+            topic.for_keeping(),
+            Arc::clone(&rows.0),
+        );
         let apply: ApplyRecord = Arc::new(move |record| {
             let (key, value) = catch_panic(|| topic.decode(record))??;
             let mut rows = shared.write().unwrap_or_else(PoisonError::into_inner);

@@ -77,7 +77,7 @@ fn node<K: Key, V: Value, W: Value>(
     accept: impl Fn(Option<V>) -> Option<W> + Value,
 ) -> Node {
     let (settings, codec, topic) = (topic.settings.clone(), topic.codec.clone(), topic.clone());
-    let decode = move |record: &Record, head: &mut Option<(K, W)>| {
+    let decode = move |topic: &Topic<K, V>, record: &Record, head: &mut Option<(K, W)>| {
         if record.value.is_none() && topic.settings.skips_nulls && accept(None).is_none() {
             return Ok(Decoded::Skipped);
         }
@@ -95,7 +95,14 @@ fn node<K: Key, V: Value, W: Value>(
             None => Decoded::Unreadable(NULL_VALUE.into()),
         })
     };
-    let source: BuildSource = Arc::new(move |_| source(decode.clone()));
+    let source: BuildSource = Arc::new(move |setup| {
+        let topic = match is_table || setup.feeds_state {
+            true => topic.for_keeping(),
+            false => topic.clone(),
+        };
+        let decode = decode.clone();
+        source(move |record, head| decode(&topic, record, head))
+    });
     let scatters_keys = !K::DECIDES_PARTITION || settings.is_repartitioned;
     let reading = Reading {
         merge: pattern::is_pattern(&settings.name).then(stateless::merge_all::<K, W>),

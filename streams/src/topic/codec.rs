@@ -1,12 +1,15 @@
 //! Values and their bytes.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::{BoxError, Stored};
 
 /// Reads and writes the values of a topic. See [`Topic::with_codec`](crate::Topic::with_codec).
 pub trait Codec<V>: Send + Sync + 'static {
-    /// Reads a value. `bytes` shares the memory of its batch, so slicing it copies nothing.
+    /// Reads a value. Slicing `bytes` copies nothing. It shares the memory of its batch, unless the
+    /// value goes to a table or a step with state.
     fn decode(&self, bytes: &Bytes) -> Result<V, BoxError>;
 
     /// Appends a value to `out`.
@@ -55,6 +58,23 @@ impl Codec<Bytes> for Raw {
     fn encode(&self, value: &Bytes, out: &mut Vec<u8>) -> Result<(), BoxError> {
         out.extend_from_slice(value);
         Ok(())
+    }
+}
+
+/// Gives another codec a copy of each value.
+pub(super) struct Copied<V>(pub(super) Arc<dyn Codec<V>>);
+
+impl<V: 'static> Codec<V> for Copied<V> {
+    fn decode(&self, bytes: &Bytes) -> Result<V, BoxError> {
+        self.0.decode(&Bytes::copy_from_slice(bytes))
+    }
+
+    fn encode(&self, value: &V, out: &mut Vec<u8>) -> Result<(), BoxError> {
+        self.0.encode(value, out)
+    }
+
+    fn fetch(&self, bytes: &Bytes) -> Option<Fetch> {
+        self.0.fetch(bytes)
     }
 }
 

@@ -107,6 +107,8 @@ type EventTime<V> = Arc<dyn Fn(&V) -> Time + Send + Sync>;
 pub struct Topic<K, V> {
     pub(crate) settings: TopicSettings,
     pub(crate) codec: Arc<dyn Codec<V>>,
+    /// Whether the codec may make values that share the memory of their batch.
+    may_share: bool,
     pub(crate) event_time: Option<EventTime<V>>,
     key: PhantomData<K>,
 }
@@ -114,12 +116,16 @@ pub struct Topic<K, V> {
 impl<K: Key> Topic<K, String> {
     /// A topic whose values are UTF-8 text.
     pub fn text(name: &str) -> Self {
-        Self::with_codec(name, codec::Text)
+        Self {
+            may_share: false,
+            ..Self::with_codec(name, codec::Text)
+        }
     }
 }
 
 impl<K: Key> Topic<K, Bytes> {
-    /// A topic whose values are passed on as they are, without a copy.
+    /// A topic whose values are passed on as they are. They are copied only for a table or a step
+    /// with state.
     pub fn bytes(name: &str) -> Self {
         Self::with_codec(name, codec::Raw)
     }
@@ -131,7 +137,10 @@ impl<K: Key, V: Value> Topic<K, V> {
     where
         V: Stored,
     {
-        Self::with_codec(name, codec::Json)
+        Self {
+            may_share: false,
+            ..Self::with_codec(name, codec::Json)
+        }
     }
 
     /// A topic whose values have any other encoding.
@@ -139,6 +148,7 @@ impl<K: Key, V: Value> Topic<K, V> {
         Self {
             settings: TopicSettings::new(name),
             codec: Arc::new(codec),
+            may_share: true,
             event_time: None,
             key: PhantomData,
         }
@@ -262,6 +272,15 @@ impl<K: Key, V: Value> Topic<K, V> {
     pub fn partitions(mut self, partitions: u32) -> Self {
         self.settings.partitions = Some(partitions);
         self
+    }
+
+    /// The same topic for a reader that keeps values. A slice would keep its whole batch in memory.
+    pub(crate) fn for_keeping(&self) -> Self {
+        let mut topic = self.clone();
+        if std::mem::take(&mut topic.may_share) {
+            topic.codec = Arc::new(codec::Copied(topic.codec));
+        }
+        topic
     }
 
     #[inline]

@@ -54,6 +54,34 @@ fn bytes_pass_as_they_are() {
 }
 
 #[test]
+fn only_bytes_that_are_not_kept_share_the_memory_of_their_batch() {
+    let [passed, counted, rows, shared] =
+        ["passed", "counted", "rows", "shared"].map(Topic::<String, Bytes>::bytes);
+    let (app, out) = (App::new("test"), Topic::json("out"));
+    let events = app.stream(&passed).map(|bytes| bytes.is_unique());
+    events.to(&out);
+    let own = app.stream(&counted).map(|bytes| bytes.is_unique());
+    own.to(&out);
+    own.count();
+    let own = app.table(&rows).map(|_, bytes| bytes.is_unique());
+    own.changes().flat_map(|row| row).to(&out);
+    let everywhere = app.table_everywhere(&shared);
+    let is_own = |_, row: Option<&Bytes>| Some(row?.is_unique());
+    (events.with_everywhere(&everywhere, |_| "shared".to_owned(), is_own)).to(&out);
+
+    let test = app.test();
+    let send = |topic: &Topic<String, Bytes>| {
+        (test.input(topic)).send(topic.name().into(), "value".into(), at("10:00"));
+        Vec::from_iter(test.output(&out).take().into_iter().map(|(_, own)| own))
+    };
+    assert_eq!(send(&passed), [false]);
+    assert_eq!(send(&counted), [true]);
+    assert_eq!(send(&rows), [true]);
+    send(&shared);
+    assert_eq!(send(&passed), [false, true]);
+}
+
+#[test]
 fn the_time_in_a_value_decides_windows_and_lateness() {
     let input = Topic::<String, Time>::json("in").event_time(|time| *time);
     let test = Fixture::of(|app| {
