@@ -33,8 +33,9 @@ pub(crate) trait Persist {
 
 struct Slot<E> {
     entry: Option<E>,
-    /// The size of its record in the state log, or 0 if it has none.
+    /// The size of its record in the state log, or of its key if that was read in vain.
     stored_bytes: usize,
+    has_record: bool,
     is_changed: bool,
     /// [`Cache::report`] has not visited it since its last change.
     is_unreported: bool,
@@ -180,6 +181,7 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
         let mut slot = Slot {
             entry: None,
             stored_bytes: 0,
+            has_record: false,
             is_changed: false,
             is_unreported: false,
             is_used: true,
@@ -195,12 +197,12 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             let entry =
                 catch_panic(|| self.decode(&bytes)).unwrap_or_else(|panic| Err(panic.into()));
             slot.entry = Some(entry.map_err(|error| self.unreadable(error))?);
-            slot.stored_bytes = stored_key.len() + bytes.len();
-            self.stored_bytes += slot.stored_bytes;
+            (slot.stored_bytes, slot.has_record) = (bytes.len(), true);
         }
         // A key without an entry takes a slot too.
-        self.since_flush.loaded_bytes +=
-            size_of::<(K, Slot<(M, V)>)>() + slot.stored_bytes.max(stored_key.len());
+        slot.stored_bytes += stored_key.len();
+        self.stored_bytes += slot.stored_bytes;
+        self.since_flush.loaded_bytes += size_of::<(K, Slot<(M, V)>)>() + slot.stored_bytes;
         Ok(slot)
     }
 
@@ -210,7 +212,7 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
         let traffic = &mut self.since_flush;
         if self.changed.len() >= traffic.next_sample
             && let Some(slot) = self.changed.last().map(|key| &self.slots[key])
-            && let (Some((_, value)), 0) = (&slot.entry, slot.stored_bytes)
+            && let (Some((_, value)), false) = (&slot.entry, slot.has_record)
         {
             // The flush reports a value that cannot be written.
             let mut bytes = Vec::new();
@@ -243,7 +245,8 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             (slot.is_changed, slot.is_unreported) = (false, false);
             let old_bytes = std::mem::take(&mut slot.stored_bytes);
             self.stored_bytes -= old_bytes;
-            if slot.entry.is_none() && old_bytes == 0 {
+            let had_record = std::mem::replace(&mut slot.has_record, slot.entry.is_some());
+            if !had_record && !slot.has_record {
                 self.slots.remove(&key);
                 continue;
             }
@@ -329,5 +332,34 @@ impl<K: Key, M: Stored, V: Stored> Persist for Cache<K, M, V> {
         let each = self.bytes() / self.slots.len().max(1);
         let each = each.max(traffic.sampled_bytes / traffic.samples.max(1));
         traffic.loaded_bytes.max(each * self.changed.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A cache over a store that has one entry of it.
+    fn open() -> (Cache<String, (), ()>, Store) {
+        let mut store = Store::default();
+        store.apply((b"step/0/other"[..].into(), Some([].into())));
+        let setup = Setup {
+            name: "step",
+            upgrades: &[],
+            time_to_live: None,
+            needs_every_change: false,
+            feeds_state: false,
+            store: &store,
+        };
+        (Cache::new(&setup, 0), store)
+    }
+
+    #[test]
+    fn keys_that_are_not_found_count_with_their_size() {
+        let (mut cache, store) = open();
+        for key in 0..100 {
+            cache.get(&store, &format!("{key:1000}")).unwrap();
+        }
+        assert!(cache.bytes() > 100_000, "{}", cache.bytes());
     }
 }
