@@ -12,6 +12,9 @@ use crate::error::{Error, Result, catch_panic};
 use crate::task::{Setup, StateLog};
 use crate::{BoxError, Key};
 
+/// A hash table keeps room for this many slots, so that the traffic of a commit need not grow it.
+const SPARE_SLOTS: usize = 8192;
+
 /// What a task does with the caches of its steps.
 pub(crate) trait Persist {
     fn format(&self) -> u32;
@@ -319,6 +322,8 @@ impl<K: Key, M: Stored, V: Stored> Persist for Cache<K, M, V> {
             self.is_complete &= self.slots.len() == before;
             self.stored_bytes = self.slots.values().map(|slot| slot.stored_bytes).sum();
         }
+        // Otherwise each cache would keep the memory of its fullest moment, which nothing counts.
+        self.slots.shrink_to(SPARE_SLOTS.max(2 * self.slots.len()));
     }
 
     fn bytes(&self) -> usize {
@@ -361,5 +366,16 @@ mod tests {
             cache.get(&store, &format!("{key:1000}")).unwrap();
         }
         assert!(cache.bytes() > 100_000, "{}", cache.bytes());
+    }
+
+    #[test]
+    fn evicted_slots_give_their_memory_back() {
+        let (mut cache, store) = open();
+        for key in 0..8 * SPARE_SLOTS {
+            cache.get(&store, &key.to_string()).unwrap();
+        }
+        cache.committed(true);
+        cache.committed(true);
+        assert!(cache.slots.capacity() < 2 * SPARE_SLOTS);
     }
 }
