@@ -20,6 +20,7 @@ pub(crate) mod stateless;
 pub(crate) mod suppress;
 pub(crate) mod table_join;
 pub(crate) mod versioned;
+mod versions;
 pub(crate) mod window;
 
 /// The output with a step's results.

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use super::lookup::Combine;
 use super::reorder::Reorder;
+use super::versions::Versions;
 use super::{LATE, RESULTS};
 use crate::error::Result;
 use crate::state::{Cache, Persist};
-use crate::task::{Event, Pass, Step};
+use crate::task::{Pass, Step};
 use crate::topology::{Edge, Node, Rows};
 use crate::{Key, LateReason, Stored, Time, Value};
 
@@ -85,7 +86,7 @@ pub(crate) fn lookup<K: Key, V: Value + Stored, R: Value + Stored, W: Value>(
     let node = Node::step("with_table", vec![stream, versions], move |setup| {
         Ok(AsOf::<K, V, R, W> {
             history,
-            versions: Cache::new(setup, 0),
+            versions: Versions::new(setup, [0, 3, 4]),
             waiting: Reorder::open(setup, 1, 2)?,
             combine: Arc::clone(&combine),
         })
@@ -98,8 +99,7 @@ pub(crate) fn lookup<K: Key, V: Value + Stored, R: Value + Stored, W: Value>(
 
 struct AsOf<K, V, R, W> {
     history: Duration,
-    /// The ascending times of a key's versions, and their values.
-    versions: Cache<K, Vec<Time>, Vec<Option<R>>>,
+    versions: Versions<K, R>,
     waiting: Reorder<K, V>,
     combine: Combine<V, R, W>,
 }
@@ -107,22 +107,9 @@ struct AsOf<K, V, R, W> {
 impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for AsOf<K, V, R, W> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let oldest = pass.history_start(self.history);
-        for Event {
-            key, value, time, ..
-        } in pass.take::<K, Option<R>>(1)
-        {
-            self.versions.update(pass.store, &key, |entry| {
-                let (times, values) = entry.get_or_insert_default();
-                let place = times.partition_point(|version| *version <= time);
-                times.insert(place, time);
-                values.insert(place, value);
-                // The version that was current when the history begins stays.
-                let expired = times
-                    .partition_point(|version| *version <= oldest)
-                    .saturating_sub(1);
-                times.drain(..expired);
-                values.drain(..expired);
-            })?;
+        for change in pass.take::<K, Option<R>>(1) {
+            let version = (change.time, change.value);
+            (self.versions).insert(pass.store, &change.key, version, oldest)?;
         }
         for event in pass.take::<K, V>(0) {
             if event.time < oldest {
@@ -137,14 +124,7 @@ impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for AsOf<K, V,
             && let Some(event) = self.waiting.pop(pass, pass.watermark)?
         {
             let (event, value) = event.split();
-            let row = self
-                .versions
-                .get(pass.store, &event.key)?
-                .and_then(|(times, values)| {
-                    values[..times.partition_point(|version| *version <= event.time)]
-                        .last()?
-                        .as_ref()
-                });
+            let row = self.versions.row_at(pass.store, &event.key, event.time)?;
             let result = pass.attempt(&event, || Ok((self.combine)(value, row)))?;
             out.extend(result.flatten().map(|result| event.with(result)));
         }
@@ -154,6 +134,7 @@ impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for AsOf<K, V,
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         let [events, carried] = self.waiting.caches();
-        vec![&mut self.versions, events, carried]
+        let [newest, older, ends] = self.versions.caches();
+        vec![newest, events, carried, older, ends]
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_streams::{App, Calls, Context, Process, Topic, at};
+use highwater_streams::{App, Calls, Context, Process, TestDriver, Time, Topic, at};
 use rand::prelude::*;
 
 use crate::fixture::{Fixture, minutes, patient, seconds, text};
@@ -237,4 +237,87 @@ fn the_answers_of_a_key_keep_their_order_in_branches_that_meet_again() {
     }
     test.driver.crash();
     assert_eq!(test.take(), [Some(1), None, Some(3)]);
+}
+
+/// Looks up `in` in the versions of `rows`, where only the test moves time.
+fn versioned_lookup() -> (TestDriver, [Topic<u8, u64>; 3]) {
+    let (app, topics) = (App::new("app"), ["in", "rows", "out"].map(Topic::json));
+    let [events, rows, out] = &topics;
+    let versions = app.table(rows).versioned(seconds(2000));
+    let found = |_, row: Option<&u64>| Some(row.copied().unwrap_or(0));
+    app.stream(events).with_table(&versions, found).to(out);
+    (app.test().manual_watermarks(), topics)
+}
+
+#[test]
+fn the_many_versions_of_a_key_are_small_entries_that_expire() {
+    let (test, [events, rows, out]) = versioned_lookup();
+    let (mut chance, mut versions) = (StdRng::seed_from_u64(1), BTreeMap::new());
+    let (time, mut row) = (|second| at("10:00") + seconds(second), 0);
+    for now in (2000..8000).step_by(500) {
+        // Most come in order. Some are anywhere in the history, and many have one time.
+        let mut all = Vec::from_iter(now..now + 500);
+        all.extend((0..100).map(|_| chance.random_range(now - 2000..now)));
+        all.extend([chance.random_range(now - 2000..now + 500); 300]);
+        for second in all {
+            row += 1;
+            test.input(&rows).send(0, row, time(second));
+            versions.insert(second, row);
+        }
+        test.commit();
+        test.crash();
+        let asked = now - 2000..now + 500;
+        (asked.clone()).for_each(|second| test.input(&events).send(0, 0, time(second)));
+        for topic in [&events, &rows] {
+            test.input(topic).watermark(time(now + 500));
+        }
+        let row_at = |second| versions.range(..=second).last().map_or(0, |(_, row)| *row);
+        let expected = Vec::from_iter(asked.map(|second| (0, row_at(second))));
+        assert_eq!(test.output(&out).take(), expected);
+        assert!(test.stored().iter().all(|(_, value)| value.len() < 2500));
+    }
+    let last = time(20_000);
+    for topic in [&events, &rows] {
+        test.input(topic).watermark(last);
+    }
+    (0..100).for_each(|_| test.input(&rows).send(0, 0, last));
+    test.commit();
+    let stored = test.stored().into_iter();
+    assert_eq!(
+        stored.filter(|it| it.0.starts_with(b"with_table")).count(),
+        1
+    );
+}
+
+#[test]
+fn versions_that_were_stored_as_one_entry_are_cut_into_pages() {
+    let (test, [events, rows, out]) = versioned_lookup();
+    let time = |second| at("10:00") + seconds(second);
+    test.input(&rows).send(0, 0, time(0));
+    test.commit();
+    let entry = |key: String| {
+        let found = test.stored().into_iter().find(|it| it.0 == key.as_bytes());
+        found.unwrap().1
+    };
+    let first = entry("with_table/0/0".into());
+    let format = &postcard::take_from_bytes::<Vec<Time>>(&first).unwrap().1[..4];
+    let page = |seconds: std::ops::Range<u64>| {
+        let times = postcard::to_stdvec(&Vec::from_iter(seconds.clone().map(time))).unwrap();
+        let rows = postcard::to_stdvec(&Vec::from_iter(seconds.map(Some))).unwrap();
+        [&times, format, &rows].concat()
+    };
+    test.store(b"with_table/0/0", &page(0..400));
+    test.crash();
+    test.input(&rows).send(0, 400, time(400));
+    (0..=400).for_each(|second| test.input(&events).send(0, 0, time(second)));
+    test.finish();
+    let expected = Vec::from_iter((0..=400).map(|row| (0, row)));
+    assert_eq!(test.output(&out).take(), expected);
+
+    // Later versions must read this stored form.
+    let ends = postcard::to_stdvec(&vec![time(128), time(256)]).unwrap();
+    assert!(entry("with_table/4/0".into()).starts_with(&ends));
+    let second_page = format!("with_table/3/{},0", time(256).as_millis());
+    assert_eq!(entry(second_page), page(128..256));
+    assert_eq!(entry("with_table/0/0".into()), page(256..401));
 }
