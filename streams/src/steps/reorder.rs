@@ -83,6 +83,11 @@ impl<K: Key, V: Stored> Reorder<K, V> {
         self.held.insert(pass, &id, entry, event.origin)
     }
 
+    /// The time of the oldest event, or the end of time.
+    pub(super) fn oldest(&self) -> Time {
+        self.timers.next_due().map_or(Time::MAX, |due| due.plus(-1))
+    }
+
     /// The oldest event, if it is older than `watermark`.
     pub(super) fn pop(
         &mut self,

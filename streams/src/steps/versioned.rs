@@ -107,9 +107,11 @@ struct AsOf<K, V, R, W> {
 impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for AsOf<K, V, R, W> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let oldest = pass.history_start(self.history);
+        // A pass may have left events that the watermark has passed by more than the history.
+        let needed_from = oldest.min(self.waiting.oldest());
         for change in pass.take::<K, Option<R>>(1) {
             let version = (change.time, change.value);
-            (self.versions).insert(pass.store, &change.key, version, oldest)?;
+            (self.versions).insert(pass.store, &change.key, version, needed_from)?;
         }
         for event in pass.take::<K, V>(0) {
             if event.time < oldest {

@@ -444,3 +444,31 @@ fn nothing_is_uncommitted_after_a_commit_to_many_partitions() {
     let bytes = driver.run(|simulation| Ok(simulation.tasks[0].task.uncommitted_bytes()));
     assert_eq!(bytes, 0);
 }
+
+#[test]
+fn a_change_that_a_commit_releases_drops_no_version_of_a_waiting_event() {
+    let (app, [events, rows, out]) = (App::new("app"), ["events", "rows", "out"].map(topic));
+    let held = app.table(&rows).changes().latest_with_deletes();
+    paired(&app.stream(&events), HOUR)
+        .flat_map(|_| 0..10)
+        .with_table(&held.versioned(MINUTE), |_, row| {
+            Some(row.copied().unwrap_or(0))
+        })
+        .to(&out);
+    let driver = app.test();
+    driver.input(&rows).send(0, 1, at("10:00"));
+    driver.input(&events).send(0, 0, at("10:01"));
+    driver.commit();
+    driver.input(&rows).send(0, 2, at("10:02"));
+    driver.input(&rows).watermark(at("10:30"));
+    driver.input(&events).watermark(at("10:30"));
+    // With this change the watermark leaps, and more events are due than a pass takes.
+    driver.input(&events).send(1, 0, at("12:01"));
+    driver.input(&rows).send(0, 3, at("12:00"));
+    driver.crash();
+    driver.run(|simulation| {
+        (0..3).try_for_each(|_| pass(simulation))?;
+        simulation.seal(Announce::Changes)
+    });
+    assert_eq!(driver.output(&out).take(), [(0, 1); 10]);
+}
