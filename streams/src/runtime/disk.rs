@@ -32,7 +32,7 @@ const DATABASE: &str = "highwater-checkpoints-1";
 /// Takes over from a database with a stuck write, which may still write to its old paths. The next
 /// owner of the folder renames it.
 const REPLACEMENT: &str = "highwater-checkpoints-1.new";
-/// A write has at most 64 MiB, so one that takes this long is stuck.
+/// A write has about 64 MiB at most, so if none ends for this long they are stuck.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Each write adds a table that reads must search until it is merged, and fjall cannot open a
 /// keyspace that has more than 255 of them.
@@ -299,7 +299,8 @@ struct Saved {
 }
 
 impl Saved {
-    /// Runs a write on a thread of its own, which is abandoned after `timeout`.
+    /// Runs a write on a thread of its own, which is abandoned once no write to the folder has
+    /// ended within `timeout`. The workers share the disk, and fjall ends their writes in turn.
     fn write_within(
         &self,
         timeout: Duration,
@@ -322,10 +323,18 @@ impl Saved {
         let thread = std::thread::Builder::new().name("highwater-store".to_owned());
         let spawned = thread.spawn(writer);
         spawned.map_err(|error| Error::Invalid(format!("cannot start a thread: {error}")))?;
-        ended.recv_timeout(timeout).unwrap_or_else(|_| {
-            self.folder.is_stuck.store(true, Ordering::Relaxed);
-            Err(self.folder.stuck())
-        })
+        let ended_writes = &self.folder.ended_writes;
+        loop {
+            let before = ended_writes.load(Ordering::Relaxed);
+            if let Ok(written) = ended.recv_timeout(timeout) {
+                ended_writes.fetch_add(1, Ordering::Relaxed);
+                return written;
+            }
+            if ended_writes.load(Ordering::Relaxed) == before {
+                self.folder.is_stuck.store(true, Ordering::Relaxed);
+                return Err(self.folder.stuck());
+            }
+        }
     }
 }
 

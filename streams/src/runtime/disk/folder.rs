@@ -3,7 +3,7 @@
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::WRITE_TIMEOUT;
@@ -16,6 +16,7 @@ pub(super) struct Folder {
     pub(super) path: PathBuf,
     /// Whether a write to the current database has timed out.
     pub(super) is_stuck: AtomicBool,
+    pub(super) ended_writes: AtomicU64,
     lock: Mutex<File>,
 }
 
@@ -25,6 +26,7 @@ impl Folder {
         Ok(try_lock(path)?.map(|file| Self {
             path: path.to_owned(),
             is_stuck: AtomicBool::new(false),
+            ended_writes: AtomicU64::new(0),
             lock: Mutex::new(file),
         }))
     }

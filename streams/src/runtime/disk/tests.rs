@@ -36,6 +36,27 @@ fn a_stuck_write_is_abandoned_and_cannot_reach_the_new_database() {
 }
 
 #[test]
+fn a_write_is_not_abandoned_while_others_end() {
+    const TIMEOUT: Duration = Duration::from_secs(2);
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::lock(folder.path()).unwrap().unwrap();
+    let [saved, other] = ["task", "other"].map(|name| disk.checkpoint(name).unwrap().0);
+    let (_resume, stuck) = mpsc::channel::<()>();
+
+    let began = std::time::Instant::now();
+    let abandoned = saved.write_within(TIMEOUT, move |_| {
+        // The first may end before the wait for this one has begun.
+        while began.elapsed() < TIMEOUT / 2 {
+            other.write_within(WRITE_TIMEOUT, |_| Ok(())).unwrap();
+        }
+        stuck.recv().unwrap_err();
+        Ok(())
+    });
+    assert!(abandoned.is_err());
+    assert!(began.elapsed() >= 2 * TIMEOUT);
+}
+
+#[test]
 fn a_full_disk_is_no_damage_and_the_error_says_what_to_do() {
     let folder = tempfile::tempdir().unwrap();
     let full = || Err(fjall::Error::Io(ErrorKind::StorageFull.into()));
