@@ -300,7 +300,7 @@ struct Saved {
 
 impl Saved {
     /// Runs a write on a thread of its own, which is abandoned once no write to the folder has
-    /// ended within `timeout`. The workers share the disk, and fjall ends their writes in turn.
+    /// ended within `timeout`.
     fn write_within(
         &self,
         timeout: Duration,
@@ -323,18 +323,7 @@ impl Saved {
         let thread = std::thread::Builder::new().name("highwater-store".to_owned());
         let spawned = thread.spawn(writer);
         spawned.map_err(|error| Error::Invalid(format!("cannot start a thread: {error}")))?;
-        let ended_writes = &self.folder.ended_writes;
-        loop {
-            let before = ended_writes.load(Ordering::Relaxed);
-            if let Ok(written) = ended.recv_timeout(timeout) {
-                ended_writes.fetch_add(1, Ordering::Relaxed);
-                return written;
-            }
-            if ended_writes.load(Ordering::Relaxed) == before {
-                self.folder.is_stuck.store(true, Ordering::Relaxed);
-                return Err(self.folder.stuck());
-            }
-        }
+        self.folder.await_write(|| ended.recv_timeout(timeout).ok())
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::WRITE_TIMEOUT;
@@ -16,7 +16,7 @@ pub(super) struct Folder {
     pub(super) path: PathBuf,
     /// Whether a write to the current database has timed out.
     pub(super) is_stuck: AtomicBool,
-    pub(super) ended_writes: AtomicU64,
+    ended_writes: AtomicU64,
     lock: Mutex<File>,
 }
 
@@ -55,6 +55,22 @@ impl Folder {
             })?;
         }
         Ok(())
+    }
+
+    /// Calls `wait` until it has the result of a write, or no other write has ended meanwhile. The
+    /// workers share the disk, and fjall ends their writes in turn.
+    pub(super) fn await_write(&self, mut wait: impl FnMut() -> Option<Result<()>>) -> Result<()> {
+        loop {
+            let before = self.ended_writes.load(Ordering::Relaxed);
+            if let Some(written) = wait() {
+                self.ended_writes.fetch_add(1, Ordering::Relaxed);
+                return written;
+            }
+            if self.ended_writes.load(Ordering::Relaxed) == before {
+                self.is_stuck.store(true, Ordering::Relaxed);
+                return Err(self.stuck());
+            }
+        }
     }
 
     pub(super) fn stuck(&self) -> Error {

@@ -37,23 +37,17 @@ fn a_stuck_write_is_abandoned_and_cannot_reach_the_new_database() {
 
 #[test]
 fn a_write_is_not_abandoned_while_others_end() {
-    const TIMEOUT: Duration = Duration::from_secs(2);
-    let folder = tempfile::tempdir().unwrap();
-    let disk = Disk::lock(folder.path()).unwrap().unwrap();
-    let [saved, other] = ["task", "other"].map(|name| disk.checkpoint(name).unwrap().0);
-    let (_resume, stuck) = mpsc::channel::<()>();
-
-    let began = std::time::Instant::now();
-    let abandoned = saved.write_within(TIMEOUT, move |_| {
-        // The first may end before the wait for this one has begun.
-        while began.elapsed() < TIMEOUT / 2 {
-            other.write_within(WRITE_TIMEOUT, |_| Ok(())).unwrap();
+    let path = tempfile::tempdir().unwrap();
+    let (folder, mut waits) = (Folder::lock(path.path()).unwrap().unwrap(), 0);
+    let abandoned = folder.await_write(|| {
+        waits += 1;
+        if waits < 3 {
+            folder.await_write(|| Some(Ok(()))).unwrap();
         }
-        stuck.recv().unwrap_err();
-        Ok(())
+        None
     });
     assert!(abandoned.is_err());
-    assert!(began.elapsed() >= 2 * TIMEOUT);
+    assert_eq!(waits, 3);
 }
 
 #[test]
