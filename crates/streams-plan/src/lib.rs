@@ -77,7 +77,7 @@ pub mod headers {
     pub const JSON: &str = "highwater.app.json";
     /// `msgpack` on a late event that JSON cannot hold: its value is MessagePack.
     pub const ENCODING: &str = "highwater.app.encoding";
-    /// On a record that a replay has sent back. Its value is empty.
+    /// On a record that a replay has sent back. Its value is `OFFSET@TIMESTAMP` of the original.
     pub const REPLAYED: &str = "highwater.app.replayed";
     /// On a record of a moved topic: `TOPIC/PARTITION/OFFSET` of the record that it stems from.
     pub const PLACE: &str = "highwater.app.place";

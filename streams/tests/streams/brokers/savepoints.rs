@@ -1,23 +1,30 @@
 //! What a restore brings back besides the state.
 
+use std::collections::BTreeSet;
+
 use crc_fast::{CrcAlgorithm, checksum};
+use highwater_client::{Offset, OffsetCommit, TopicPartition};
+use highwater_kit::setting;
 use highwater_streams::{App, Topic};
-use highwater_streams_plan::UNFINISHED;
+use highwater_streams_plan::{UNFINISHED, headers};
+use rand::prelude::*;
 use serde_json::{Value, json};
 
 use super::past::{attempt, change_plan, command, reset};
-use super::{Cluster, app};
+use super::{Cluster, app, pair};
 use crate::fixture::text;
+
+const REPLAY: &str = "app dead app --replay";
 
 /// Counts by key. With the bug, `early` fails before the moved topic, and `late` behind it.
 fn counting(has_bug: bool) -> App {
     let app = app();
     let events = app.stream(&text("in"));
     events
-        .inspect(move |_, value, _| assert!(!has_bug || value != "early"))
+        .inspect(move |_, value, _| assert!(!has_bug || !value.starts_with("early")))
         .key_by(String::clone)
         .fold(0_u64, move |count, value| {
-            assert!(!has_bug || value != "late");
+            assert!(!has_bug || !value.starts_with("late"));
             *count += 1;
         })
         .to(&Topic::json("out"));
@@ -38,12 +45,14 @@ impl Savepoint {
     }
 
     /// Takes a field out of its head.
-    fn remove(&self, field: &str) {
+    fn remove(&self, fields: &[&str]) {
         let path = self.0.path().join("file");
         let text = std::fs::read_to_string(&path).unwrap();
         let mut lines = Vec::from_iter(text.lines().map(String::from));
         let mut head: Value = serde_json::from_str(&lines[0]).unwrap();
-        head.as_object_mut().unwrap().remove(field).unwrap();
+        let (last, outer) = fields.split_last().unwrap();
+        let outer = outer.iter().fold(&mut head, |it, field| &mut it[field]);
+        outer.as_object_mut().unwrap().remove(*last);
         lines[0] = head.to_string();
         lines.pop();
         let crc32 = checksum(CrcAlgorithm::Crc32IsoHdlc, lines.concat().as_bytes());
@@ -61,7 +70,7 @@ async fn cluster_with_dead_records() -> Cluster {
 
 /// Replays, and runs the corrected program.
 async fn replay(cluster: &Cluster) {
-    command(cluster, "app dead app --replay").await;
+    command(cluster, REPLAY).await;
     cluster.run(counting(false)).await;
 }
 
@@ -89,7 +98,7 @@ async fn a_savepoint_without_a_note_of_the_dead_topic_goes_by_its_offsets() {
     cluster.send(&["early"]).await;
     cluster.run(counting(true)).await;
     let saved = Savepoint::make(&cluster).await;
-    saved.remove("dead");
+    saved.remove(&["dead"]);
     cluster.send(&["early", "late"]).await;
     cluster.run(counting(true)).await;
     command(&cluster, &saved.line("restore")).await;
@@ -158,7 +167,7 @@ async fn no_replay_runs_before_an_interrupted_restore_has_finished() {
     cluster.run(counting(true)).await;
     // A restore begins with this.
     change_plan(&cluster, |plan| plan.version = UNFINISHED).await;
-    let failures = attempt(&cluster, "app dead app --replay").await.failures;
+    let failures = attempt(&cluster, REPLAY).await.failures;
     command(&cluster, &saved.line("restore")).await;
     replay(&cluster).await;
     assert_eq!(counts(&cluster).await, "early=2 late=2");
@@ -166,28 +175,168 @@ async fn no_replay_runs_before_an_interrupted_restore_has_finished() {
 }
 
 #[tokio::test]
-async fn a_restore_warns_of_a_replay_that_it_cannot_take_back() {
+async fn a_restore_warns_of_a_copy_whose_original_the_app_reads_again() {
     let cluster = cluster_with_dead_records().await;
     let saved = Savepoint::make(&cluster).await;
-    let restore = async || {
-        let mut notes = attempt(&cluster, &saved.line("restore")).await.notes;
-        notes.retain(|note| note.starts_with("warning"));
-        notes
-    };
-    reset(&cluster, "earliest").await;
-    cluster.run(counting(false)).await;
-    replay(&cluster).await;
-    let notes = restore().await;
-    assert!(notes.concat().contains("has skipped"), "{notes:?}");
-    assert_eq!(notes.len(), 1);
-
     replay(&cluster).await;
     cluster.send(&["early"]).await;
     cluster.run(counting(true)).await;
-    assert_eq!(restore().await, [""; 0]);
+    assert!(!warns(&cluster, &saved.line("restore")).await);
     cluster.run(counting(true)).await;
     replay(&cluster).await;
-    let notes = restore().await;
-    assert!(notes.concat().contains("twice"), "{notes:?}");
-    assert_eq!(notes.len(), 1);
+    assert!(warns(&cluster, &saved.line("restore")).await);
+}
+
+#[tokio::test]
+async fn a_restore_warns_of_a_copy_whose_original_the_saved_state_has() {
+    let cluster = cluster_with_dead_records().await;
+    let before = Savepoint::make(&cluster).await;
+    reset(&cluster, "earliest").await;
+    cluster.run(counting(false)).await;
+    let after = Savepoint::make(&cluster).await;
+    command(&cluster, &before.line("restore")).await;
+    replay(&cluster).await;
+    assert!(warns(&cluster, &after.line("restore")).await);
+}
+
+/// Runs a command, and returns whether it says that a record may be processed twice.
+async fn warns(cluster: &Cluster, line: &str) -> bool {
+    let outcome = attempt(cluster, line).await;
+    assert!(outcome.failures.is_empty(), "{:?}", outcome.failures);
+    outcome.notes.concat().contains("twice")
+}
+
+#[tokio::test]
+async fn a_record_that_a_replay_has_skipped_goes_back_once_if_a_restore_undoes_the_reset() {
+    for fails_again in [false, true] {
+        let cluster = cluster_with_dead_records().await;
+        let saved = Savepoint::make(&cluster).await;
+        reset(&cluster, "earliest").await;
+        cluster.run(counting(fails_again)).await;
+        replay(&cluster).await;
+        command(&cluster, &saved.line("restore")).await;
+        replay(&cluster).await;
+        assert_eq!(counts(&cluster).await, "early=2 late=2");
+    }
+}
+
+#[tokio::test]
+async fn a_record_that_waited_for_a_later_replay_waits_again_after_a_restore() {
+    let cluster = cluster_with_dead_records().await;
+    let max_age = "topic alter in -c message.timestamp.before.max.ms";
+    command(&cluster, &format!("{max_age}=1")).await;
+    replay(&cluster).await;
+    command(&cluster, &format!("{max_age}={}", i64::MAX)).await;
+    let saved = Savepoint::make(&cluster).await;
+    reset(&cluster, "earliest").await;
+    cluster.run(counting(false)).await;
+    replay(&cluster).await;
+    command(&cluster, &saved.line("restore")).await;
+    replay(&cluster).await;
+    assert_eq!(counts(&cluster).await, "early=2 late=2");
+}
+
+#[tokio::test]
+async fn a_record_is_named_and_not_sent_if_the_input_may_have_lost_its_copy() {
+    let cluster = cluster_with_dead_records().await;
+    let saved = Savepoint::make(&cluster).await;
+    replay(&cluster).await;
+    command(&cluster, &saved.line("restore")).await;
+    cluster.run(counting(false)).await;
+    let admin = cluster.client.admin();
+    admin.trim_partition("in", 0, None).await.unwrap();
+    let notes = attempt(&cluster, REPLAY).await.notes.concat();
+    assert!(notes.contains("(in/0@0): an earlier replay"), "{notes}");
+    assert_eq!(counts(&cluster).await, "early=2 late=2");
+}
+
+#[tokio::test]
+async fn a_record_is_not_sent_again_if_its_copy_does_not_name_it() {
+    for metadata in ["", r#"{"kept":[],"moved_from":0,"has_copies":true}"#] {
+        let cluster = Cluster::new(1).await;
+        cluster.send(&["early"]).await;
+        cluster.run(counting(true)).await;
+        let saved = Savepoint::make(&cluster).await;
+        saved.remove(&["dead", "progress"]);
+        cluster.send(&["early"]).await;
+        let partition = TopicPartition {
+            topic: "app-dead".into(),
+            partition: 0,
+        };
+        let commits = [OffsetCommit {
+            partition,
+            offset: Offset(1),
+            metadata: metadata.to_owned(),
+        }];
+        let admin = cluster.client.admin();
+        let set = admin.set_group_commits("app-dead-replay", &commits);
+        set.await.unwrap();
+        command(&cluster, &saved.line("restore")).await;
+        replay(&cluster).await;
+        assert_eq!(counts(&cluster).await, "early=2 late=1");
+    }
+}
+
+/// Runs a command. If it warns, the keys that have a copy in the input may count more than once.
+async fn excuse(cluster: &Cluster, line: &str, excused: &mut BTreeSet<String>) {
+    if warns(cluster, line).await {
+        let mut copies = cluster.records("in").await;
+        copies.retain(|it| it.headers.clone().any(|own| own.key == headers::REPLAYED));
+        excused.extend(copies.iter().map(|copy| pair(copy).0));
+    }
+}
+
+/// Runs random commands. Then it restores each savepoint, and replays to the corrected program.
+async fn each_record_counts_once(seed: u64) {
+    let (cluster, mut random) = (Cluster::new(1).await, StdRng::seed_from_u64(seed));
+    let (mut keys, mut story) = (Vec::<String>::new(), Vec::new());
+    let (mut savepoints, mut excused) = (Vec::new(), BTreeSet::new());
+    for step in 0..8 {
+        let action = [step, random.random_range(0..5)][usize::from(step > 1)];
+        let mut has_bug = *[None, Some(false), Some(true)].choose(&mut random).unwrap();
+        match action {
+            0 => {
+                let new = [format!("early{step}"), format!("late{step}")];
+                cluster.send(&[&new[0], &new[1]]).await;
+                keys.extend(new);
+                has_bug = Some(true);
+            }
+            1 => savepoints.push(Savepoint::make(&cluster).await),
+            2 => {
+                excuse(&cluster, "app reset app --to earliest", &mut excused).await;
+                has_bug = has_bug.or(Some(false));
+            }
+            3 => {
+                let line = savepoints.choose(&mut random).unwrap().line("restore");
+                excuse(&cluster, &line, &mut excused).await;
+            }
+            _ => command(&cluster, REPLAY).await,
+        }
+        if let Some(has_bug) = has_bug {
+            cluster.run(counting(has_bug)).await;
+        }
+        story.push((action, has_bug));
+    }
+    command(&cluster, REPLAY).await;
+    savepoints.shuffle(&mut random);
+    let keys = Vec::from_iter(keys.iter().map(String::as_str));
+    for (sent, saved) in (2_u32..).zip(savepoints) {
+        excuse(&cluster, &saved.line("restore"), &mut excused).await;
+        // One more event of each key shows what the state holds.
+        cluster.send(&keys).await;
+        replay(&cluster).await;
+        for (key, count) in cluster.table("out").await {
+            let count: u32 = count.parse().unwrap();
+            let is_right = count == sent || (count > sent && excused.contains(&key));
+            assert!(is_right, "seed {seed}: {key}={count} after {story:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_order_of_savepoints_resets_replays_and_restores_loses_or_doubles_a_record() {
+    let first = setting("HIGHWATER_SEED", 0);
+    for seed in first..first + setting("HIGHWATER_STREAMS_REPLAYS", 3) {
+        each_record_counts_once(seed).await;
+    }
 }

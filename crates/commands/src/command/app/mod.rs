@@ -1,5 +1,6 @@
 //! `highwater app`: list, describe, reset, savepoint, restore, late, dead, delete.
 
+mod copies;
 mod delete;
 mod describe;
 mod list;

@@ -12,23 +12,24 @@ use super::stored::{StoredApp, or_no_group};
 const MAX_KEPT: usize = 200;
 
 /// What earlier replays have done. An app writes only partition 0 of its dead topic.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Progress {
     /// The offset of the first dead record that no replay has seen.
     #[serde(skip)]
     next: u64,
     /// The offsets before `next` that are to be tried again.
     kept: BTreeSet<u64>,
-    /// The records of moved topics from here on are to be sent again, because a restore has undone
-    /// their replay. It is below `next`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    moved_from: Option<u64>,
+    /// Where the next replay goes on, if a restore has taken that back below `next`.
+    #[serde(rename = "moved_from", skip_serializing_if = "Option::is_none")]
+    rewound_to: Option<u64>,
     /// Where a replay began that has not come to its end. A record that it has sent may have
     /// further failures behind `next`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) began_at: Option<u64>,
     /// Whether an input may have a record twice.
     pub(super) has_copies: bool,
+    /// The copies of the records before this offset may not name their originals.
+    marked_from: Option<u64>,
 }
 
 impl Progress {
@@ -36,7 +37,10 @@ impl Progress {
         let (group, dead) = (app.replay_group(), topics::dead(&app.name));
         let commits = or_no_group(admin.commits(&group).await)?.offsets;
         let Some((_, commit)) = commits.iter().find(|(at, _)| at.is(&dead, 0)) else {
-            return Ok(Self::default());
+            return Ok(Self {
+                marked_from: Some(0),
+                ..Self::default()
+            });
         };
         let next = commit.offset.0;
         // `group seek` and the replay of 0.1.1 commit no metadata.
@@ -44,43 +48,62 @@ impl Progress {
             has_copies: next > 0,
             ..Self::default()
         });
-        Ok(Self { next, ..noted })
+        Ok(Self {
+            next,
+            marked_from: noted.marked_from.or(Some(next)),
+            ..noted
+        })
     }
 
     /// Forgets the records before `start`, which the dead topic no longer has.
     pub(super) fn trim(&mut self, start: u64) {
         self.kept = self.kept.split_off(&start);
-        self.set_next_moved(self.next_moved().max(start));
+        self.set_cursor(self.cursor().max(start));
     }
 
     pub(super) fn next(&self) -> u64 {
         self.next
     }
 
-    /// The offset from which the records of moved topics are pending.
-    pub(super) fn next_moved(&self) -> u64 {
-        self.moved_from.unwrap_or(self.next)
+    /// The offset from which all records are pending.
+    pub(super) fn cursor(&self) -> u64 {
+        self.rewound_to.unwrap_or(self.next)
     }
 
-    pub(super) fn set_next_moved(&mut self, offset: u64) {
-        self.moved_from = (offset < self.next).then_some(offset);
+    fn set_cursor(&mut self, offset: u64) {
+        self.rewound_to = (offset < self.next).then_some(offset);
+    }
+
+    /// The same records pending as in `saved`, which had this cursor.
+    pub(super) fn rewound(&self, saved: &Self, cursor: u64) -> Self {
+        let mut rewound = Self {
+            kept: saved.kept.clone(),
+            began_at: saved.began_at,
+            ..*self
+        };
+        rewound.set_cursor(cursor);
+        rewound
     }
 
     pub(super) fn first_pending(&self) -> u64 {
         let kept = self.kept.first().copied();
-        kept.unwrap_or(self.next).min(self.next_moved())
+        kept.unwrap_or(self.next).min(self.cursor())
     }
 
-    pub(super) fn is_pending(&self, offset: u64, is_moved: bool) -> bool {
-        let is_undone = is_moved && offset >= self.next_moved();
-        offset >= self.next || is_undone || self.kept.contains(&offset)
+    pub(super) fn is_pending(&self, offset: u64) -> bool {
+        offset >= self.cursor() || self.kept.contains(&offset)
+    }
+
+    /// Whether a replay may have sent a copy of a record that does not name it.
+    pub(super) fn is_unmarked(&self, offset: u64) -> bool {
+        self.marked_from.is_some_and(|from| offset < from)
     }
 
     /// Records are passed in the order of their offsets.
     pub(super) fn pass(&mut self, offset: u64) {
         self.kept.remove(&offset);
         self.next = self.next.max(offset + 1);
-        self.set_next_moved(self.next_moved().max(offset + 1));
+        self.set_cursor(self.cursor().max(offset + 1));
     }
 
     /// Leaves a record that was passed to the next replay. `false` if there is no room for it.
@@ -107,11 +130,12 @@ mod tests {
     #[test]
     fn as_many_records_are_kept_as_the_metadata_of_an_offset_holds() {
         let mut progress = Progress {
-            moved_from: Some(1 << 60),
-            began_at: Some(1 << 60),
+            rewound_to: Some(1 << 56),
+            began_at: Some(1 << 56),
+            marked_from: Some(1 << 56),
             ..Progress::default()
         };
-        let offsets = 1 << 60..(1 << 60) + 1_000;
+        let offsets = 1 << 56..(1 << 56) + 1_000;
         assert_eq!(
             offsets.filter(|offset| progress.keep(*offset)).count(),
             MAX_KEPT

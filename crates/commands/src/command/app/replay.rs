@@ -16,6 +16,7 @@ use highwater_terminal::counted;
 use serde::Serialize;
 use tokio::sync::OnceCell;
 
+use super::copies::{self, Copies};
 use super::progress::Progress;
 use super::reach::is_deduplicated;
 use super::rereading::Rereading;
@@ -54,7 +55,7 @@ struct Letter {
 enum Admission {
     Send(Letter),
     Skip(Skip),
-    /// An earlier dead record has the same origin.
+    /// An earlier dead record has the same origin, or the input has its copy.
     Repeated,
     /// It fits its topic only with another codec than that of the producer.
     Needs(Compression),
@@ -79,6 +80,7 @@ struct Replay<'a> {
     compacted: OnceCell<BTreeSet<String>>,
     targets: BTreeMap<String, Result<Arc<Target>, Skip>>,
     seen: BTreeSet<(Origin, i64)>,
+    copies: Copies,
     /// The offset in the dead topic before which this run has seen all records.
     position: u64,
     counts: Counts,
@@ -99,6 +101,7 @@ pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Fail
         compacted: OnceCell::new(),
         targets: BTreeMap::new(),
         seen: BTreeSet::new(),
+        copies: Copies::default(),
         position: 0,
         counts: Counts::default(),
         skipped: Skipped::default(),
@@ -168,6 +171,7 @@ impl Replay<'_> {
         let producer = producer.transactional(&self.app.replay_group()).await?;
         let mut progress = Progress::read(&client.admin(), self.app).await?;
         progress.trim(held.start.0);
+        let earlier = progress.clone();
         let (first, resumes) = (progress.first_pending(), progress.began_at.is_some());
         let began_at = progress.began_at.map_or(first, |at| at.min(first));
         progress.began_at = Some(began_at);
@@ -179,8 +183,7 @@ impl Replay<'_> {
             && record.offset < end
         {
             let (offset, origin) = (record.offset, Origin::of(&record));
-            let is_moved = |it: &Origin| target::is_moved(&self.app.name, &self.plan, &it.topic);
-            if !progress.is_pending(offset, origin.as_ref().is_some_and(is_moved)) {
+            if !progress.is_pending(offset) {
                 self.recall(&record, origin.filter(|_| resumes));
                 continue;
             }
@@ -189,7 +192,7 @@ impl Replay<'_> {
                 None => format!("{}/0@{offset}", dead.name),
             };
             batch.bytes += record.value.as_ref().map_or(0, |value| value.len());
-            let admission = self.admit(record, origin, codec).await?;
+            let admission = self.admit(record, origin, codec, &earlier).await?;
             if let Admission::Needs(codec) = admission {
                 needed = Some(codec);
                 break;
@@ -223,6 +226,7 @@ impl Replay<'_> {
         record: ConsumedRecord,
         origin: Option<Origin>,
         codec: Compression,
+        earlier: &Progress,
     ) -> Result<Admission, Error> {
         let Some(origin) = origin else {
             return Ok(Admission::Skip(Skip::NoRecord));
@@ -254,11 +258,35 @@ impl Replay<'_> {
         });
         let admission = match letter.and_then(|letter| Ok((letter.codec(codec)?, letter))) {
             Ok((needed, _)) if needed != codec => return Ok(Admission::Needs(needed)),
-            Ok((_, letter)) => Admission::Send(letter),
+            Ok((_, letter)) => self.admit_unless_sent(letter, earlier).await?,
             Err(skip) => Admission::Skip(skip),
         };
         self.seen.insert(identity);
         Ok(admission)
+    }
+
+    /// A restore makes records pending again. It deletes their copies only in moved topics.
+    async fn admit_unless_sent(
+        &mut self,
+        letter: Letter,
+        earlier: &Progress,
+    ) -> Result<Admission, Error> {
+        let Letter { record, origin, .. } = &letter;
+        let may_have_copy = earlier.has_copies && !matches!(letter.target.kind, Kind::Moved(_));
+        let rereadings = self.rereadings.iter();
+        let from = rereadings.filter_map(|it| it.copies_from(record, origin));
+        let Some(from) = from.min().filter(|_| may_have_copy) else {
+            return Ok(Admission::Send(letter));
+        };
+        let found = self.copies.find(self.client, origin, from).await?;
+        let is_hidden = found.is_trimmed || earlier.is_unmarked(record.offset);
+        Ok(if found.marks.contains(&copies::mark(record, origin)) {
+            Admission::Repeated
+        } else if is_hidden && record.offset < earlier.next() {
+            Admission::Skip(Skip::MayHaveCopy)
+        } else {
+            Admission::Send(letter)
+        })
     }
 
     /// Counts a record that an interrupted replay has passed as seen, if [`Replay::admit`] would.
@@ -373,7 +401,8 @@ impl Letter {
     fn headers(&self) -> Vec<Header> {
         let all = self.record.headers.iter();
         let own = all.filter(|header| !header.key.starts_with(headers::PREFIX));
-        Vec::from_iter(own.chain([Header::new(headers::REPLAYED, "")]))
+        let mark = copies::mark(&self.record, &self.origin);
+        Vec::from_iter(own.chain([Header::new(headers::REPLAYED, mark)]))
     }
 
     fn codec(&self, preferred: Compression) -> Result<Compression, Skip> {

@@ -1,6 +1,7 @@
 //! Which dead records a reset or a restore has made the app read again. A replay would double them.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use highwater_client::{Admin, ConsumedRecord, Error, TopicDescription};
 use highwater_streams_plan::{PLAN_KEY, Plan};
@@ -16,7 +17,7 @@ pub(super) const REREADINGS_KEY: &str = "rereadings";
 pub(super) type Reread = (String, Vec<u64>);
 
 /// What one reset or restore has made the app read again.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Rereading {
     /// The id of the dead topic, and its end at the reset.
     dead_id: String,
@@ -76,28 +77,40 @@ impl Rereading {
         Ok(all)
     }
 
-    /// What a restore adds to the list: the dead records from `from` to `dead_end` are void.
-    pub(super) fn undoing(dead: &TopicDescription, from: u64, dead_end: u64) -> Self {
+    /// What a restore adds to the list: it voids the dead records in `undone`.
+    pub(super) fn undoing(
+        dead: &TopicDescription,
+        undone: Range<u64>,
+        inputs: BTreeMap<String, Reread>,
+    ) -> Self {
+        let inputs = inputs.into_iter();
         Self {
             dead_id: dead.id.to_string(),
-            dead_end,
-            starts: BTreeMap::new(),
+            dead_end: undone.end,
+            starts: inputs.map(|(topic, (_, starts))| (topic, starts)).collect(),
             has_events: false,
-            undone_from: Some(from),
+            undone_from: Some(undone.start),
         }
     }
 
-    /// Whether it can cover a dead record before this offset.
-    pub(super) fn begins_before(&self, offset: u64) -> bool {
-        self.undone_from.unwrap_or(0) < offset
+    pub(super) fn covers(&self, dead: &ConsumedRecord, origin: &Origin, is_moved: bool) -> bool {
+        let is_read_again = match self.undone_from {
+            Some(from) => dead.offset >= from,
+            None if is_moved => self.has_events,
+            None => self.start(origin).is_some_and(|it| origin.offset >= it),
+        };
+        dead.offset < self.dead_end && is_read_again
     }
 
-    pub(super) fn covers(&self, dead: &ConsumedRecord, origin: &Origin, is_moved: bool) -> bool {
-        let starts = self.starts.get(&origin.topic);
-        let start = starts.and_then(|starts| starts.get(origin.partition as usize));
-        let is_read_again =
-            is_moved && self.has_events || start.is_some_and(|start| origin.offset >= *start);
-        let is_undone = self.undone_from.is_some_and(|from| dead.offset >= from);
-        dead.offset < self.dead_end && (is_read_again || is_undone)
+    /// If this is a restore after the failure: the offset of the input behind which the replays
+    /// that it has taken back have put their copies.
+    pub(super) fn copies_from(&self, dead: &ConsumedRecord, origin: &Origin) -> Option<u64> {
+        let is_later_restore = self.undone_from.is_some() && dead.offset < self.dead_end;
+        is_later_restore.then(|| self.start(origin).unwrap_or(0))
+    }
+
+    fn start(&self, origin: &Origin) -> Option<u64> {
+        let starts = self.starts.get(&origin.topic)?;
+        starts.get(origin.partition as usize).copied()
     }
 }

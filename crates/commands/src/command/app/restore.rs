@@ -72,10 +72,13 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     app.as_ref()
         .map_or(Ok(()), |it| it.require_stopped(&what))?;
     let inputs = check_inputs(&client.admin(), &head, &what).await?;
-    if let Some((app, dead)) = app.as_ref().zip(head.dead.as_ref()) {
-        for warning in dead.warnings(&client.admin(), app).await {
-            context.note(&warning);
-        }
+    if let Some((app, dead)) = app.as_ref().zip(head.dead.as_ref())
+        && dead.may_double(&client.admin(), app).await
+    {
+        context.note(
+            "warning: a replay may have appended copies of records that the saved state has \
+             processed, or has yet to read. The app then processes such a record twice",
+        );
     }
     let deed = format!("replace the state of app {}", head.app);
     options.consent.ask_of_cluster(context, &what, &deed)?;
@@ -185,7 +188,7 @@ async fn clear(
         admin.create_topic(new_topic(topic)).await?;
     }
     let rereadings = match (&app, &head.dead) {
-        (Some(app), Some(dead)) => dead.rereadings(&admin, app).await?,
+        (Some(app), Some(dead)) => dead.rereadings(&admin, app, inputs).await?,
         (Some(app), None) => Rereading::after_reset(&admin, app, &head.plan, inputs, true).await?,
         (None, _) => Vec::new(),
     };
@@ -193,14 +196,15 @@ async fn clear(
     // This fails if a copy has started meanwhile.
     or_no_group(admin.delete_group(&head.app).await)?;
     if let Some(app) = app {
-        if let Some(dead) = &head.dead {
-            dead.rewind_replay(&admin, &app).await?;
-        }
         let left = [
             (PLAN_KEY, json!(unfinished)),
             (REREADINGS_KEY, json!(rereadings)),
         ];
         discard_state(client, producer, &app, &left).await?;
+        // Only the new list makes a replay look for the copies of the records that this rewinds.
+        if let Some(dead) = &head.dead {
+            dead.rewind_replay(&admin, &app).await?;
+        }
     }
     for topic in others {
         admin.create_topic(new_topic(topic)).await?;

@@ -1,10 +1,12 @@
 //! What a savepoint notes about the dead topic, and what a restore does with that.
 
+use std::collections::BTreeMap;
+
 use highwater_client::{Admin, Error};
 use serde::{Deserialize, Serialize};
 
 use super::progress::Progress;
-use super::rereading::Rereading;
+use super::rereading::{Reread, Rereading};
 use super::stored::StoredApp;
 
 /// The dead topic and its replay when a savepoint was made.
@@ -12,8 +14,10 @@ use super::stored::StoredApp;
 pub(super) struct SavedDead {
     id: String,
     end: u64,
-    /// See [`Progress::next_moved`].
-    next_moved: u64,
+    /// See [`Progress::cursor`].
+    #[serde(rename = "next_moved")]
+    cursor: u64,
+    progress: Option<Progress>,
     rereadings: Vec<Rereading>,
 }
 
@@ -22,10 +26,12 @@ impl SavedDead {
         let Some(dead) = app.dead() else {
             return Ok(Self::default());
         };
+        let progress = Progress::read(admin, app).await?;
         Ok(Self {
             id: dead.id.to_string(),
             end: app.dead_end(admin).await?,
-            next_moved: Progress::read(admin, app).await?.next_moved(),
+            cursor: progress.cursor(),
+            progress: Some(progress),
             rereadings: Rereading::all(app),
         })
     }
@@ -35,51 +41,35 @@ impl SavedDead {
         &self,
         admin: &Admin,
         app: &StoredApp,
+        inputs: BTreeMap<String, Reread>,
     ) -> Result<Vec<Rereading>, Error> {
         let Some(dead) = app.dead() else {
             return Ok(Vec::new());
         };
-        let undone = Rereading::undoing(dead, self.end_in(app), app.dead_end(admin).await?);
+        let undone = self.end_in(app)..app.dead_end(admin).await?;
+        let undone = Rereading::undoing(dead, undone, inputs);
         Ok([&self.rereadings[..], &[undone]].concat())
     }
 
-    /// What a restore cannot take back of the replays since the savepoint.
-    pub(super) async fn warnings(&self, admin: &Admin, app: &StoredApp) -> Vec<String> {
+    /// Whether an input may have the copy of a record that is not dead in the saved state: it has
+    /// failed later, or before a reset or restore that made the app read it again.
+    pub(super) async fn may_double(&self, admin: &Admin, app: &StoredApp) -> bool {
         // A restore that needs the progress fails when it sets it.
         let progress = Progress::read(admin, app).await.unwrap_or_default();
-        let (end, next) = (self.end_in(app), progress.next());
-        let mut warnings = Vec::new();
-        if progress.has_copies && next > end {
-            warnings.push(
-                "warning: a replay may have appended copies of records that failed after the \
-                 savepoint. The app then reads both, and processes such a record twice"
-                    .to_owned(),
-            );
-        }
-        let is_taken_back =
-            |one: &Rereading| !self.rereadings.contains(one) && one.begins_before(end);
-        if self.next_moved < next.min(end) && Rereading::all(app).iter().any(is_taken_back) {
-            warnings.push(format!(
-                "warning: this takes back a reset or a restore. If a replay has skipped records of \
-                 an input as read again by that, the restored state lacks them, and no replay \
-                 sends them. Produce them again (see: highwater app dead {})",
-                app.name
-            ));
-        }
-        warnings
+        progress.has_copies && (progress.next() > self.end_in(app) || !self.rereadings.is_empty())
     }
 
-    /// A restore drops what later replays have sent to moved topics, so that is to be sent again.
+    /// Makes the records pending that were so at the savepoint.
     pub(super) async fn rewind_replay(&self, admin: &Admin, app: &StoredApp) -> Result<(), Error> {
         if !self.is_of(app) {
             return Ok(());
         }
-        let mut progress = Progress::read(admin, app).await?;
-        if progress.next_moved() == self.next_moved {
+        let progress = Progress::read(admin, app).await?;
+        let rewound = progress.rewound(self.progress.as_ref().unwrap_or(&progress), self.cursor);
+        if rewound == progress {
             return Ok(());
         }
-        progress.set_next_moved(self.next_moved);
-        let commits = [progress.to_commit(app)];
+        let commits = [rewound.to_commit(app)];
         admin.set_group_commits(&app.replay_group(), &commits).await
     }
 

@@ -14,6 +14,8 @@ pub(super) enum Skip {
     NoRecord,
     /// A reset or a restore has made the app read it again.
     ReadAgain,
+    /// A restore has taken back a replay that has passed it, and no copy shows what that did.
+    MayHaveCopy,
     /// Its partition has a later record of its key.
     Replaced,
     /// Another partition has a record of its key.
@@ -58,6 +60,10 @@ impl Skip {
         match self {
             Self::NoRecord => "the dead topic has no copy of an input record".to_owned(),
             Self::ReadAgain => "a reset or a restore has made the app read it again".to_owned(),
+            Self::MayHaveCopy => format!(
+                "an earlier replay has sent or skipped it, and the input does not show which; if \
+                 it was skipped, {by_hand}"
+            ),
             Self::Replaced => "the key has a newer record".to_owned(),
             Self::KeyElsewhere => format!(
                 "another partition or input has a record of the key, which may be newer; {by_hand}"

@@ -1,0 +1,54 @@
+//! Whether an input has the copy of a dead record.
+//!
+//! A restore takes the replay's progress back, but the copies stay in the inputs. Each names its
+//! original, so only the inputs need to remember what was sent.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_client::{Client, ConsumedRecord, Error, Isolation, StartOffset};
+use highwater_streams_plan::headers;
+
+use super::rows::{self, Place};
+use super::set_aside::{Origin, header};
+
+/// The value of [`headers::REPLAYED`] in a copy. The timestamp tells the original from one at the
+/// same offset of an input that was created anew.
+pub(super) fn mark(dead: &ConsumedRecord, origin: &Origin) -> String {
+    format!("{}@{}", origin.offset, dead.timestamp_ms)
+}
+
+/// The copies in a partition from an offset on.
+pub(super) struct Found {
+    pub(super) marks: BTreeSet<String>,
+    /// The partition has lost records behind that offset.
+    pub(super) is_trimmed: bool,
+}
+
+/// Reads each partition once for each offset.
+#[derive(Default)]
+pub(super) struct Copies(BTreeMap<(Place, u64), Found>);
+
+impl Copies {
+    pub(super) async fn find(
+        &mut self,
+        client: &Client,
+        origin: &Origin,
+        from: u64,
+    ) -> Result<&Found, Error> {
+        let (admin, place) = (client.admin(), (origin.topic.clone(), origin.partition));
+        let vacant = match self.0.entry((place.clone(), from)) {
+            Entry::Occupied(known) => return Ok(known.into_mut()),
+            Entry::Vacant(vacant) => vacant,
+        };
+        admin.await_transactions(&place.0, place.1).await?;
+        let mut reader = rows::reader(client, &place, from, Isolation::Committed).await?;
+        let mut marks = BTreeSet::new();
+        while let Some(record) = reader.next_until_end().await? {
+            marks.extend(header(&record, headers::REPLAYED));
+        }
+        let start = admin.find_offset(&place.0, place.1, StartOffset::Earliest);
+        let is_trimmed = start.await?.offset.0 > from;
+        Ok(vacant.insert(Found { marks, is_trimmed }))
+    }
+}
