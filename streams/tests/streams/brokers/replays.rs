@@ -1,7 +1,7 @@
 //! A replay gives the app no record a second time.
 
 use highwater_client::{NewTopic, Record};
-use highwater_streams::{App, Topic};
+use highwater_streams::{App, Topic, at};
 
 use super::past::{attempt, command, reset};
 use super::{Cluster, app};
@@ -75,4 +75,34 @@ async fn a_change_of_a_table_that_a_reset_reads_again_is_not_replayed() {
         cluster.run(counting_changes(false)).await;
         assert_eq!(cluster.shown("out").await, "a=1");
     }
+}
+
+/// Copies `in`, and the table `rows` if it `has_rows`, whose values must be numbers.
+fn copying(has_rows: bool) -> App {
+    let app = app();
+    app.stream(&text("in")).to(&text("copy"));
+    if has_rows {
+        let rows = app.table(&Topic::<String, u64>::json("rows"));
+        rows.to(&Topic::json("out"));
+    }
+    app
+}
+
+#[tokio::test]
+async fn a_record_of_an_input_that_the_program_has_dropped_waits_until_it_is_read_again() {
+    let cluster = Cluster::new(1).await;
+    cluster.create("rows", 1).await;
+    for (key, value) in [("a", "old"), ("a", "2"), ("b", "only")] {
+        cluster.send_to("rows", key, value, at("10:00")).await;
+    }
+    cluster.run(copying(true)).await;
+    cluster.run(copying(false)).await;
+    let notes = attempt(&cluster, REPLAY).await.notes.concat();
+    assert_eq!(cluster.shown("rows").await, "a=2 b=only");
+    assert!(notes.contains("does not read the topic"), "{notes}");
+
+    cluster.run(copying(true)).await;
+    command(&cluster, REPLAY).await;
+    assert_eq!(cluster.shown("rows").await, "a=2 b=only");
+    assert_eq!(cluster.records("rows").await.len(), 4);
 }

@@ -41,6 +41,8 @@ pub(super) enum Skip {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Obstacle {
     NoPartition,
+    /// The plan does not show what its records would overwrite.
+    NotRead,
     NoKey,
     TooLarge,
     TooOld,
@@ -94,6 +96,7 @@ impl Skip {
             Self::Refused { by, is_kept } => {
                 let why = match by {
                     Obstacle::NoPartition => "the topic or its partition does not exist",
+                    Obstacle::NotRead => "the program that ran last does not read the topic",
                     Obstacle::NoKey => "the topic is compacted and takes no record without a key",
                     Obstacle::TooLarge => {
                         "larger than the topic's max.message.bytes, even compressed"

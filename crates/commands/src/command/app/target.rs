@@ -59,7 +59,10 @@ impl Target {
         let Some(topic) = describe(admin, name).await? else {
             return Ok(Err(Obstacle::NoPartition.into()));
         };
-        let kind = if let Some(format) = plan.input(name).and_then(|input| input.moved_format) {
+        let Some(input) = plan.input(name) else {
+            return Ok(Err(Obstacle::NotRead.into()));
+        };
+        let kind = if let Some(format) = input.moved_format {
             Kind::Moved(format)
         } else if !config(&topic, "owner").is_empty() {
             return Ok(Err(Skip::Closed));
