@@ -158,6 +158,26 @@ async fn a_reset_after_a_restore_that_has_failed_knows_the_inputs() {
     assert_eq!(counts(&cluster).await, "early=1 late=1");
 }
 
+#[cfg(unix)]
+#[tokio::test]
+async fn a_restore_from_a_pipe_changes_nothing() {
+    use std::io::Write;
+    use std::os::fd::AsRawFd;
+
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["early"]).await;
+    cluster.run(counting(false)).await;
+    let saved = Savepoint::make(&cluster).await;
+    let (pipe, mut writer) = std::io::pipe().unwrap();
+    let bytes = std::fs::read(saved.0.path().join("file")).unwrap();
+    writer.write_all(&bytes).unwrap();
+    drop(writer);
+    let line = format!("app restore app /dev/fd/{}", pipe.as_raw_fd());
+    let failures = attempt(&cluster, &line).await.failures;
+    assert_eq!(counts(&cluster).await, "early=2 late=1");
+    assert!(format!("{failures:?}").contains("regular file"));
+}
+
 #[tokio::test]
 async fn no_replay_runs_before_an_interrupted_restore_has_finished() {
     let cluster = Cluster::new(1).await;

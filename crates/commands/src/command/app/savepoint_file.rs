@@ -129,6 +129,10 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn open(path: &Path) -> io::Result<(Head, Self)> {
+        if !path.metadata()?.is_file() {
+            let why = "it must be a regular file, because it is read twice";
+            return Err(io::Error::other(why));
+        }
         let mut reader = Self {
             file: BufReader::new(File::open(path)?),
             checksum: crc32fast::Hasher::new(),
