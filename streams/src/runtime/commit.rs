@@ -26,10 +26,10 @@ pub(super) type StateOffsets = BTreeMap<TaskId, Landmark>;
 
 pub(super) struct Committer {
     session: Arc<Session>,
-    /// State and offsets always take it, since a part of a commit's changes is no state to go on
-    /// from: an entry may lack its rest, and a step may have passed on what the next has not got.
+    /// Offsets, and all that a stage with state writes, always take it. A part of that is nothing
+    /// to go on from: an entry may lack its rest, and a repeated change may differ from the first.
     lane: TransactionalProducer,
-    /// For the results, with [`Delivery::AtLeastOnce`].
+    /// For the results of stages without state, with [`Delivery::AtLeastOnce`].
     plain: Option<Producer>,
     /// The topics that it has created or found when it first wrote to them.
     created: BTreeSet<Arc<str>>,
@@ -62,11 +62,19 @@ impl Committer {
         commits: &mut [(TaskId, Commit)],
     ) -> Result<StateOffsets> {
         let started = Instant::now();
-        let (mut output, mut state, mut offsets) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut early, mut batches, mut offsets) = (Vec::new(), Vec::new(), Vec::new());
         for (task, commit) in commits {
             self.check_growth(commit).await?;
-            output.extend(commit.output.drain(..).map(|batch| (None, batch)));
-            state.extend(commit.state.drain(..).map(|batch| (Some(*task), batch)));
+            for batch in &commit.output {
+                self.create_if_needed(&batch.topic).await?;
+            }
+            let output = commit.output.drain(..).map(|batch| (None, batch));
+            if self.plain.is_some() && self.session.plan().state_topic(task.stage).is_none() {
+                early.extend(output);
+            } else {
+                batches.extend(output);
+            }
+            batches.extend(commit.state.drain(..).map(|batch| (Some(*task), batch)));
             offsets.extend(
                 commit
                     .progress
@@ -78,18 +86,13 @@ impl Committer {
                     }),
             );
         }
-        for (_, batch) in &output {
-            self.create_if_needed(&batch.topic).await?;
-        }
         if let Some(producer) = &self.plain {
-            // Results go first: a window must not be deleted before its result is stored.
-            let results = std::mem::take(&mut output);
-            acknowledged(send(Target::Producer(producer), results).await?).await?;
+            // An offset must not be committed before the results of its record are stored.
+            acknowledged(send(Target::Producer(producer), early).await?).await?;
         }
         let instance = &self.session.instance;
         let mut transaction = self.lane.transaction().await?;
-        output.append(&mut state);
-        let sent = send(Target::Transaction(&transaction), output).await?;
+        let sent = send(Target::Transaction(&transaction), batches).await?;
         transaction.commit_offsets(&instance.settings.name, offsets);
         transaction.commit().await?;
         let state_offsets = acknowledged(sent).await?;

@@ -25,10 +25,10 @@ pub enum Backend {
 pub enum Delivery {
     /// Results, state and input offsets are committed in one transaction.
     ExactlyOnce,
-    /// Results and moved events are written before the transaction with the state and the offsets,
-    /// so their readers do not wait for it. After a failure results may repeat, and state behind a
-    /// moved topic may hold an event twice. Nothing fences the results of a copy that has frozen:
-    /// when it wakes, they can follow the newer ones of its successor.
+    /// A stage without state writes its results and moved events before the transaction, so their
+    /// readers do not wait for it. After a failure they may repeat, and state behind a moved topic
+    /// may hold an event twice. Nothing fences those of a copy that has frozen: when it wakes, they
+    /// can follow the newer ones of its successor. A stage with state works as with `ExactlyOnce`.
     AtLeastOnce,
 }
 

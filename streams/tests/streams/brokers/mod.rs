@@ -4,6 +4,7 @@ mod calls;
 mod chains;
 mod compaction;
 mod copies;
+mod delivery;
 mod disk;
 mod failures;
 mod fills;
