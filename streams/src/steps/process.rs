@@ -114,8 +114,9 @@ impl<W> Context<'_, W> {
     }
 
     /// Has [`Process::on_clock_timer`] called for this key at the first commit after the clock has
-    /// reached `time`, or after the timers that its task is firing then. One that is not due when
-    /// the input ends waits for the next run. Otherwise it is like [`Context::wake_at`].
+    /// reached `time`, or just after it if that is full or the task is firing other timers. One
+    /// that is not due when the input ends waits for the next run. Otherwise it is like
+    /// [`Context::wake_at`].
     pub fn wake_at_clock(&mut self, time: Time) {
         self.wish(By::Clock, time, true);
     }

@@ -42,7 +42,7 @@ impl Task {
                 }
             }
         }
-        self.busy_step = usize::MAX;
+        self.defer_timers();
         self.run_steps(store, now, Occasion::Chunk)?;
         (self.has_due_timers, self.clock) = (true, now.wall);
         Ok(self)

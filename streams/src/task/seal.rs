@@ -28,6 +28,13 @@ pub(crate) struct Commit {
     pub(crate) counts: Counts,
 }
 
+impl Commit {
+    pub(crate) fn bytes(&self) -> usize {
+        let batches = self.output.iter().chain(&self.state);
+        batches.map(|batch| batch.records.batch_bytes()).sum()
+    }
+}
+
 /// What the last commit had.
 #[derive(Default, PartialEq, Eq)]
 pub(super) struct Sealed {
@@ -38,6 +45,11 @@ pub(super) struct Sealed {
 }
 
 impl Task {
+    /// The next pass fires no timers, and leaves those that are due to [`Task::work`].
+    pub(crate) fn defer_timers(&mut self) {
+        self.busy_step = usize::MAX;
+    }
+
     /// Takes out everything since the last commit, or `None` if there is nothing to commit. Work
     /// may continue at once, but [`Task::committed`] must come before the next call.
     pub(crate) fn seal(
@@ -54,8 +66,8 @@ impl Task {
             }
         }
         if self.has_due_timers {
-            // They are left to `work`, which the owner does not call while the store is congested.
-            self.busy_step = usize::MAX;
+            // The owner does not call `work` while the store is congested.
+            self.defer_timers();
         }
         self.advance_clock(now);
         self.run_steps(store, now, Occasion::Commit(announce))?;

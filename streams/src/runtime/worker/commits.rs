@@ -12,7 +12,7 @@ use crate::runtime::joined;
 use crate::task::{Announce, Commit, Task, TaskId};
 
 /// This much output and changed state triggers an early commit.
-const COMMIT_BYTES: usize = 16 << 20;
+pub(super) const COMMIT_BYTES: usize = 16 << 20;
 /// A copy announces at most one watermark to one partition in this time, on average.
 const TIME_PER_MARK: Duration = Duration::from_millis(1);
 
@@ -45,10 +45,16 @@ impl Worker {
         } else {
             Announce::Nothing
         };
-        let (mut commits, mut finished) = (Vec::new(), Vec::new());
+        let (mut commits, mut finished, mut bytes) = (Vec::new(), Vec::new(), 0);
         for (id, slot) in &mut self.slots.by_task {
             if let Some((task, store)) = slot.running() {
-                commits.extend(task.seal(store, now, announce)?.map(|commit| (*id, commit)));
+                if bytes >= COMMIT_BYTES {
+                    task.defer_timers();
+                }
+                if let Some(commit) = task.seal(store, now, announce)? {
+                    bytes += commit.bytes();
+                    commits.push((*id, commit));
+                }
                 finished.extend(task.is_finished().then_some(*id));
             }
         }

@@ -20,7 +20,7 @@ use highwater_client::{BatchConsumer, BatchEvent, OffsetReset, TopicPartition};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
-use self::commits::Committed;
+use self::commits::{COMMIT_BYTES, Committed};
 use self::slot::Slot;
 use super::commit::Committer;
 use super::joined;
@@ -124,6 +124,8 @@ struct Worker {
     /// Made for the first commit, and lent to the one that is on its way.
     committer: Option<Committer>,
     in_flight: Option<AbortOnDropHandle<Result<Committed>>>,
+    /// The task that has had the last chunk.
+    last_worked: Option<TaskId>,
     next_commit: Duration,
     next_announcement: Duration,
     next_checkpoint: Duration,
@@ -163,6 +165,7 @@ impl Worker {
             },
             committer: None,
             in_flight: None,
+            last_worked: None,
             next_commit: now,
             next_announcement: now,
             next_checkpoint: now + CHECKPOINT_INTERVAL,
@@ -286,14 +289,29 @@ impl Worker {
         Ok(())
     }
 
-    /// Gives each task one chunk, and returns whether any had work.
+    /// Gives the tasks one chunk each in turn, until they have enough for a commit. Returns whether
+    /// any had work.
     async fn work(&mut self) -> Result<bool> {
         let (now, mut has_worked, mut poisoned) = (self.now(), false, Vec::new());
-        for (id, slot) in &mut self.slots.by_task {
+        let mut slots = Vec::from_iter(&mut self.slots.by_task);
+        let first = slots.partition_point(|(id, _)| Some(**id) <= self.last_worked);
+        slots.rotate_left(first);
+        let mut bytes = 0;
+        for (id, slot) in slots {
             match slot.work(now)? {
-                Worked::Nothing => {}
+                Worked::Nothing => continue,
                 Worked::Something(_) => has_worked = true,
-                Worked::Poisoned => poisoned.push(*id),
+                Worked::Poisoned => {
+                    poisoned.push(*id);
+                    continue;
+                }
+            }
+            self.last_worked = Some(*id);
+            bytes += slot
+                .running()
+                .map_or(0, |(task, _)| task.uncommitted_bytes());
+            if bytes >= COMMIT_BYTES {
+                break;
             }
         }
         for id in poisoned {

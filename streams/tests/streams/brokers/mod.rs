@@ -11,6 +11,7 @@ mod fills;
 mod generated;
 mod inputs;
 mod kills;
+mod many_tasks;
 mod network;
 mod past;
 mod processes;
