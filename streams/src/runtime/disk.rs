@@ -41,6 +41,8 @@ const MAX_UNMERGED_TABLES: usize = 32;
 const MAX_HURRIED_TABLES: usize = 192;
 /// An older checkpoint could lack a delete that its log has dropped.
 const MAX_AGE: Duration = Duration::from_secs(DELETE_RETENTION.as_secs() / 2);
+/// fjall's default, which alone nearly fills the common limit of 1,024 for a process.
+const MAX_OPEN_TABLES: usize = 900;
 /// Sorts after the keys of entries, which begin with ASCII.
 const HEADER_KEY: &[u8] = &[0xff];
 
@@ -112,7 +114,7 @@ impl Disk {
         let Current { path, database, .. } = &mut *self.current();
         guarded(&self.folder.path, || match database {
             Some(open) => call(open),
-            None => call(database.insert(open_database(path)?)),
+            None => call(database.insert(open_database(path, file_limit())?)),
         })
     }
 
@@ -230,7 +232,19 @@ fn options() -> KeyspaceCreateOptions {
         .index_block_partitioning_policy(PartitioningPolicy::all(true))
 }
 
-fn open_database(path: &Path) -> fjall::Result<Database> {
+/// How many files the process may have open.
+#[cfg(unix)]
+fn file_limit() -> usize {
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    limit.map_or(usize::MAX, |limit| limit.try_into().unwrap_or(usize::MAX))
+}
+
+#[cfg(not(unix))]
+fn file_limit() -> usize {
+    usize::MAX
+}
+
+fn open_database(path: &Path, file_limit: usize) -> fjall::Result<Database> {
     let keyspaces = path.join("keyspaces");
     if keyspaces.try_exists()? {
         // Without its journal, although that is empty, fjall numbers new writes from zero, and a
@@ -242,7 +256,10 @@ fn open_database(path: &Path) -> fjall::Result<Database> {
             check_manifest(&keyspace?.path())?;
         }
     }
-    Database::builder(path).worker_threads(1).open()
+    // The rest is for merges, connections, other apps and the program itself.
+    let open_tables = (file_limit / 8).min(MAX_OPEN_TABLES);
+    let builder = Database::builder(path).worker_threads(1);
+    builder.max_cached_files(Some(open_tables)).open()
 }
 
 /// A manifest says which tables a keyspace has, and which of them are newer. fjall writes its

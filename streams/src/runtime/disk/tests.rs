@@ -274,3 +274,22 @@ fn a_deleted_folder_is_locked_again_or_left_to_the_copy_that_has_taken_it() {
     assert!(matches!(first.discard(), Err(Error::Store { is_damaged, .. }) if !is_damaged));
     put(&mut new, "key").unwrap();
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn tables_take_a_small_part_of_the_files_that_the_process_may_open() {
+    const FILE_LIMIT: usize = 80;
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().canonicalize().unwrap();
+    let disk = Disk::lock(&path).unwrap().unwrap();
+    disk.current().database = Some(open_database(&path.join(DATABASE), FILE_LIMIT).unwrap());
+    for task in 0..FILE_LIMIT / 2 {
+        let (mut saved, ..) = disk.checkpoint(&task.to_string()).unwrap();
+        put(&mut saved, "key").unwrap();
+        assert!(saved.get(b"key").unwrap().is_some());
+    }
+    let files = fs::read_dir("/proc/self/fd").unwrap().flatten();
+    let files = files.filter_map(|file| fs::read_link(file.path()).ok());
+    let open = files.filter(|file| file.starts_with(&path)).count();
+    assert!(open < FILE_LIMIT / 2, "{open}");
+}
