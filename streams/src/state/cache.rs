@@ -24,9 +24,9 @@ pub(crate) trait Persist {
     fn paired_store(&self) -> Option<u8>;
     /// Writes the changed entries to the state log.
     fn flush(&mut self, log: &mut StateLog) -> Result<()>;
-    /// The store has applied everything that was flushed. With `evict`, unchanged entries that were
-    /// not used since the last eviction are dropped.
-    fn committed(&mut self, evict: bool);
+    /// The store has applied everything that was flushed. `evict` is the share, from 0 to 1, to
+    /// drop of the unchanged entries that were not used since the last eviction.
+    fn committed(&mut self, evict: f64);
     /// An estimate of the memory in use.
     fn bytes(&self) -> usize;
     /// An estimate of what the next flush writes, or of what was read from the store since the last
@@ -309,16 +309,23 @@ impl<K: Key, M: Stored, V: Stored> Persist for Cache<K, M, V> {
         })
     }
 
-    fn committed(&mut self, evict: bool) {
+    fn committed(&mut self, evict: f64) {
         for key in self.deleted.drain(..) {
             if self.slots.get(&key).is_some_and(|slot| !slot.is_changed) {
                 self.slots.remove(&key);
             }
         }
-        if evict {
-            let before = self.slots.len();
-            self.slots
-                .retain(|_, slot| std::mem::take(&mut slot.is_used) || slot.is_changed);
+        if evict > 0.0 {
+            // It begins with a whole entry, so that a cache with few of them shrinks too.
+            let (before, mut owed) = (self.slots.len(), 1.0);
+            self.slots.retain(|_, slot| {
+                if std::mem::take(&mut slot.is_used) || slot.is_changed {
+                    return true;
+                }
+                let is_dropped = owed >= 1.0;
+                owed += evict - f64::from(is_dropped);
+                !is_dropped
+            });
             self.is_complete &= self.slots.len() == before;
             self.stored_bytes = self.slots.values().map(|slot| slot.stored_bytes).sum();
         }
@@ -374,8 +381,24 @@ mod tests {
         for key in 0..8 * SPARE_SLOTS {
             cache.get(&store, &key.to_string()).unwrap();
         }
-        cache.committed(true);
-        cache.committed(true);
+        cache.committed(1.0);
+        cache.committed(1.0);
         assert!(cache.slots.capacity() < 2 * SPARE_SLOTS);
+    }
+
+    #[test]
+    fn an_eviction_drops_its_share_of_the_unused_entries() {
+        let (mut cache, store) = open();
+        let read = |cache: &mut Cache<_, _, _>, count| {
+            for key in 0..count {
+                cache.get(&store, &format!("{key}")).unwrap();
+            }
+        };
+        read(&mut cache, 1000);
+        cache.committed(0.25);
+        read(&mut cache, 200);
+        cache.committed(0.25);
+        assert_eq!(cache.slots.len(), 800);
+        assert!((0..200).all(|key| cache.slots.contains_key(&key.to_string())));
     }
 }

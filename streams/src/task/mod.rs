@@ -410,8 +410,8 @@ impl Task {
         }
     }
 
-    /// The store has applied the last commit. With `evict` the caches shrink.
-    pub(crate) fn committed(&mut self, evict: bool) {
+    /// The store has applied the last commit. For `evict` see [`Persist::committed`].
+    pub(crate) fn committed(&mut self, evict: f64) {
         self.caches().for_each(|cache| cache.committed(evict));
         for (index, (input, sealed)) in self.inputs.iter().zip(&self.sealed.inputs).enumerate() {
             let quarantine = &mut self.effects.quarantine;

@@ -138,7 +138,7 @@ impl SimulatedTask {
         }
         self.committed = commit.progress.iter().map(|(_, at)| *at).collect();
         // Evicting makes a test read its state back, as a large app does.
-        self.task.committed(true);
+        self.task.committed(1.0);
     }
 }
 

@@ -102,9 +102,8 @@ impl Worker {
     fn settle(&mut self, finished: Vec<TaskId>) {
         let instance = &self.session.instance;
         let cached: usize = self.slots.tasks().map(Task::cached_bytes).sum();
-        for task in self.slots.tasks() {
-            task.committed(cached > instance.settings.cache_bytes);
-        }
+        let evict = surplus(cached, instance.settings.cache_bytes);
+        self.slots.tasks().for_each(|task| task.committed(evict));
         instance.board().finished.extend(finished);
     }
 
@@ -121,5 +120,14 @@ impl Worker {
         self.next_announcement = Duration::ZERO;
         self.begin_commit()?;
         self.await_commit().await
+    }
+}
+
+/// The share to evict of caches with `bytes`. An eviction visits each entry, so it leaves a quarter
+/// of the limit free.
+fn surplus(bytes: usize, limit: usize) -> f64 {
+    match bytes > limit {
+        true => 1.0 - 0.75 * limit as f64 / bytes as f64,
+        false => 0.0,
     }
 }
