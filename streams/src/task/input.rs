@@ -82,6 +82,8 @@ pub(crate) struct Input {
     head: Option<(Record, Decoded)>,
     batches: VecDeque<Records>,
     buffered_bytes: usize,
+    /// The size of the batches that a task with state has finished since it was last sealed.
+    pub(super) absorbed_bytes: usize,
     /// The offset after everything that was received.
     received: u64,
     /// The leader had nothing more after the last batch.
@@ -144,6 +146,7 @@ impl Input {
             head: None,
             batches: VecDeque::new(),
             buffered_bytes: 0,
+            absorbed_bytes: 0,
             received: progress.offset,
             is_caught_up: false,
             backlog_end: u64::MAX,
@@ -376,6 +379,7 @@ impl Input {
                 Some(Err(source)) => return Err(Error::bad_batch(&self.topic, source)),
                 None => {
                     self.buffered_bytes -= batch.body_bytes();
+                    self.absorbed_bytes += usize::from(self.keeps_state) * batch.body_bytes();
                     self.batches.pop_front();
                 }
             }

@@ -60,6 +60,9 @@ const MIN_CUT_RECORDS: usize = 16;
 const TIMERS_PER_RECORD: usize = 4;
 /// A step that has loaded this much state in a pass leaves its further timers to the next.
 const PASS_READ_BYTES: u64 = 4 << 20;
+/// An entry that grows is measured only when it is written, so one in this many bytes of input is
+/// taken to stay in the state.
+const INPUT_PER_STATE_BYTE: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TaskId {
@@ -430,7 +433,8 @@ impl Task {
     pub(crate) fn uncommitted_bytes(&mut self) -> usize {
         let held: usize = self.steps.iter().map(|open| open.step.held_bytes()).sum();
         let changed: usize = self.caches().map(|cache| cache.changed_bytes()).sum();
-        self.effects.outbox.bytes() + held + changed
+        let absorbed: usize = self.inputs.iter().map(|input| input.absorbed_bytes).sum();
+        self.effects.outbox.bytes() + held + changed.max(absorbed / INPUT_PER_STATE_BYTE)
     }
 
     /// Right after [`Task::seal`]: whether that was the last commit of a bounded run.

@@ -118,6 +118,7 @@ impl Task {
                 .map_err(unwritable)?;
         }
         for input in &mut self.inputs {
+            input.absorbed_bytes = 0;
             if let Timing::Moved(moved) = &mut input.timing {
                 moved.flush(&input.topic, &mut log).map_err(unwritable)?;
             }

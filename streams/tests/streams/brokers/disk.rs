@@ -164,6 +164,22 @@ async fn new_entries_that_are_large_bring_the_commit_forward() {
 }
 
 #[tokio::test]
+async fn entries_that_may_have_grown_bring_the_commit_forward() {
+    let (cluster, app) = (Cluster::new(1).await, app().commit_every(minutes(60)));
+    cluster.send(&["a"]).await;
+    let value = "x".repeat(512 << 10);
+    for _ in 0..260 {
+        cluster.send_to("in", "a", &value, at("10:00")).await;
+    }
+    app.stream(&text("in")).fold(String::new(), |state, value| {
+        *state += &value[..value.len() / 64]
+    });
+    let mut copy = cluster.start(app).await;
+    until(&mut copy, |status| status.summary.records >= 250).await;
+    copy.stop().await.unwrap();
+}
+
+#[tokio::test]
 async fn state_that_timers_only_read_leaves_the_cache() {
     static LOADED: AtomicUsize = AtomicUsize::new(0);
     static DROPPED: AtomicUsize = AtomicUsize::new(0);
