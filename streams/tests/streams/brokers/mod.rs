@@ -2,6 +2,7 @@
 
 mod calls;
 mod chains;
+mod commands;
 mod compaction;
 mod copies;
 mod delivery;

@@ -31,16 +31,16 @@ fn counting(has_bug: bool) -> App {
     app
 }
 
-struct Savepoint(tempfile::TempDir);
+pub(super) struct Savepoint(tempfile::TempDir);
 
 impl Savepoint {
-    async fn make(cluster: &Cluster) -> Self {
+    pub(super) async fn make(cluster: &Cluster) -> Self {
         let saved = Self(tempfile::tempdir().unwrap());
         command(cluster, &saved.line("savepoint")).await;
         saved
     }
 
-    fn line(&self, verb: &str) -> String {
+    pub(super) fn line(&self, verb: &str) -> String {
         format!("app {verb} app {}/file", self.0.path().display())
     }
 

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use highwater_client::{Admin, ApiError, Client, Error, Reason, StartOffset, TopicDescription};
+use highwater_client::{
+    Admin, ApiError, Client, Error, Reason, StartOffset, TopicDescription, TopicSummary,
+};
 use highwater_streams_plan::{PLAN_KEY, Plan, TaskReport, UNFINISHED, task_of_key, topics};
 use serde::Deserialize;
 use serde_json::Value;
@@ -18,7 +20,7 @@ const MAX_EMBEDDED_BYTES: usize = 64 << 20;
 #[derive(Debug)]
 pub(super) struct StoredApp {
     pub(super) name: String,
-    /// The topics that it owns. Their offsets are not confirmed, and may be too low.
+    /// The topics that it keeps for itself. Their offsets are not confirmed, and may be too low.
     pub(super) topics: Vec<TopicDescription>,
     /// The member ids of its running copies.
     pub(super) copies: Vec<String>,
@@ -51,7 +53,7 @@ impl StoredApp {
         name: &str,
     ) -> Result<Option<Self>, Error> {
         let admin = client.admin();
-        let (topics, plan_topic) = (owned_topics(&admin, name).await?, topics::plan(name));
+        let (topics, plan_topic) = (internal_topics(&admin, name).await?, topics::plan(name));
         if topics.iter().all(|topic| topic.name != plan_topic) {
             return Ok(None);
         }
@@ -102,7 +104,7 @@ impl StoredApp {
         reports.into_values().collect()
     }
 
-    /// One of the topics that it owns.
+    /// One of its `topics`.
     pub(super) fn topic(&self, name: &str) -> Option<&TopicDescription> {
         self.topics.iter().find(|topic| topic.name == name)
     }
@@ -188,18 +190,28 @@ fn parsed_bytes(json: &[u8]) -> usize {
     ROW_BYTES + json.iter().map(cost).sum::<usize>()
 }
 
-async fn owned_topics(admin: &Admin, app: &str) -> Result<Vec<TopicDescription>, Error> {
+/// A user may make the app the owner of an output too, and give it a name like that of a state log
+/// or a moved topic. The app creates those without a limit on timestamps.
+async fn internal_topics(admin: &Admin, app: &str) -> Result<Vec<TopicDescription>, Error> {
     let prefix = format!("{app}-");
-    let mut owned = Vec::new();
-    for listed in admin.topics().await? {
-        if listed.name.starts_with(&prefix) {
-            let topic = admin.topic_with_configs(&listed.name).await?;
-            if topic.configs.get("owner").is_some_and(|owner| owner == app) {
-                owned.push(topic);
+    let fixed = [topics::plan, topics::late, topics::dead].map(|topic| topic(app));
+    let (no_limit, mut internal) = (i64::MAX.to_string(), Vec::new());
+    for TopicSummary { name, .. } in admin.topics().await? {
+        let is_reserved = fixed.contains(&name)
+            || topics::parse_watermarks(&name).is_some_and(|(of, _)| of == app);
+        let is_of_step =
+            name.starts_with(&prefix) && (name.ends_with("-state") || name.ends_with("-moved"));
+        if is_reserved || is_of_step {
+            let topic = admin.topic_with_configs(&name).await?;
+            let has = |config, value: &str| topic.configs.get(config).is_some_and(|it| it == value);
+            if has("owner", app)
+                && (is_reserved || has("message.timestamp.after.max.ms", &no_limit))
+            {
+                internal.push(topic);
             }
         }
     }
-    Ok(owned)
+    Ok(internal)
 }
 
 #[cfg(test)]
