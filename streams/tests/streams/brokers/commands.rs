@@ -1,10 +1,13 @@
 //! What the commands that change an app leave alone, and what they refuse.
 
+use highwater_broker::Broker;
+use highwater_client::access::NewUser;
+use highwater_client::{Client, Credentials};
 use highwater_streams::{App, Topic};
 
-use super::past::command;
+use super::past::{attempt_as, command};
 use super::savepoints::Savepoint;
-use super::{Cluster, app};
+use super::{Cluster, app, in_time};
 use crate::fixture::text;
 
 /// Counts the events of `input` behind a moved topic.
@@ -32,4 +35,60 @@ async fn an_output_stays_if_the_app_is_its_owner() {
         let names = Vec::from_iter(topics.iter().map(|topic| &*topic.name));
         assert_eq!(names, [output, "in"]);
     }
+}
+
+/// A cluster with logins, and the client of a user who may do all with the app's own topics.
+async fn cluster_with_operator() -> (Cluster, Client) {
+    const PASSWORD: &str = "for this test";
+    let first_admin = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&first_admin, format!("root:{PASSWORD}")).unwrap();
+    let broker = Broker::builder().in_memory().configure(|config| {
+        config.auth.methods = "scram".into();
+        config.auth.first_admin_file = first_admin.path().to_owned();
+    });
+    let broker = broker.start().await.unwrap();
+    let connect = async |user: &str| {
+        let client = Client::builder().credentials(Credentials::scram(user, PASSWORD));
+        client.connect(broker.address()).await.unwrap()
+    };
+    let client = connect("root").await;
+    let user = NewUser::new("operator").password(PASSWORD);
+    client.admin().create_user(user).await.unwrap();
+    let operator = connect("operator").await;
+    let cluster = Cluster {
+        producer: client.producer().build().unwrap(),
+        brokers: vec![broker],
+        client,
+    };
+    command(&cluster, "grant operator all topic app-*").await;
+    command(&cluster, "grant operator all group app*").await;
+    (cluster, operator)
+}
+
+#[tokio::test]
+async fn no_command_passes_over_an_input_that_its_user_may_not_see() {
+    let (cluster, operator) = cluster_with_operator().await;
+    let run = async |input| {
+        let app = counting(input, "out");
+        in_time(app.run_to_end_on(&cluster.client)).await.unwrap()
+    };
+    cluster.create("in", 1).await;
+    cluster.create("app-other", 1).await;
+    cluster.send(&["a"]).await;
+    // The second program leaves `in` as a former input.
+    for input in ["in", "app-other"] {
+        run(input).await;
+        let saved = Savepoint::make(&cluster).await;
+        let (savepoint, restore) = (saved.line("savepoint") + "-2", saved.line("restore"));
+        for line in [&savepoint, &restore, "app reset app --to earliest"] {
+            let failures = attempt_as(&cluster, &operator, line).await.failures;
+            assert!(
+                format!("{failures:?}").contains("describe"),
+                "{line}: {failures:?}"
+            );
+        }
+    }
+    cluster.send(&["a"]).await;
+    run("in").await;
+    assert_eq!(cluster.shown("out").await, "a=2");
 }

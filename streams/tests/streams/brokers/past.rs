@@ -1,6 +1,6 @@
 //! What an app knows of the past of its inputs.
 
-use highwater_client::{Record, partition_of_key};
+use highwater_client::{Client, Record, partition_of_key};
 use highwater_commands::embedded::{self, Parser};
 use highwater_streams::{App, Start, Topic, at};
 use highwater_streams_plan::{PLAN_KEY, Plan};
@@ -20,10 +20,18 @@ pub(super) async fn command(cluster: &Cluster, line: &str) {
 }
 
 pub(super) async fn attempt(cluster: &Cluster, line: &str) -> embedded::Outcome {
+    attempt_as(cluster, &cluster.client, line).await
+}
+
+pub(super) async fn attempt_as(
+    cluster: &Cluster,
+    client: &Client,
+    line: &str,
+) -> embedded::Outcome {
     let words = Vec::from_iter(line.split(' ').map(String::from));
     let command = Parser::default().parse(&words).unwrap();
     let address = cluster.brokers[0].address().to_owned();
-    embedded::run(command, cluster.client.clone(), address).await
+    embedded::run(command, client.clone(), address).await
 }
 
 pub(super) async fn change_plan(cluster: &Cluster, change: impl FnOnce(&mut Plan)) {

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::progress::Progress;
 use super::reach::moves_changes;
 use super::rereading::{REREADINGS_KEY, Rereading};
-use super::stored::{StoredApp, or_no_group};
+use super::stored::{StoredApp, existing_topics, or_no_group};
 use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -131,20 +131,18 @@ fn kept_input(plan: &Plan, topic: &TopicSummary, is_table: bool) -> Input {
 /// The inputs that still exist. After an earlier reset only the group's offsets name them.
 async fn inputs(admin: &Admin, app: &StoredApp, what: &str) -> Result<Vec<TopicSummary>, Failure> {
     let failure = |error| explain(what, &error);
-    let planned = app
-        .plan(what)?
-        .stages
-        .into_iter()
-        .flat_map(|stage| stage.inputs);
-    let mut read: BTreeSet<_> = planned.map(|input| input.topic).collect();
+    let plan = app.plan(what)?;
+    let planned = plan.stages.iter().flat_map(|stage| &stage.inputs);
+    let mut read: BTreeSet<_> = planned.map(|input| input.topic.clone()).collect();
     let committed = or_no_group(admin.committed_offsets(&app.name).await).map_err(failure)?;
     read.extend(
         committed
             .keys()
             .map(|partition| partition.topic.to_string()),
     );
-    let existing = admin.topics().await.map_err(failure)?.into_iter();
+    let existing = existing_topics(admin, &plan).await.map_err(failure)?;
     Ok(existing
+        .into_iter()
         .filter(|topic| read.contains(&topic.name) && app.topic(&topic.name).is_none())
         .collect())
 }

@@ -14,7 +14,7 @@ use super::rereading::{REREADINGS_KEY, Reread, Rereading};
 use super::rescale::Rescaling;
 use super::reset::{discard_state, write_plan};
 use super::savepoint_file::{Head, Reader, SavedRecord, SavedTopic};
-use super::stored::{StoredApp, or_no_group};
+use super::stored::{StoredApp, existing_topics, or_no_group};
 use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -141,11 +141,15 @@ async fn check_inputs(
         Failure::new(what, format!("{why}; nothing was done"))
             .remedy("use a newer savepoint, or: highwater app reset")
     };
+    let existing = existing_topics(admin, &head.plan).await;
+    let existing = existing.map_err(|error| explain(what, &error))?;
     let mut inputs = BTreeMap::new();
     let planned = head.plan.stages.iter().flat_map(|stage| &stage.inputs);
     for input in planned.filter(|input| input.moved_format.is_none()) {
-        let (name, topic) = (&input.topic, admin.topic(&input.topic).await);
-        let topic = topic.map_err(|error| explain(what, &error))?;
+        let name = &input.topic;
+        let Some(topic) = existing.iter().find(|topic| topic.name == *name) else {
+            return Err(refusal(format!("its input {name} was deleted")));
+        };
         if topic.id.to_string() != input.id {
             return Err(refusal(format!(
                 "its input {name} is another topic of that name"

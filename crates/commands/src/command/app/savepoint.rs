@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::saved_dead::SavedDead;
 use super::savepoint_file::{self, Binary, Head, SavedOffset, SavedRecord, SavedTopic, Writer};
-use super::stored::{StoredApp, or_no_group};
+use super::stored::{StoredApp, existing_topics, or_no_group};
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -54,7 +54,8 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
     let commits = async || or_no_group(client.admin().commits(&app.name).await).map_err(failure);
     let before = commits().await?;
-    let existing = client.admin().topics().await.map_err(failure)?;
+    let existing = existing_topics(&client.admin(), &plan).await;
+    let existing = existing.map_err(failure)?;
     let dead = SavedDead::of(&client.admin(), &app).await;
     let head = head(&app, plan, &before, &existing, dead.map_err(failure)?);
     let mut file = Writer::beside(path).map_err(unwritable)?;

@@ -137,6 +137,28 @@ impl StoredApp {
     }
 }
 
+/// The topics that exist. Lists of topics and of offsets leave out what the user may not see, so
+/// this fails unless each one that the plan names is listed or deleted.
+pub(super) async fn existing_topics(
+    admin: &Admin,
+    plan: &Plan,
+) -> Result<Vec<TopicSummary>, Error> {
+    let existing = admin.topics().await?;
+    // A start drops the former inputs that the app may not see, but not those before a reset.
+    let inputs = plan.known_inputs().map(|input| &input.topic);
+    let inputs = inputs.filter(|it| plan.stages.is_empty() || plan.input_ever(it).is_some());
+    let logs = plan.stages.iter().filter_map(|it| it.state_topic.as_ref());
+    for name in inputs.chain(logs) {
+        if existing.iter().all(|topic| topic.name != *name)
+            && let Err(error) = admin.topic(name).await
+            && error.reason() != Reason::UnknownTopicOrPartition
+        {
+            return Err(error);
+        }
+    }
+    Ok(existing)
+}
+
 /// Treats a missing group as an empty one.
 #[expect(clippy::result_large_err, reason = "the error of the client")]
 pub(super) fn or_no_group<T: Default>(answer: Result<T, Error>) -> Result<T, Error> {
