@@ -297,6 +297,9 @@ pub struct Input {
     /// Whether it has gained partitions since the app first read it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_grown: bool,
+    /// Whether the program reads it because it matches a pattern, and so can do without it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_matched: bool,
     /// The epoch of the last [`Fill`] before the app began to read it, or to read it again. It has
     /// no part in the fills up to that one, whatever its offsets say.
     #[serde(default, skip_serializing_if = "Option::is_none")]

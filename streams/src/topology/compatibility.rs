@@ -104,9 +104,10 @@ impl Plan {
                 && has_same(&old.inputs, &inputs)
                 && has_same(&old.outputs, &outputs)
         });
-        // Not part of the format: older plans do not have it.
+        // Not part of the format: older plans do not have these.
         for (input, (reading, _)) in inputs.iter_mut().zip(stage.inputs()) {
             input.is_table = reading.is_table;
+            input.is_matched = reading.merge.is_some();
         }
         let newest = old
             .stages

@@ -3,9 +3,9 @@
 use highwater_broker::Broker;
 use highwater_client::access::NewUser;
 use highwater_client::{Client, Credentials};
-use highwater_streams::{App, Topic};
+use highwater_streams::{App, Topic, at};
 
-use super::past::{attempt_as, command};
+use super::past::{attempt, attempt_as, command};
 use super::savepoints::Savepoint;
 use super::{Cluster, app, in_time};
 use crate::fixture::text;
@@ -91,4 +91,24 @@ async fn no_command_passes_over_an_input_that_its_user_may_not_see() {
     cluster.send(&["a"]).await;
     run("in").await;
     assert_eq!(cluster.shown("out").await, "a=2");
+}
+
+#[tokio::test]
+async fn a_restore_does_without_a_deleted_input_only_if_a_pattern_has_matched_it() {
+    for input in ["in*", "in-old"] {
+        let cluster = Cluster::new(1).await;
+        cluster.create("in-old", 1).await;
+        cluster.send_to("in-old", "a", "a", at("10:00")).await;
+        cluster.run(counting(input, "out")).await;
+        let saved = Savepoint::make(&cluster).await;
+        let admin = cluster.client.admin();
+        admin.delete_topic("in-old", None).await.unwrap();
+        let outcome = attempt(&cluster, &saved.line("restore")).await;
+        assert_eq!(outcome.failures.is_empty(), input == "in*");
+        let told = format!("{:?} {:?}", outcome.failures, outcome.notes);
+        assert!(told.contains("in-old was deleted"), "{told}");
+        cluster.send(&["a"]).await;
+        cluster.run(counting("in*", "out")).await;
+        assert_eq!(cluster.shown("out").await, "a=2");
+    }
 }

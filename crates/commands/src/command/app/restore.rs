@@ -71,7 +71,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let app = found.map_err(|error| explain(&what, &error))?;
     app.as_ref()
         .map_or(Ok(()), |it| it.require_stopped(&what))?;
-    let inputs = check_inputs(&client.admin(), &head, &what).await?;
+    let inputs = check_inputs(context, &client.admin(), &mut head, &what).await?;
     if let Some((app, dead)) = app.as_ref().zip(head.dead.as_ref())
         && dead.may_double(&client.admin(), app).await
     {
@@ -131,10 +131,12 @@ fn check_names(head: &Head, mut written: BTreeSet<String>, app: &str) -> Result<
     }
 }
 
-/// Checks that the inputs still have what the app reads next. Returns where that is.
+/// Checks that the inputs still have what the app reads next. Returns where that is. A
+/// deleted topic of a pattern loses its offsets, as it would have in a stopped app.
 async fn check_inputs(
+    context: &CommandContext,
     admin: &Admin,
-    head: &Head,
+    head: &mut Head,
     what: &str,
 ) -> Result<BTreeMap<String, Reread>, Failure> {
     let refusal = |why: String| {
@@ -148,7 +150,15 @@ async fn check_inputs(
     for input in planned.filter(|input| input.moved_format.is_none()) {
         let name = &input.topic;
         let Some(topic) = existing.iter().find(|topic| topic.name == *name) else {
-            return Err(refusal(format!("its input {name} was deleted")));
+            if !input.is_matched {
+                return Err(refusal(format!("its input {name} was deleted")));
+            }
+            context.note(&format!(
+                "warning: the input {name} was deleted, so the app lacks its records after the \
+                 savepoint"
+            ));
+            head.offsets.retain(|saved| saved.topic != *name);
+            continue;
         };
         if topic.id.to_string() != input.id {
             return Err(refusal(format!(
