@@ -191,7 +191,7 @@ async fn follow_group(
     if let Some(end) = joined {
         return Ok(end);
     }
-    if superseded::has_missed_upgrade(session).await? {
+    if superseded::has_missed_change(session).await? {
         return Ok(End::Outdated);
     }
     if is_bounded {

@@ -63,7 +63,7 @@ pub(super) async fn start_tasks(
 ///
 /// A reset or a restore does not say which program comes next, so a copy that is out stays out.
 pub(super) fn absence(instance: &Instance, own: &Plan, stored: &Plan) -> Option<String> {
-    if stored.stages.is_empty() || stored.version == UNFINISHED {
+    if is_cleared(stored) {
         let note = "this copy stays out of the group, because a later program has run before a \
                     reset or a restore. Start the program that is to run, or restart this copy";
         return instance.board().absence.as_ref().map(|_| note.to_owned());
@@ -79,11 +79,19 @@ pub(super) fn absence_for_routes([own, next]: [&Plan; 2], stored: &Plan) -> Opti
     Some(note_of_absence(&difference))
 }
 
-/// Whether a program has started that this copy would have kept from starting, had it been in the
-/// group. It must have joined, so that any further program finds it there.
-pub(super) async fn has_missed_upgrade(session: &Session) -> Result<bool> {
-    let stored = plan_topic::read(&session.instance).await?;
-    Ok(rerouted_topic(&session.deployment.stored, &stored).is_some())
+/// Whether a program has started, or a reset or a restore has begun, that this copy would have
+/// prevented had it been in the group. It must have joined, so that any further one finds it there.
+pub(super) async fn has_missed_change(session: &Session) -> Result<bool> {
+    let (instance, deployment) = (&session.instance, &session.deployment);
+    let stored = plan_topic::read(instance).await?;
+    Ok(is_cleared(&stored)
+        || rerouted_topic(&deployment.stored, &stored).is_some()
+        || !deployment.is_current(instance).await?)
+}
+
+/// Whether a reset or a restore has begun, or no program has started since a reset.
+fn is_cleared(stored: &Plan) -> bool {
+    stored.stages.is_empty() || stored.version == UNFINISHED
 }
 
 /// A moved topic of `own` whose events the stored plan would lose, repeat or not understand.

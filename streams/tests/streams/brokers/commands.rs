@@ -1,13 +1,17 @@
 //! What the commands that change an app leave alone, and what they refuse.
 
+use std::sync::mpsc;
+
 use highwater_broker::Broker;
 use highwater_client::access::NewUser;
 use highwater_client::{Client, Credentials};
-use highwater_streams::{App, Topic, at};
+use highwater_streams::{App, Error, Running, Topic, at};
+use highwater_streams_plan::UNFINISHED;
+use tokio::sync::oneshot;
 
-use super::past::{attempt, attempt_as, command};
+use super::past::{attempt, attempt_as, change_plan, command};
 use super::savepoints::Savepoint;
-use super::{Cluster, app, in_time};
+use super::{Cluster, app, in_time, until};
 use crate::fixture::text;
 
 /// Counts the events of `input` behind a moved topic.
@@ -111,4 +115,72 @@ async fn a_restore_does_without_a_deleted_input_only_if_a_pattern_has_matched_it
         cluster.run(counting("in*", "out")).await;
         assert_eq!(cluster.shown("out").await, "a=2");
     }
+}
+
+/// Starts a copy that stands still before it joins the group, until `meanwhile` has ended.
+async fn joining_after(
+    cluster: &Cluster,
+    app: App,
+    meanwhile: impl Future<Output = ()>,
+    then: impl AsyncFnOnce(Running) -> Result<(), Error> + Send + 'static,
+) -> Result<(), Error> {
+    let address = cluster.brokers[0].address().to_owned();
+    let ((started, has_started), (thaw, thawed)) = (oneshot::channel(), mpsc::channel());
+    let copy = tokio::task::spawn_blocking(move || {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().build().unwrap().block_on(async {
+            let client = Client::connect(&address).await.unwrap();
+            let copy = app.start(&client).await.unwrap();
+            started.send(()).unwrap();
+            thawed.recv().unwrap();
+            then(copy).await
+        })
+    });
+    has_started.await.unwrap();
+    meanwhile.await;
+    thaw.send(()).unwrap();
+    copy.await.unwrap()
+}
+
+#[tokio::test]
+async fn a_copy_that_was_out_of_the_group_does_not_join_during_a_restore() {
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a"]).await;
+    cluster.run(counting("in", "out")).await;
+    // A restore begins with these.
+    let restore = async {
+        change_plan(&cluster, |plan| plan.version = UNFINISHED).await;
+        cluster.client.admin().delete_group("app").await.unwrap();
+    };
+    let end = async |mut copy: Running| in_time(copy.wait()).await.map(drop);
+    let ended = joining_after(&cluster, counting("in", "out"), restore, end).await;
+    let error = ended.unwrap_err().to_string();
+    assert!(error.contains("has not finished"), "{error}");
+    assert_eq!(cluster.shown("out").await, "a=1");
+}
+
+#[tokio::test]
+async fn a_copy_that_was_out_of_the_group_during_a_restore_is_planned_anew() {
+    const KEYS: [&str; 4] = ["a", "b", "c", "d"];
+    let direct = || {
+        let app = app();
+        app.stream(&text("in")).count().to(&Topic::json("out"));
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.send(&KEYS).await;
+    cluster.run(direct()).await;
+    let saved = Savepoint::make(&cluster).await;
+    let restore = async {
+        command(&cluster, &(saved.line("restore") + " --tasks 3")).await;
+        cluster.send(&KEYS).await;
+    };
+    let read = async |mut copy: Running| {
+        until(&mut copy, |status| status.summary.records == 4).await;
+        copy.stop().await.map(drop)
+    };
+    let ended = joining_after(&cluster, direct(), restore, read).await;
+    ended.unwrap();
+    cluster.run(direct()).await;
+    assert_eq!(cluster.shown("out").await, "a=2 b=2 c=2 d=2");
 }
