@@ -4,7 +4,7 @@ use highwater_client::{NewTopic, Record};
 use highwater_streams::{App, Topic, at};
 
 use super::past::{attempt, command, reset};
-use super::{Cluster, app};
+use super::{Cluster, app, in_time};
 use crate::fixture::text;
 
 const REPLAY: &str = "app dead app --replay";
@@ -105,4 +105,30 @@ async fn a_record_of_an_input_that_the_program_has_dropped_waits_until_it_is_rea
     command(&cluster, REPLAY).await;
     assert_eq!(cluster.shown("rows").await, "a=2 b=only");
     assert_eq!(cluster.records("rows").await.len(), 4);
+}
+
+#[tokio::test]
+async fn a_replay_sends_nothing_once_a_reset_has_begun() {
+    let cluster = Cluster::new(1).await;
+    let rows = NewTopic::new("rows").config("cleanup.policy", "compact");
+    let admin = cluster.client.admin();
+    admin.create_topic(rows.partitions(1)).await.unwrap();
+    let row = || Record::to("rows").key("a").value("row");
+    cluster.producer.send(row()).await.unwrap().await.unwrap();
+    cluster.send(&["a"]).await;
+    cluster.run(failing()).await;
+
+    // The replay tries again and again while another producer writes the row.
+    let other = cluster.client.producer().transactional("other");
+    let other = other.await.unwrap();
+    let open = other.transaction().await.unwrap();
+    open.send(row()).await.unwrap().await.unwrap();
+    let (replay, ()) = tokio::join!(attempt(&cluster, REPLAY), async {
+        let end = async || admin.high_watermark("in", 0).await.unwrap().0;
+        in_time(async { while end().await == 1 {} }).await;
+        reset(&cluster, "earliest").await;
+        open.abort().await.unwrap();
+    });
+    assert_eq!(cluster.records("in").await.len(), 1);
+    assert_eq!(replay.failures.len(), 1);
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crc_fast::{CrcAlgorithm, checksum};
-use highwater_client::{Offset, OffsetCommit, TopicPartition};
+use highwater_client::{Offset, OffsetCommit, Record, TopicPartition};
 use highwater_kit::setting;
 use highwater_streams::{App, Topic};
 use highwater_streams_plan::{UNFINISHED, headers};
@@ -11,7 +11,7 @@ use rand::prelude::*;
 use serde_json::{Value, json};
 
 use super::past::{attempt, change_plan, command, reset};
-use super::{Cluster, app, pair};
+use super::{Cluster, app, in_time, pair};
 use crate::fixture::text;
 
 const REPLAY: &str = "app dead app --replay";
@@ -192,6 +192,35 @@ async fn no_replay_runs_before_an_interrupted_restore_has_finished() {
     replay(&cluster).await;
     assert_eq!(counts(&cluster).await, "early=2 late=2");
     assert!(format!("{failures:?}").contains("has not finished"));
+}
+
+#[tokio::test]
+async fn no_savepoint_is_made_while_a_replay_runs() {
+    let cluster = cluster_with_dead_records().await;
+    // The savepoint waits for this transaction after it has begun its file.
+    let other = cluster.client.producer().override_owner();
+    let other = other.transactional("other").await.unwrap();
+    let open = other.transaction().await.unwrap();
+    let record = Record::to("app-fold-moved").value("");
+    open.send(record).await.unwrap().await.unwrap();
+    let saved = Savepoint(tempfile::tempdir().unwrap());
+    let line = saved.line("savepoint");
+    let (savepoint, ()) = tokio::join!(attempt(&cluster, &line), async {
+        in_time(async {
+            while std::fs::read_dir(saved.0.path()).unwrap().count() == 0 {
+                tokio::task::yield_now().await;
+            }
+        })
+        .await;
+        command(&cluster, REPLAY).await;
+        open.abort().await.unwrap();
+    });
+    if savepoint.failures.is_empty() {
+        command(&cluster, &saved.line("restore")).await;
+    }
+    replay(&cluster).await;
+    assert_eq!(counts(&cluster).await, "early=2 late=2");
+    assert!(format!("{:?}", savepoint.failures).contains("meanwhile"));
 }
 
 #[tokio::test]

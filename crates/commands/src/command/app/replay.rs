@@ -360,6 +360,12 @@ impl Replay<'_> {
         if rows.is_any_overtaken(self.client, &copies).await? {
             return transaction.abort().await.map(|()| false);
         }
+        if self.app.has_changed(self.client).await? {
+            transaction.abort().await?;
+            let problem = "an upgrade, a reset or a restore of the app has begun meanwhile; run \
+                           the command again";
+            return Err(ApiError::new(Reason::TransactionAbortable, problem).into());
+        }
         progress.has_copies |= has_copies;
         transaction.commit_offsets(&self.app.replay_group(), [progress.to_commit(self.app)]);
         transaction.commit().await?;

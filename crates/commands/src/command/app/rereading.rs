@@ -17,7 +17,7 @@ pub(super) const REREADINGS_KEY: &str = "rereadings";
 pub(super) type Reread = (String, Vec<u64>);
 
 /// What one reset or restore has made the app read again.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Rereading {
     /// The id of the dead topic, and its end at the reset.
     dead_id: String,

@@ -10,7 +10,7 @@ use super::rereading::{Reread, Rereading};
 use super::stored::StoredApp;
 
 /// The dead topic and its replay when a savepoint was made.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SavedDead {
     id: String,
     end: u64,

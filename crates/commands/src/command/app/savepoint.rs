@@ -82,6 +82,10 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
                 .remedy("stop all its copies, and try again"),
         );
     }
+    if is_overtaken(&client, &app, &head).await.map_err(failure)? {
+        let why = "a replay, a reset or a restore has run meanwhile; nothing was saved";
+        return Err(Failure::new(&what, why).remedy("run the command again"));
+    }
     file.finish(path).map_err(unwritable)?;
     context.answer(
         || {
@@ -93,6 +97,12 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         },
         || json!({ "app": app.name, "file": path.display().to_string(), "records": records }),
     )
+}
+
+/// Whether another command has changed the app since `head` was made.
+async fn is_overtaken(client: &Client, app: &StoredApp, head: &Head) -> Result<bool, Error> {
+    let dead = SavedDead::of(&client.admin(), app).await?;
+    Ok(Some(dead) != head.dead || app.has_changed(client).await?)
 }
 
 fn head(

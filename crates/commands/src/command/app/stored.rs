@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, HashMap};
 
 use highwater_client::{
-    Admin, ApiError, Client, Error, Reason, StartOffset, TopicDescription, TopicSummary,
+    Admin, ApiError, Client, Error, Isolation, Reason, StartOffset, TopicDescription, TopicSummary,
 };
 use highwater_streams_plan::{PLAN_KEY, Plan, TaskReport, UNFINISHED, task_of_key, topics};
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::rows;
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -26,6 +27,8 @@ pub(super) struct StoredApp {
     pub(super) copies: Vec<String>,
     /// The content of its plan topic. A reset leaves only its inputs and what it reads again.
     pub(super) records: HashMap<String, Value>,
+    /// The offset behind the last of these.
+    records_end: u64,
 }
 
 impl StoredApp {
@@ -62,11 +65,13 @@ impl StoredApp {
             Some(_) => MAX_EMBEDDED_BYTES,
             None => usize::MAX,
         };
+        let (records, records_end) = read_rows(client, &plan_topic, max_bytes).await?;
         Ok(Some(Self {
             name: name.to_owned(),
             topics,
             copies: members.into_iter().map(|member| member.id).collect(),
-            records: read_rows(client, &plan_topic, max_bytes).await?,
+            records,
+            records_end,
         }))
     }
 
@@ -86,6 +91,19 @@ impl StoredApp {
         self.records
             .get(PLAN_KEY)
             .is_some_and(|plan| plan["version"] == UNFINISHED)
+    }
+
+    /// Whether an upgrade, a reset or a restore has begun since the app was looked up.
+    pub(super) async fn has_changed(&self, client: &Client) -> Result<bool, Error> {
+        let place = (topics::plan(&self.name), 0);
+        let mut reader =
+            rows::reader(client, &place, self.records_end, Isolation::Committed).await?;
+        while let Some(record) = reader.next_until_end().await? {
+            if record.key.as_deref() == Some(PLAN_KEY.as_bytes()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// What the tasks of a plan reported last, in its order. The work depends on the reports that
@@ -168,16 +186,19 @@ pub(super) fn or_no_group<T: Default>(answer: Result<T, Error>) -> Result<T, Err
     }
 }
 
-/// The last value of each key, if they take no more than `max_bytes` of memory together.
+/// The last value of each key, if they take no more than `max_bytes` of memory together, and the
+/// offset behind the last record.
 async fn read_rows(
     client: &Client,
     topic: &str,
     max_bytes: usize,
-) -> Result<HashMap<String, Value>, Error> {
+) -> Result<(HashMap<String, Value>, u64), Error> {
     let consumer = client.consumer().topic(topic, StartOffset::Earliest);
     let (mut consumer, mut rows, mut bytes) = (consumer.build().await?, HashMap::new(), 0);
+    let mut end = 0;
     while let Some(record) = consumer.next_until_end().await? {
         tokio::task::consume_budget().await;
+        end = record.offset + 1;
         let Some(key) = record.key.as_deref() else {
             continue;
         };
@@ -198,7 +219,7 @@ async fn read_rows(
     for (key, (_, value)) in rows {
         table.insert(key, value?);
     }
-    Ok(table)
+    Ok((table, end))
 }
 
 /// The most memory that a row takes once its JSON is parsed.
@@ -247,6 +268,7 @@ mod tests {
             topics: Vec::new(),
             copies: Vec::new(),
             records: HashMap::new(),
+            records_end: 0,
         };
         assert_eq!(app.replay_group(), "shop-dead-replay");
     }
