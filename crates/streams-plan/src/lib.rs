@@ -75,6 +75,8 @@ pub mod headers {
     /// For a dead record of a moved topic, the event's value as JSON if that has at most 64 KiB
     /// and fits beside the record.
     pub const JSON: &str = "highwater.app.json";
+    /// On a dead record whose event has passed a `deduplicate`, which would drop a copy of it.
+    pub const DEDUPLICATED: &str = "highwater.app.deduplicated";
     /// `msgpack` on a late event that JSON cannot hold: its value is MessagePack.
     pub const ENCODING: &str = "highwater.app.encoding";
     /// On a record that a replay has sent back. Its value is `OFFSET@TIMESTAMP` of the original.

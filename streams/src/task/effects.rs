@@ -122,6 +122,7 @@ impl Effects {
         input: &Input,
         record: &Record,
         cause: &str,
+        mut notes: Vec<Header>,
         now: Time,
     ) -> Result<()> {
         let cause = &cause[..cause.floor_char_boundary(MAX_REASON_BYTES)];
@@ -179,7 +180,7 @@ impl Effects {
         self.counts.dead += 1;
         let json = input.json_of(record);
         let json = json.filter(|json| json.len() <= MAX_JSON_BYTES);
-        let notes = Vec::from_iter(json.map(|json| header(headers::JSON, json)));
+        notes.extend(json.map(|json| header(headers::JSON, json)));
         let (target, letter) = (topics::dead(&self.plan.app), Letter::Read { input, record });
         self.set_aside(&target, step, letter, cause, notes, now)
     }

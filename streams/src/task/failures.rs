@@ -48,7 +48,11 @@ impl Pass<'_> {
         let step = &self.step().node.name;
         if let Some(Arrival { input, record, .. }) = event.origin.arrival(self.arrivals) {
             let input = &self.inputs[*input];
-            return self.effects.dead(step, input, record, cause, self.now.wall);
+            let is_deduplicated = self.step().is_deduplicated;
+            let notes = Vec::from_iter(is_deduplicated.then(|| header(headers::DEDUPLICATED, "")));
+            return self
+                .effects
+                .dead(step, input, record, cause, notes, self.now.wall);
         }
         let mut buffer = Vec::new();
         let key = shown_key(key_bytes(&event.key, &mut buffer));

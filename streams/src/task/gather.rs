@@ -128,13 +128,15 @@ impl Task {
         self.effects.counts.records += u64::from(!input.is_moved() && is_first_reading);
         let panics = &self.effects.quarantine.panics;
         if let Some((step, cause)) = panics.get(&(index, record.offset.0)).cloned() {
-            self.effects.dead(&step, input, &record, &cause, now.wall)?;
+            self.effects
+                .dead(&step, input, &record, &cause, Vec::new(), now.wall)?;
             return Ok(true);
         }
         match decoded {
-            Decoded::Unreadable(cause) if is_first_reading => self
-                .effects
-                .dead("read", input, &record, &cause, now.wall)?,
+            Decoded::Unreadable(cause) if is_first_reading => {
+                self.effects
+                    .dead("read", input, &record, &cause, Vec::new(), now.wall)?
+            }
             Decoded::Unreadable(_) | Decoded::Skipped => {}
             Decoded::Mark {
                 sender,

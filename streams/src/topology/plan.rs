@@ -61,6 +61,8 @@ pub(crate) struct PlannedStep {
     pub(crate) fills: BTreeMap<u64, FillRole>,
     /// No step before it in its stage holds events or the watermark back.
     pub(crate) is_direct: bool,
+    /// A step before it in its stage drops the events that come a second time.
+    pub(crate) is_deduplicated: bool,
 }
 
 impl Plan {
@@ -354,6 +356,7 @@ fn stages(placed: &mut [Placed], fills: &[stored::Fill]) -> Vec<Stage> {
             .filter_map(|(epoch, roles)| Some((*epoch, *roles.get(&index)?)))
             .collect(),
         is_direct: true,
+        is_deduplicated: false,
     };
     let firsts: BTreeSet<_> = placed.iter().map(|placed| placed.stage).collect();
     Vec::from_iter(firsts.into_iter().map(|it| Stage::new(it, placed, step)))
@@ -378,6 +381,7 @@ impl Stage {
                     .reading()
                     .is_some_and(|reading| reading.is_table);
                 step.is_direct &= source.is_direct && !source.node.is_keyed && !is_table;
+                step.is_deduplicated |= source.is_deduplicated || source.node.kind == "deduplicate";
             }
             steps.push(step);
         }

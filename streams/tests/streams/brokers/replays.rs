@@ -1,11 +1,11 @@
 //! A replay gives the app no record a second time.
 
 use highwater_client::{NewTopic, Record};
-use highwater_streams::{App, Topic, at};
+use highwater_streams::{App, Stream, Topic, at};
 
 use super::past::{attempt, command, reset};
 use super::{Cluster, app, in_time};
-use crate::fixture::text;
+use crate::fixture::{minutes, text};
 
 const REPLAY: &str = "app dead app --replay";
 
@@ -131,4 +131,62 @@ async fn a_replay_sends_nothing_once_a_reset_has_begun() {
     });
     assert_eq!(cluster.records("in").await.len(), 1);
     assert_eq!(replay.failures.len(), 1);
+}
+
+const DROPPED: &str = "skipped 1 record (in/0@0): the step that failed is behind `deduplicate`";
+
+/// Gives the first event of each key in `in` to `rest`.
+fn firsts(rest: impl FnOnce(Stream<String, String>) -> Stream<String, String>) -> App {
+    let app = app();
+    rest(app.stream(&text("in")).deduplicate(minutes(9))).to(&text("out"));
+    app
+}
+
+fn fail(events: Stream<String, String>) -> Stream<String, String> {
+    events.try_map(|_| Err::<String, _>("a bug"))
+}
+
+#[tokio::test]
+async fn a_record_that_deduplicate_has_seen_is_named_if_its_step_is_gone_or_in_another_stage() {
+    for grows in [false, true] {
+        let cluster = Cluster::new(1).await;
+        cluster.send(&["a"]).await;
+        cluster.run(firsts(fail)).await;
+        if grows {
+            cluster
+                .client
+                .admin()
+                .add_partitions("in", 2)
+                .await
+                .unwrap();
+            cluster.run(firsts(fail)).await;
+        } else {
+            cluster.run(firsts(|events| events)).await;
+        }
+        let notes = attempt(&cluster, REPLAY).await.notes.concat();
+        assert!(notes.contains(DROPPED), "{notes}");
+    }
+}
+
+#[tokio::test]
+async fn a_record_that_deduplicate_has_seen_is_named_if_it_goes_back_for_another_step() {
+    let (cluster, app) = (Cluster::new(1).await, app());
+    let events = app.stream(&text("in"));
+    fail(events.clone()).named("before").to(&text("copy"));
+    fail(events.deduplicate(minutes(9))).to(&text("out"));
+    cluster.send(&["a"]).await;
+    cluster.run(app).await;
+    let notes = attempt(&cluster, REPLAY).await.notes.concat();
+    assert!(notes.contains(DROPPED), "{notes}");
+}
+
+#[tokio::test]
+async fn a_record_that_has_panicked_behind_deduplicate_passes_it_in_a_replay() {
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a"]).await;
+    let mapping = |has_bug: bool| firsts(|events| events.inspect(move |_, _, _| assert!(!has_bug)));
+    cluster.run(mapping(true)).await;
+    command(&cluster, REPLAY).await;
+    cluster.run(mapping(false)).await;
+    assert_eq!(cluster.shown("out").await, "a=a");
 }

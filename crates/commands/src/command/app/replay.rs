@@ -18,7 +18,6 @@ use tokio::sync::OnceCell;
 
 use super::copies::{self, Copies};
 use super::progress::Progress;
-use super::reach::is_deduplicated;
 use super::rereading::Rereading;
 use super::rows::{self, Row, Rows};
 use super::set_aside::{Origin, header};
@@ -235,14 +234,14 @@ impl Replay<'_> {
         if self.is_read_again(&record, &origin) {
             return Ok(Admission::Skip(Skip::ReadAgain));
         }
+        if self.is_duplicate(&record) {
+            return Ok(Admission::Skip(Skip::Duplicate));
+        }
         // One record can fail several times, as after a `flat_map`. The timestamp tells it from one
         // at the same offset of an input that was created anew.
         let identity = (origin.clone(), record.timestamp_ms);
         if self.seen.contains(&identity) {
             return Ok(Admission::Repeated);
-        }
-        if self.is_duplicate(&record, &origin) {
-            return Ok(Admission::Skip(Skip::Duplicate));
         }
         if !self.targets.contains_key(topic) {
             let admin = self.client.admin();
@@ -293,7 +292,7 @@ impl Replay<'_> {
     fn recall(&mut self, record: &ConsumedRecord, origin: Option<Origin>) {
         if let Some(origin) = origin
             && !self.is_read_again(record, &origin)
-            && !self.is_duplicate(record, &origin)
+            && !self.is_duplicate(record)
         {
             self.seen.insert((origin, record.timestamp_ms));
         }
@@ -306,9 +305,11 @@ impl Replay<'_> {
         rereadings.any(|reset| reset.covers(record, origin, is_moved))
     }
 
-    fn is_duplicate(&self, record: &ConsumedRecord, origin: &Origin) -> bool {
-        let step = header(record, headers::STEP).unwrap_or_default();
-        is_deduplicated(&self.plan, &origin.topic, &step)
+    /// An upgrade may have put the `deduplicate` into another stage.
+    fn is_duplicate(&self, record: &ConsumedRecord) -> bool {
+        let mut stages = self.plan.stages.iter();
+        header(record, headers::DEDUPLICATED).is_some()
+            && stages.any(|stage| stage.has_step("deduplicate"))
     }
 
     async fn commit(
