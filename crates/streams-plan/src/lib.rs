@@ -13,6 +13,9 @@ mod past;
 pub mod pattern;
 pub mod progress;
 pub mod state_log;
+mod way;
+
+pub use way::Way;
 
 /// The names of the topics that an app creates.
 pub mod topics {
@@ -75,6 +78,8 @@ pub mod headers {
     /// For a dead record of a moved topic, the event's value as JSON if that has at most 64 KiB
     /// and fits beside the record.
     pub const JSON: &str = "highwater.app.json";
+    /// For a dead record of a moved topic, the [`Way`](crate::Way) of its event as JSON.
+    pub const WAY: &str = "highwater.app.way";
     /// On a dead record whose event has passed a `deduplicate`, which would drop a copy of it.
     pub const DEDUPLICATED: &str = "highwater.app.deduplicated";
     /// `msgpack` on a late event that JSON cannot hold: its value is MessagePack.
@@ -291,6 +296,9 @@ pub struct Input {
     pub partitions: u32,
     /// For a moved topic, the format of its values.
     pub moved_format: Option<u32>,
+    /// For a moved topic, the steps around it. `None` in a plan of 0.1.1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub way: Option<Way>,
     /// Where each partition is read from until an offset is committed. The earliest if missing.
     pub starts: Vec<u64>,
     /// Whether it is read as a table.

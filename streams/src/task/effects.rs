@@ -178,6 +178,7 @@ impl Effects {
             return Ok(());
         }
         self.counts.dead += 1;
+        notes.extend((self.plan.ways.get(&topic)).map(|way| header(headers::WAY, way)));
         let json = input.json_of(record);
         let json = json.filter(|json| json.len() <= MAX_JSON_BYTES);
         notes.extend(json.map(|json| header(headers::JSON, json)));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use highwater_streams_plan as stored;
 
 use super::fills::is_lookup;
-use super::{Node, Plan, PlannedStep, Work, duplicate};
+use super::{Node, Plan, PlannedStep, Routes, Work, duplicate};
 use crate::error::{Error, Result};
 use crate::state::{Persist, Store};
 use crate::task::Setup;
@@ -70,7 +70,24 @@ impl Plan {
             let is_changed = affected.any(|stage| with_new_state.contains(&stage));
             new.stages.push(self.describe(index, old, is_changed));
         }
+        self.note_ways(&mut new);
         Ok(new)
+    }
+
+    /// A replay compares the way that a dead record has come with that of the stored plan.
+    fn note_ways(&mut self, new: &mut stored::Plan) {
+        let unnoted = new.clone();
+        let routes = Routes::new(&unnoted).expect("a new plan has the edges of its steps");
+        let inputs = unnoted.stages.iter().flat_map(|stage| &stage.inputs);
+        let noted = new.stages.iter_mut().flat_map(|stage| &mut stage.inputs);
+        for (input, noted) in inputs
+            .zip(noted)
+            .filter(|(it, _)| it.moved_format.is_some())
+        {
+            let way = noted.way.insert(routes.way(&input.topic));
+            let json = serde_json::to_string(way).expect("its maps have text keys");
+            self.ways.insert(input.topic.clone(), json);
+        }
     }
 
     fn former_inputs(&self, old: &stored::Plan) -> Vec<stored::Input> {

@@ -33,6 +33,8 @@ pub(crate) struct Plan {
     pub(crate) tolerance: Tolerance,
     /// For each input whose watermark other apps publish, their names.
     pub(crate) writers: BTreeMap<String, Vec<String>>,
+    /// For each moved topic, its [`stored::Way`] as JSON. The test driver has none.
+    pub(crate) ways: BTreeMap<String, String>,
     /// The stored fills, and the one that this program adds.
     pub(super) fills: Vec<stored::Fill>,
     /// That of the last fill.
@@ -101,6 +103,7 @@ impl Plan {
             limits: BTreeMap::new(),
             tolerance,
             writers: BTreeMap::new(),
+            ways: BTreeMap::new(),
             fills: fills::continued(&nodes, old),
             epoch: 0,
             patience: PATIENCE,

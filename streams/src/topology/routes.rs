@@ -1,8 +1,8 @@
 //! The ways of events in a stored plan, to compare them between two programs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_streams_plan::{Plan, is_sink};
+use highwater_streams_plan::{Plan, Way, is_sink};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Place<'a> {
@@ -90,33 +90,33 @@ impl<'a> Routes<'a> {
         if self.leads_further(next, from) || next.leads_further(self, from) {
             return Some("leads its events to other steps or outputs".to_owned());
         }
-        let kind = self.kind_that_crosses(next, topic)?;
+        let (own, next) = (self.way(topic), next.way(topic));
+        let kind = own.kind_that_crosses(&next)?;
         Some(format!("has a `{kind}` on the other side of that topic"))
     }
 
-    /// The kind of a step without state that is before a moved topic in one plan, and behind it in
-    /// the other. The events in that topic would pass it twice, or never.
-    ///
-    /// Such steps have no names, so it counts if one side has fewer of a kind and the other more.
-    fn kind_that_crosses(&self, other: &Self, topic: &'a str) -> Option<&'a str> {
-        let (plans, topic) = ([self, other], Place::Topic(topic));
-        let before = plans.map(|it| it.leading_to(&[topic]));
-        let behind = plans.map(|it| it.behind(topic, |_| true));
-        let trend = |[own, others]: &[BTreeSet<Place<'a>>; 2], kind: &'a str| {
-            let is_of_kind = |it: &&Place<'a>| it.stateless_kind() == Some(kind);
-            let own = own.iter().filter(is_of_kind).count();
-            own.cmp(&others.iter().filter(is_of_kind).count())
+    /// The steps around a moved topic.
+    pub(super) fn way(&self, topic: &'a str) -> Way {
+        let count = |places: BTreeSet<Place<'a>>| {
+            let mut kinds = BTreeMap::new();
+            for kind in places.into_iter().filter_map(Place::stateless_kind) {
+                *kinds.entry(kind.to_owned()).or_default() += 1;
+            }
+            kinds
         };
-        let kinds = before.iter().flatten().filter_map(|it| it.stateless_kind());
-        let mut kinds = BTreeSet::from_iter(kinds);
-        kinds.retain(|&kind| trend(&before, kind).is_ne());
-        let ends = behind[0].intersection(&behind[1]);
-        ends.filter(|end| self.is_taker(**end)).find_map(|end| {
-            let between =
-                [0, 1].map(|plan: usize| &behind[plan] & &plans[plan].leading_to(&[*end]));
-            let mut kinds = kinds.iter().copied();
-            kinds.find(|&kind| trend(&between, kind) == trend(&before, kind).reverse())
-        })
+        let behind = self.behind(Place::Topic(topic), |_| true);
+        let ends = behind.iter().filter_map(|end| {
+            let name = match *end {
+                Place::Step(step, side) => format!("{step}/{side}"),
+                Place::Topic(output) if !self.is_moved(*end) => output.to_owned(),
+                Place::Topic(_) | Place::Stateless(..) => return None,
+            };
+            Some((name, count(&behind & &self.leading_to(&[*end]))))
+        });
+        Way {
+            before: count(self.leading_to(&[Place::Topic(topic)])),
+            behind: ends.collect(),
+        }
     }
 
     /// Whether `next` leads the old records for a step another way, or to further steps with state

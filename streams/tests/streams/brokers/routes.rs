@@ -7,6 +7,7 @@ use highwater_client::Record;
 use highwater_streams::{App, Client, OnUnreadable, Topic, at};
 use tokio::sync::oneshot;
 
+use super::past::{attempt, command};
 use super::{Cluster, app, until};
 use crate::fixture::{minutes, text};
 
@@ -144,6 +145,51 @@ async fn the_events_in_a_moved_topic_pass_a_map_once() {
         cluster.run(mapping(!maps_both, true)).await;
         assert_eq!(cluster.shown("out").await, expected);
     }
+}
+
+const REPLAY: &str = "app dead app --replay";
+
+#[tokio::test]
+async fn a_dead_record_of_a_moved_topic_passes_a_map_once() {
+    for maps_both in [true, false] {
+        let cluster = Cluster::new(1).await;
+        cluster.run(mapping(true, true)).await;
+        cluster.send(&["a"]).await;
+        let bad = mapping(maps_both, false).unreadable(OnUnreadable::Dead);
+        cluster.run(bad).await;
+        cluster.run(mapping(!maps_both, true)).await;
+        let notes = attempt(&cluster, REPLAY).await.notes.concat();
+        cluster.run(mapping(!maps_both, true)).await;
+        assert_eq!(cluster.shown("out").await, "");
+        assert!(notes.contains("twice or never"), "{notes}");
+
+        cluster.run(mapping(maps_both, true)).await;
+        command(&cluster, REPLAY).await;
+        cluster.run(mapping(maps_both, true)).await;
+        assert_eq!(cluster.shown("out").await, "a=10");
+    }
+}
+
+#[tokio::test]
+async fn a_dead_record_waits_while_its_moved_topic_does_not_lead_to_a_step_that_stays() {
+    let program = |is_behind: bool, works: bool| {
+        let app = app();
+        let events = app.stream(&text("in"));
+        let moved = events.key_by(String::clone);
+        moved.count();
+        let checked = (if is_behind { moved } else { events }).fold(0_u64, move |count, _| {
+            assert!(works, "a bad release");
+            *count += 1;
+        });
+        checked.to(&Topic::json("out"));
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a"]).await;
+    cluster.run(program(true, false)).await;
+    cluster.run(program(false, true)).await;
+    let notes = attempt(&cluster, REPLAY).await.notes.concat();
+    assert!(notes.contains("twice or never"), "{notes}");
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use highwater_client::{
     ApiError, Client, Compression, ConsumedRecord, Delivery, Error, Header, Isolation, NewRecord,
     Reason, Record, TopicDescription, Transaction, TransactionalProducer,
 };
-use highwater_streams_plan::{PLAN_KEY, Plan, headers};
+use highwater_streams_plan::{PLAN_KEY, Plan, Way, headers};
 use highwater_terminal::counted;
 use serde::Serialize;
 use tokio::sync::OnceCell;
@@ -21,7 +21,7 @@ use super::progress::Progress;
 use super::rereading::Rereading;
 use super::rows::{self, Row, Rows};
 use super::set_aside::{Origin, header};
-use super::skip::{Skip, Skipped};
+use super::skip::{Obstacle, Skip, Skipped};
 use super::stored::StoredApp;
 use super::target::{self, Kind, Target};
 use crate::context::CommandContext;
@@ -255,6 +255,7 @@ impl Replay<'_> {
             origin,
             target,
         });
+        let letter = letter.and_then(|letter| letter.check_way(&self.plan));
         let admission = match letter.and_then(|letter| Ok((letter.codec(codec)?, letter))) {
             Ok((needed, _)) if needed != codec => return Ok(Admission::Needs(needed)),
             Ok((_, letter)) => self.admit_unless_sent(letter, earlier).await?,
@@ -388,6 +389,16 @@ impl Replay<'_> {
 }
 
 impl Letter {
+    fn check_way(self, plan: &Plan) -> Result<Self, Skip> {
+        let way = header(&self.record, headers::WAY);
+        match way.and_then(|json| serde_json::from_str::<Way>(&json).ok()) {
+            Some(way) if !way.goes_on_in(plan, &self.origin.topic) => {
+                Err(Obstacle::OtherWay.into())
+            }
+            _ => Ok(self),
+        }
+    }
+
     fn row(&self) -> Option<Row<'_>> {
         let Kind::Rows(places) = &self.target.kind else {
             return None;

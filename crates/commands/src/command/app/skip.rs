@@ -43,6 +43,8 @@ pub(super) enum Obstacle {
     NoPartition,
     /// The plan does not show what its records would overwrite.
     NotRead,
+    /// A record of a moved topic would pass a step twice, or miss one.
+    OtherWay,
     NoKey,
     TooLarge,
     TooOld,
@@ -97,6 +99,10 @@ impl Skip {
                 let why = match by {
                     Obstacle::NoPartition => "the topic or its partition does not exist",
                     Obstacle::NotRead => "the program that ran last does not read the topic",
+                    Obstacle::OtherWay => {
+                        "the record would pass a step twice or never, because the program that \
+                         ran last has it on another side of the moved topic"
+                    }
                     Obstacle::NoKey => "the topic is compacted and takes no record without a key",
                     Obstacle::TooLarge => {
                         "larger than the topic's max.message.bytes, even compressed"
