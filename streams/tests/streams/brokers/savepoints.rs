@@ -248,6 +248,21 @@ async fn a_restore_warns_of_a_copy_whose_original_the_saved_state_has() {
     assert!(warns(&cluster, &after.line("restore")).await);
 }
 
+#[tokio::test]
+async fn a_restore_of_a_deleted_app_says_what_it_cannot_know_or_bring_back() {
+    for is_replayed in [false, true] {
+        let cluster = cluster_with_dead_records().await;
+        if is_replayed {
+            replay(&cluster).await;
+        }
+        let saved = Savepoint::make(&cluster).await;
+        command(&cluster, "app delete app").await;
+        let notes = attempt(&cluster, &saved.line("restore")).await.notes;
+        assert!(notes.concat().contains("twice"), "{notes:?}");
+        assert_eq!(notes.concat().contains("are gone"), !is_replayed);
+    }
+}
+
 /// Runs a command, and returns whether it says that a record may be processed twice.
 async fn warns(cluster: &Cluster, line: &str) -> bool {
     let outcome = attempt(cluster, line).await;

@@ -90,6 +90,10 @@ impl Progress {
         kept.unwrap_or(self.next).min(self.cursor())
     }
 
+    pub(super) fn has_kept(&self) -> bool {
+        !self.kept.is_empty()
+    }
+
     pub(super) fn is_pending(&self, offset: u64) -> bool {
         offset >= self.cursor() || self.kept.contains(&offset)
     }

@@ -72,14 +72,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     app.as_ref()
         .map_or(Ok(()), |it| it.require_stopped(&what))?;
     let inputs = check_inputs(context, &client.admin(), &mut head, &what).await?;
-    if let Some((app, dead)) = app.as_ref().zip(head.dead.as_ref())
-        && dead.may_double(&client.admin(), app).await
-    {
-        context.note(
-            "warning: a replay may have appended copies of records that the saved state has \
-             processed, or has yet to read. The app then processes such a record twice",
-        );
-    }
+    warn_of_dead_records(context, &client.admin(), app.as_ref(), &head).await;
     let deed = format!("replace the state of app {}", head.app);
     options.consent.ask_of_cluster(context, &what, &deed)?;
 
@@ -105,6 +98,34 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         || format!("restored app {}\n", head.app),
         || json!({ "app": head.app, "stages": head.plan.stages }),
     )
+}
+
+async fn warn_of_dead_records(
+    context: &CommandContext,
+    admin: &Admin,
+    app: Option<&StoredApp>,
+    head: &Head,
+) {
+    let Some(dead) = &head.dead else {
+        return;
+    };
+    if dead.has_lost_records(app) {
+        context.note(
+            "warning: the dead topic was deleted, so the records that may have waited for a replay \
+             at the savepoint are gone",
+        );
+    }
+    match app {
+        Some(app) if dead.may_double(admin, app).await => context.note(
+            "warning: a replay may have appended copies of records that the saved state has \
+             processed, or has yet to read. The app then processes such a record twice",
+        ),
+        Some(_) => {}
+        None => context.note(
+            "note: the app was deleted. If a record has failed and was replayed after the \
+             savepoint, the app processes it twice",
+        ),
+    }
 }
 
 /// Only a task's offsets say that it has yet to fill a step, and other tasks would not have them.

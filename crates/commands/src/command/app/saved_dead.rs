@@ -59,6 +59,12 @@ impl SavedDead {
         progress.has_copies && (progress.next() > self.end_in(app) || !self.rereadings.is_empty())
     }
 
+    /// Whether records waited for a replay that went with their topic.
+    pub(super) fn has_lost_records(&self, app: Option<&StoredApp>) -> bool {
+        let has_kept = self.progress.as_ref().is_some_and(Progress::has_kept);
+        (has_kept || self.cursor < self.end) && !app.is_some_and(|app| self.is_of(app))
+    }
+
     /// Makes the records pending that were so at the savepoint.
     pub(super) async fn rewind_replay(&self, admin: &Admin, app: &StoredApp) -> Result<(), Error> {
         if !self.is_of(app) {
