@@ -24,9 +24,18 @@ fn counting(input: &str, output: &str) -> App {
 
 #[tokio::test]
 async fn an_output_stays_if_the_app_is_its_owner() {
-    for output in ["app-totals", "app-order-state"] {
+    let no_limit = format!(" -c message.timestamp.after.max.ms={}", i64::MAX);
+    for (output, more) in [
+        ("app-totals", ""),
+        ("app-order-state", ""),
+        ("app-order-state", &no_limit),
+    ] {
         let cluster = Cluster::new(1).await;
-        command(&cluster, &format!("topic create {output} -c owner=app")).await;
+        command(
+            &cluster,
+            &format!("topic create {output} -c owner=app{more}"),
+        )
+        .await;
         cluster.send(&["a"]).await;
         cluster.run(counting("in", output)).await;
         let restore = Savepoint::make(&cluster).await;
@@ -38,6 +47,25 @@ async fn an_output_stays_if_the_app_is_its_owner() {
         let topics = cluster.client.admin().topics().await.unwrap();
         let names = Vec::from_iter(topics.iter().map(|topic| &*topic.name));
         assert_eq!(names, [output, "in"]);
+    }
+}
+
+#[tokio::test]
+async fn a_topic_of_a_step_with_other_configs_is_saved_restored_and_discarded() {
+    for topic in ["app-count-state", "app-count-moved"] {
+        let cluster = Cluster::new(1).await;
+        cluster.send(&["a"]).await;
+        cluster.run(counting("in", "out")).await;
+        let unset = "--unset message.timestamp.after.max.ms --override-owner";
+        command(&cluster, &format!("topic alter {topic} {unset}")).await;
+        let saved = Savepoint::make(&cluster).await;
+        cluster.send(&["a"]).await;
+        cluster.run(counting("in", "out")).await;
+        for line in [&saved.line("restore"), "app reset app --to earliest"] {
+            command(&cluster, line).await;
+            cluster.run(counting("in", "out")).await;
+            assert_eq!(cluster.shown("out").await, "a=2", "{line}");
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! What the cluster holds of an app: its topics, its plan and its group.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use highwater_client::{
     Admin, ApiError, Client, Error, Isolation, Reason, StartOffset, TopicDescription, TopicSummary,
@@ -56,7 +56,7 @@ impl StoredApp {
         name: &str,
     ) -> Result<Option<Self>, Error> {
         let admin = client.admin();
-        let (topics, plan_topic) = (internal_topics(&admin, name).await?, topics::plan(name));
+        let (mut topics, plan_topic) = (owned_topics(&admin, name).await?, topics::plan(name));
         if topics.iter().all(|topic| topic.name != plan_topic) {
             return Ok(None);
         }
@@ -66,6 +66,9 @@ impl StoredApp {
             None => usize::MAX,
         };
         let (records, records_end) = read_rows(client, &plan_topic, max_bytes).await?;
+        // An app whose plan is unreadable can still be deleted.
+        let plan = Plan::from_records(|key| records.get(key)).unwrap_or_default();
+        topics.retain(|topic| is_internal(name, &plan, topic));
         Ok(Some(Self {
             name: name.to_owned(),
             topics,
@@ -233,28 +236,57 @@ fn parsed_bytes(json: &[u8]) -> usize {
     ROW_BYTES + json.iter().map(cost).sum::<usize>()
 }
 
-/// A user may make the app the owner of an output too, and give it a name like that of a state log
-/// or a moved topic. The app creates those without a limit on timestamps.
-async fn internal_topics(admin: &Admin, app: &str) -> Result<Vec<TopicDescription>, Error> {
-    let prefix = format!("{app}-");
-    let fixed = [topics::plan, topics::late, topics::dead].map(|topic| topic(app));
-    let (no_limit, mut internal) = (i64::MAX.to_string(), Vec::new());
+/// The topics that the app owns, of those with a name that it may make.
+async fn owned_topics(admin: &Admin, app: &str) -> Result<Vec<TopicDescription>, Error> {
+    let (prefix, mut owned) = (format!("{app}-"), Vec::new());
     for TopicSummary { name, .. } in admin.topics().await? {
-        let is_reserved = fixed.contains(&name)
-            || topics::parse_watermarks(&name).is_some_and(|(of, _)| of == app);
         let is_of_step =
             name.starts_with(&prefix) && (name.ends_with("-state") || name.ends_with("-moved"));
-        if is_reserved || is_of_step {
+        if is_of_step || is_reserved(app, &name) {
             let topic = admin.topic_with_configs(&name).await?;
-            let has = |config, value: &str| topic.configs.get(config).is_some_and(|it| it == value);
-            if has("owner", app)
-                && (is_reserved || has("message.timestamp.after.max.ms", &no_limit))
-            {
-                internal.push(topic);
+            if topic.configs.get("owner").is_some_and(|owner| owner == app) {
+                owned.push(topic);
             }
         }
     }
-    Ok(internal)
+    Ok(owned)
+}
+
+fn is_reserved(app: &str, name: &str) -> bool {
+    let fixed = [topics::plan, topics::late, topics::dead];
+    fixed.iter().any(|topic| topic(app) == name)
+        || topics::parse_watermarks(name).is_some_and(|(of, _)| of == app)
+}
+
+/// The state logs and the moved topics that a plan names.
+fn step_topics(app: &str, plan: &Plan) -> BTreeSet<String> {
+    let logs = plan.stages.iter().filter_map(|it| it.state_topic.clone());
+    let kept = plan.state.values().map(|it| topics::state(app, &it.stage));
+    let inputs = plan.stages.iter().flat_map(|stage| &stage.inputs);
+    let moved = inputs.filter(|input| input.moved_format.is_some());
+    BTreeSet::from_iter(logs.chain(kept).chain(moved.map(|it| it.topic.clone())))
+}
+
+/// A user may make the app the owner of an output too, and give it a name like that of a state log
+/// or a moved topic. The plan tells them apart. A topic of an earlier program that it does not name
+/// must have the configs with which apps create theirs.
+fn is_internal(app: &str, plan: &Plan, topic: &TopicDescription) -> bool {
+    const AHEAD: &str = "message.timestamp.after.max.ms";
+    const SET: [&str; 4] = [
+        "max.message.bytes",
+        "retention.ms",
+        "retention.bytes",
+        "segment.bytes",
+    ];
+    let name = &topic.name;
+    if is_reserved(app, name) || step_topics(app, plan).contains(name) {
+        return true;
+    }
+    let is_output = plan.stages.iter().any(|stage| stage.outputs.contains(name));
+    !is_output
+        && plan.known_input(name).is_none()
+        && topic.configs.get(AHEAD) == Some(&i64::MAX.to_string())
+        && SET.iter().all(|config| topic.overrides(config))
 }
 
 #[cfg(test)]
