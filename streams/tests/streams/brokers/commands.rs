@@ -98,6 +98,34 @@ async fn cluster_with_operator() -> (Cluster, Client) {
 }
 
 #[tokio::test]
+async fn no_command_passes_over_a_state_log_that_is_hidden_or_has_lost_its_owner() {
+    let (cluster, operator) = cluster_with_operator().await;
+    cluster.create("in", 1).await;
+    cluster.send(&["a"]).await;
+    let app = counting("in", "out");
+    in_time(app.run_to_end_on(&cluster.client)).await.unwrap();
+    let saved = Savepoint::make(&cluster).await;
+    let (savepoint, restore) = (saved.line("savepoint") + "-2", saved.line("restore"));
+    let assert_refused = async |client: &Client| {
+        for line in [
+            "app delete app",
+            "app reset app --to earliest",
+            &savepoint,
+            &restore,
+        ] {
+            let failures = format!("{:?}", attempt_as(&cluster, client, line).await.failures);
+            assert!(failures.contains("app-count-state"), "{line}: {failures}");
+        }
+    };
+    command(&cluster, "grant operator all topic in").await;
+    command(&cluster, "grant operator all topic app-count-state --deny").await;
+    assert_refused(&operator).await;
+    let disown = "topic alter app-count-state --unset owner --override-owner";
+    command(&cluster, disown).await;
+    assert_refused(&cluster.client).await;
+}
+
+#[tokio::test]
 async fn no_command_passes_over_an_input_that_its_user_may_not_see() {
     let (cluster, operator) = cluster_with_operator().await;
     let run = async |input| {

@@ -26,7 +26,8 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let failure = |error| explain(&what, &error);
     let client = context.connect(&what).await?;
     let mut app = StoredApp::get(context, &client, &options.app, &what).await?;
-    app.require_stopped(&what)?;
+    app.require_stopped_and_whole(&client.admin(), &what)
+        .await?;
     let owned = counted(app.topics.len() as u64, "topic");
     let deed = format!("delete app {} with its offsets and {owned}", app.name);
     options.consent.ask_of_cluster(context, &what, &deed)?;

@@ -53,7 +53,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let client = context.connect(&what).await?;
     let admin = client.admin();
     let app = StoredApp::get(context, &client, &options.app, &what).await?;
-    app.require_stopped(&what)?;
+    app.require_stopped_and_whole(&admin, &what).await?;
     let (mut reread, mut has_events) = (BTreeMap::new(), false);
     let (plan, mut kept, mut starts) = (app.plan(&what)?, Vec::new(), Vec::new());
     let tables = plan.known_inputs().filter(|input| input.is_table);

@@ -69,8 +69,10 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let client = context.connect(&what).await?;
     let found = StoredApp::find(context, &client, &head.app).await;
     let app = found.map_err(|error| explain(&what, &error))?;
-    app.as_ref()
-        .map_or(Ok(()), |it| it.require_stopped(&what))?;
+    if let Some(app) = &app {
+        app.require_stopped_and_whole(&client.admin(), &what)
+            .await?;
+    }
     let inputs = check_inputs(context, &client.admin(), &mut head, &what).await?;
     warn_of_dead_records(context, &client.admin(), app.as_ref(), &head).await;
     let deed = format!("replace the state of app {}", head.app);

@@ -42,7 +42,8 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
     let client = context.connect(&what).await?;
     let app = StoredApp::get(context, &client, &options.app, &what).await?;
-    app.require_stopped(&what)?;
+    app.require_stopped_and_whole(&client.admin(), &what)
+        .await?;
     let plan = app.plan(&what)?;
     if plan.version != VERSION {
         let why = match plan.version {

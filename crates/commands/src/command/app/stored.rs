@@ -149,7 +149,39 @@ impl StoredApp {
         format!("{}-replay", topics::dead(&self.name))
     }
 
-    pub(super) fn require_stopped(&self, what: &str) -> Result<(), Failure> {
+    /// Fails unless the app is stopped, and `topics` has all that holds its state. A command that
+    /// passed over such a topic would leave state that does not fit the offsets.
+    pub(super) async fn require_stopped_and_whole(
+        &self,
+        admin: &Admin,
+        what: &str,
+    ) -> Result<(), Failure> {
+        self.require_stopped(what)?;
+        let plan = self.plan(what).unwrap_or_default();
+        let (named, dead) = (step_topics(&self.name, &plan), topics::dead(&self.name));
+        for name in named
+            .iter()
+            .chain([&dead])
+            .filter(|it| self.topic(it).is_none())
+        {
+            match admin.topic(name).await {
+                Err(error) if error.reason() == Reason::UnknownTopicOrPartition => {}
+                Err(error) => return Err(explain(what, &error)),
+                // An app also writes to a dead topic that a user has made.
+                Ok(_) if *name == dead => {}
+                Ok(_) => {
+                    let why = format!("it does not own its topic {name}; nothing was done");
+                    return Err(Failure::new(what, why).remedy(format!(
+                        "highwater topic alter {name} -c owner={} --override-owner",
+                        self.name
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn require_stopped(&self, what: &str) -> Result<(), Failure> {
         if self.copies.is_empty() {
             return Ok(());
         }
