@@ -1,5 +1,6 @@
 //! `highwater app`, on an app that runs in this process.
 
+mod questions;
 mod replay;
 mod savepoints;
 

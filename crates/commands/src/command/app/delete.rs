@@ -25,12 +25,18 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let what = format!("cannot delete app \"{}\"", options.app);
     let failure = |error| explain(&what, &error);
     let client = context.connect(&what).await?;
-    let mut app = StoredApp::get(context, &client, &options.app, &what).await?;
-    app.require_stopped_and_whole(&client.admin(), &what)
-        .await?;
+    let look_up = async || {
+        let app = StoredApp::get(context, &client, &options.app, &what).await?;
+        app.require_stopped_and_whole(&client.admin(), &what)
+            .await?;
+        Ok::<_, Failure>(app)
+    };
+    let app = look_up().await?;
     let owned = counted(app.topics.len() as u64, "topic");
     let deed = format!("delete app {} with its offsets and {owned}", app.name);
     options.consent.ask_of_cluster(context, &what, &deed)?;
+    // It may have run while the question was open.
+    let mut app = look_up().await?;
     let admin = client.admin().override_owner();
     for group in [&app.name, &app.replay_group()] {
         or_no_group(admin.delete_group(group).await).map_err(failure)?;

@@ -19,6 +19,7 @@ mod set_aside;
 mod skip;
 mod stored;
 mod target;
+mod warnings;
 
 use clap::Subcommand;
 use highwater_streams_plan::topics;

@@ -14,6 +14,7 @@ use super::progress::Progress;
 use super::reach::moves_changes;
 use super::rereading::{REREADINGS_KEY, Rereading};
 use super::stored::{StoredApp, existing_topics, or_no_group};
+use super::warnings::Warnings;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -48,24 +49,55 @@ struct Start {
     offset: u64,
 }
 
+/// What a reset is to do.
+struct Change {
+    app: StoredApp,
+    starts: Vec<Start>,
+    /// What the plan topic holds afterwards.
+    left: [(&'static str, Value); 3],
+}
+
 pub(super) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot reset app \"{}\"", options.app);
     let client = context.connect(&what).await?;
+    let mut warnings = Warnings::default();
+    prepare(&options, context, &client, &mut warnings, &what).await?;
+    let deed = format!("discard the state of app {}", options.app);
+    options.consent.ask_of_cluster(context, &what, &deed)?;
+    let Change { app, starts, left } =
+        prepare(&options, context, &client, &mut warnings, &what).await?;
+    reset(&client, &app, &starts, &left)
+        .await
+        .map_err(|error| explain(&what, &error).remedy("run the command again"))?;
+    let mut table = Table::new(["TOPIC", "PARTITION", "OFFSET"]);
+    for start in &starts {
+        table.row([&start.topic, &start.partition, &start.offset]);
+    }
+    context.answer(|| table.to_string(), || &starts)
+}
+
+async fn prepare(
+    options: &Options,
+    context: &CommandContext,
+    client: &Client,
+    warnings: &mut Warnings,
+    what: &str,
+) -> Result<Change, Failure> {
     let admin = client.admin();
-    let app = StoredApp::get(context, &client, &options.app, &what).await?;
-    app.require_stopped_and_whole(&admin, &what).await?;
+    let app = StoredApp::get(context, client, &options.app, what).await?;
+    app.require_stopped_and_whole(&admin, what).await?;
     let (mut reread, mut has_events) = (BTreeMap::new(), false);
-    let (plan, mut kept, mut starts) = (app.plan(&what)?, Vec::new(), Vec::new());
+    let (plan, mut kept, mut starts) = (app.plan(what)?, Vec::new(), Vec::new());
     let tables = plan.known_inputs().filter(|input| input.is_table);
     let tables = Vec::from_iter(tables.map(|input| input.topic.clone()));
-    for input in inputs(&admin, &app, &what).await? {
+    for input in inputs(&admin, &app, what).await? {
         let (topic, is_table) = (&input.name, tables.contains(&input.name));
         kept.push(kept_input(&plan, &input, is_table));
         let to = match is_table {
             true => OffsetSpec::Start,
             false => options.to,
         };
-        let found = positions::find(&admin, &what, topic, &[], to).await?;
+        let found = positions::find(&admin, what, topic, &[], to).await?;
         starts.extend(found.iter().map(|position| Start {
             topic: topic.clone(),
             partition: position.partition,
@@ -82,7 +114,8 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
             .await
             .is_ok_and(|done| done.has_copies)
     {
-        context.note(
+        warnings.note(
+            context,
             "warning: a replay has appended copies of dead records to the input. Where the app \
              reads both a record and its copy again, it processes the record twice",
         );
@@ -93,25 +126,16 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
              ones. For a table, `versioned` lets the newest win",
             input.topic
         );
-        context.note(&warning);
+        warnings.note(context, &warning);
     }
     let rereadings = Rereading::after_reset(&admin, &app, &plan, reread, has_events).await;
-    let rereadings = rereadings.map_err(|error| explain(&what, &error))?;
+    let rereadings = rereadings.map_err(|error| explain(what, &error))?;
     let left = [
         (INPUTS_KEY, json!(kept)),
         (TABLES_KEY, json!(tables)),
         (REREADINGS_KEY, json!(rereadings)),
     ];
-    let deed = format!("discard the state of app {}", app.name);
-    options.consent.ask_of_cluster(context, &what, &deed)?;
-    reset(&client, &app, &starts, &left)
-        .await
-        .map_err(|error| explain(&what, &error).remedy("run the command again"))?;
-    let mut table = Table::new(["TOPIC", "PARTITION", "OFFSET"]);
-    for start in &starts {
-        table.row([&start.topic, &start.partition, &start.offset]);
-    }
-    context.answer(|| table.to_string(), || &starts)
+    Ok(Change { app, starts, left })
 }
 
 /// What the app must still know of an input after the reset.

@@ -15,6 +15,7 @@ use super::rescale::Rescaling;
 use super::reset::{discard_state, write_plan};
 use super::savepoint_file::{Head, Reader, SavedRecord, SavedTopic};
 use super::stored::{StoredApp, existing_topics, or_no_group};
+use super::warnings::Warnings;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -67,16 +68,11 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         Failure::new(&what, why).remedy("start the rebuilt app once, and make a new savepoint")
     })?;
     let client = context.connect(&what).await?;
-    let found = StoredApp::find(context, &client, &head.app).await;
-    let app = found.map_err(|error| explain(&what, &error))?;
-    if let Some(app) = &app {
-        app.require_stopped_and_whole(&client.admin(), &what)
-            .await?;
-    }
-    let inputs = check_inputs(context, &client.admin(), &mut head, &what).await?;
-    warn_of_dead_records(context, &client.admin(), app.as_ref(), &head).await;
+    let mut warnings = Warnings::default();
+    look_up(context, &client, &mut head, &mut warnings, &what).await?;
     let deed = format!("replace the state of app {}", head.app);
     options.consent.ask_of_cluster(context, &what, &deed)?;
+    let (app, inputs) = look_up(context, &client, &mut head, &mut warnings, &what).await?;
 
     let failure = |error| explain(&what, &error).remedy("run the command again");
     let producer = client
@@ -102,28 +98,51 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     )
 }
 
+/// The app, unless it was deleted, and where it is to read its inputs.
+async fn look_up(
+    context: &CommandContext,
+    client: &Client,
+    head: &mut Head,
+    warnings: &mut Warnings,
+    what: &str,
+) -> Result<(Option<StoredApp>, BTreeMap<String, Reread>), Failure> {
+    let admin = client.admin();
+    let found = StoredApp::find(context, client, &head.app).await;
+    let app = found.map_err(|error| explain(what, &error))?;
+    if let Some(app) = &app {
+        app.require_stopped_and_whole(&admin, what).await?;
+    }
+    let inputs = check_inputs(context, &admin, head, warnings, what).await?;
+    warn_of_dead_records(context, &admin, app.as_ref(), head, warnings).await;
+    Ok((app, inputs))
+}
+
 async fn warn_of_dead_records(
     context: &CommandContext,
     admin: &Admin,
     app: Option<&StoredApp>,
     head: &Head,
+    warnings: &mut Warnings,
 ) {
     let Some(dead) = &head.dead else {
         return;
     };
     if dead.has_lost_records(app) {
-        context.note(
+        warnings.note(
+            context,
             "warning: the dead topic was deleted, so the records that may have waited for a replay \
              at the savepoint are gone",
         );
     }
     match app {
-        Some(app) if dead.may_double(admin, app).await => context.note(
+        Some(app) if dead.may_double(admin, app).await => warnings.note(
+            context,
             "warning: a replay may have appended copies of records that the saved state has \
              processed, or has yet to read. The app then processes such a record twice",
         ),
         Some(_) => {}
-        None => context.note(
+        None => warnings.note(
+            context,
             "note: the app was deleted. If a record has failed and was replayed after the \
              savepoint, the app processes it twice",
         ),
@@ -160,6 +179,7 @@ async fn check_inputs(
     context: &CommandContext,
     admin: &Admin,
     head: &mut Head,
+    warnings: &mut Warnings,
     what: &str,
 ) -> Result<BTreeMap<String, Reread>, Failure> {
     let refusal = |why: String| {
@@ -176,10 +196,11 @@ async fn check_inputs(
             if !input.is_matched {
                 return Err(refusal(format!("its input {name} was deleted")));
             }
-            context.note(&format!(
+            let warning = format!(
                 "warning: the input {name} was deleted, so the app lacks its records after the \
                  savepoint"
-            ));
+            );
+            warnings.note(context, &warning);
             head.offsets.retain(|saved| saved.topic != *name);
             continue;
         };
