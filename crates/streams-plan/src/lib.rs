@@ -82,6 +82,9 @@ pub mod headers {
     pub const WAY: &str = "highwater.app.way";
     /// On a dead record whose event has passed a `deduplicate`, which would drop a copy of it.
     pub const DEDUPLICATED: &str = "highwater.app.deduplicated";
+    /// On a dead record for whose event a step has returned an error before any `deduplicate`.
+    /// Older records have neither this nor [`DEDUPLICATED`].
+    pub const NOT_DEDUPLICATED: &str = "highwater.app.not-deduplicated";
     /// `msgpack` on a late event that JSON cannot hold: its value is MessagePack.
     pub const ENCODING: &str = "highwater.app.encoding";
     /// On a record that a replay has sent back. Its value is `OFFSET@TIMESTAMP` of the original.

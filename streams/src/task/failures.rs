@@ -48,8 +48,10 @@ impl Pass<'_> {
         let step = &self.step().node.name;
         if let Some(Arrival { input, record, .. }) = event.origin.arrival(self.arrivals) {
             let input = &self.inputs[*input];
-            let is_deduplicated = self.step().is_deduplicated;
-            let notes = Vec::from_iter(is_deduplicated.then(|| header(headers::DEDUPLICATED, "")));
+            let notes = vec![match self.step().is_deduplicated {
+                true => header(headers::DEDUPLICATED, ""),
+                false => header(headers::NOT_DEDUPLICATED, ""),
+            }];
             return self
                 .effects
                 .dead(step, input, record, cause, notes, self.now.wall);

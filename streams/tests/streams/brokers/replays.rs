@@ -1,6 +1,6 @@
 //! A replay gives the app no record a second time.
 
-use highwater_client::{NewTopic, Record};
+use highwater_client::{ConsumedRecord, Header, NewTopic, Record};
 use highwater_streams::{App, Stream, Topic, at};
 
 use super::past::{attempt, command, reset};
@@ -189,4 +189,42 @@ async fn a_record_that_has_panicked_behind_deduplicate_passes_it_in_a_replay() {
     command(&cluster, REPLAY).await;
     cluster.run(mapping(false)).await;
     assert_eq!(cluster.shown("out").await, "a=a");
+}
+
+/// Takes the records out of the dead topic.
+async fn take_dead(cluster: &Cluster) -> Vec<ConsumedRecord> {
+    let dead = cluster.records("app-dead").await;
+    let admin = cluster.client.admin().override_owner();
+    admin.trim_partition("app-dead", 0, None).await.unwrap();
+    dead
+}
+
+fn dead_record<'a>(like: &ConsumedRecord, headers: &'a [Header]) -> Record<'a> {
+    let record = Record::to("app-dead").key("a").value("a");
+    record.timestamp_ms(like.timestamp_ms).headers(headers)
+}
+
+#[tokio::test]
+async fn an_older_record_that_deduplicate_has_seen_is_known_by_its_step() {
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a"]).await;
+    cluster.run(firsts(fail)).await;
+    let [dead] = take_dead(&cluster).await.try_into().unwrap();
+    let headers = dead.headers.iter();
+    let headers = Vec::from_iter(headers.filter(|it| !it.key.ends_with("deduplicated")));
+    let producer = cluster.client.producer().override_owner().build().unwrap();
+    let sent = producer.send(dead_record(&dead, &headers)).await;
+    sent.unwrap().await.unwrap();
+    let notes = attempt(&cluster, REPLAY).await.notes.concat();
+    assert!(notes.contains(DROPPED), "{notes}");
+}
+
+#[tokio::test]
+async fn a_record_that_fails_before_deduplicate_goes_back_if_a_step_behind_it_has_that_name() {
+    let (cluster, app) = (Cluster::new(1).await, app());
+    fail(fail(app.stream(&text("in"))).deduplicate(minutes(9))).to(&text("out"));
+    cluster.send(&["a"]).await;
+    cluster.run(app).await;
+    command(&cluster, REPLAY).await;
+    assert_eq!(cluster.records("in").await.len(), 2);
 }

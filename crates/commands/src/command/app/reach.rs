@@ -81,6 +81,20 @@ impl Reach {
     }
 }
 
+/// Whether a step of this name is behind a `deduplicate` in the stage that reads `topic`.
+pub(super) fn is_behind_deduplicate(plan: &Plan, topic: &str, step: &str) -> bool {
+    let mut stages = plan.stages.iter().filter(|stage| has_events(stage, topic));
+    stages.any(|stage| {
+        let mut is_behind: Vec<bool> = Vec::new();
+        for kind in stage.step_kinds() {
+            let mut sources = stage.sources(is_behind.len()).into_iter();
+            is_behind.push(kind == "deduplicate" || sources.any(|from| is_behind[from]));
+        }
+        let mut steps = stage.steps.iter().zip(is_behind);
+        steps.any(|(name, is_behind)| name == step && is_behind)
+    })
+}
+
 /// Whether the changes of a table may reach a moved topic as events. The plan that a reset leaves
 /// does not tell.
 pub(super) fn moves_changes(plan: &Plan) -> bool {

@@ -18,6 +18,7 @@ use tokio::sync::OnceCell;
 
 use super::copies::{self, Copies};
 use super::progress::Progress;
+use super::reach::is_behind_deduplicate;
 use super::rereading::Rereading;
 use super::rows::{self, Row, Rows};
 use super::set_aside::{Origin, header};
@@ -234,7 +235,7 @@ impl Replay<'_> {
         if self.is_read_again(&record, &origin) {
             return Ok(Admission::Skip(Skip::ReadAgain));
         }
-        if self.is_duplicate(&record) {
+        if self.is_duplicate(&record, &origin) {
             return Ok(Admission::Skip(Skip::Duplicate));
         }
         // One record can fail several times, as after a `flat_map`. The timestamp tells it from one
@@ -293,7 +294,7 @@ impl Replay<'_> {
     fn recall(&mut self, record: &ConsumedRecord, origin: Option<Origin>) {
         if let Some(origin) = origin
             && !self.is_read_again(record, &origin)
-            && !self.is_duplicate(record)
+            && !self.is_duplicate(record, &origin)
         {
             self.seen.insert((origin, record.timestamp_ms));
         }
@@ -306,11 +307,18 @@ impl Replay<'_> {
         rereadings.any(|reset| reset.covers(record, origin, is_moved))
     }
 
-    /// An upgrade may have put the `deduplicate` into another stage.
-    fn is_duplicate(&self, record: &ConsumedRecord) -> bool {
-        let mut stages = self.plan.stages.iter();
-        header(record, headers::DEDUPLICATED).is_some()
-            && stages.any(|stage| stage.has_step("deduplicate"))
+    /// Whether a `deduplicate` has seen the event, and would drop its copy.
+    fn is_duplicate(&self, record: &ConsumedRecord, origin: &Origin) -> bool {
+        if header(record, headers::DEDUPLICATED).is_some() {
+            // An upgrade may have put the `deduplicate` into another stage.
+            let mut stages = self.plan.stages.iter();
+            return stages.any(|stage| stage.has_step("deduplicate"));
+        }
+        // A panic is rolled back. Of an older record only the step's name tells.
+        let text = |name| header(record, name).unwrap_or_default();
+        header(record, headers::NOT_DEDUPLICATED).is_none()
+            && !text(headers::REASON).starts_with("panicked: ")
+            && is_behind_deduplicate(&self.plan, &origin.topic, &text(headers::STEP))
     }
 
     async fn commit(
