@@ -228,3 +228,38 @@ async fn a_record_that_fails_before_deduplicate_goes_back_if_a_step_behind_it_ha
     command(&cluster, REPLAY).await;
     assert_eq!(cluster.records("in").await.len(), 2);
 }
+
+#[tokio::test]
+async fn a_record_goes_back_once_if_an_open_transaction_lies_between_its_failures() {
+    let cluster = Cluster::new(1).await;
+    cluster.create("rows", 1).await;
+    cluster.send(&["a"]).await;
+    cluster.run(failing()).await;
+    let dead = take_dead(&cluster).await.remove(0);
+    let headers = Vec::from_iter(dead.headers.iter());
+
+    // As two workers write: the first needs two batches, and the second has yet to commit.
+    let worker = async |name| {
+        let producer = cluster.client.producer().override_owner();
+        producer.transactional(name).await.unwrap()
+    };
+    let (first, second) = (worker("first").await, worker("second").await);
+    let done = first.transaction().await.unwrap();
+    let open = second.transaction().await.unwrap();
+    for (transaction, headers) in [(&done, &headers[..]), (&open, &[]), (&done, &headers)] {
+        let sent = transaction.send(dead_record(&dead, headers)).await;
+        sent.unwrap().await.unwrap();
+    }
+    done.commit().await.unwrap();
+    let admin = cluster.client.admin();
+    in_time(async {
+        while admin.high_watermark("in", 0).await.unwrap().0 == 1 {
+            command(&cluster, REPLAY).await;
+        }
+    })
+    .await;
+    open.commit().await.unwrap();
+    assert_eq!(cluster.records("app-dead").await.len(), 3);
+    command(&cluster, REPLAY).await;
+    assert_eq!(cluster.records("in").await.len(), 2);
+}

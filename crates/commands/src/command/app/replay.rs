@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use highwater_client::{
     ApiError, Client, Compression, ConsumedRecord, Delivery, Error, Header, Isolation, NewRecord,
-    Reason, Record, TopicDescription, Transaction, TransactionalProducer,
+    Reason, Record, StartOffset, TopicDescription, Transaction, TransactionalProducer,
 };
 use highwater_streams_plan::{PLAN_KEY, Plan, Way, headers};
 use highwater_terminal::counted;
@@ -83,6 +83,8 @@ struct Replay<'a> {
     copies: Copies,
     /// The offset in the dead topic before which this run has seen all records.
     position: u64,
+    /// A transaction was open in the dead topic, so this run may miss some failures of a record.
+    is_end_open: bool,
     counts: Counts,
     skipped: Skipped,
     /// The replayed records that reach a window, a join or a pattern.
@@ -103,6 +105,7 @@ pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Fail
         seen: BTreeSet::new(),
         copies: Copies::default(),
         position: 0,
+        is_end_open: false,
         counts: Counts::default(),
         skipped: Skipped::default(),
         timed: 0,
@@ -146,7 +149,12 @@ pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Fail
 
 impl Replay<'_> {
     async fn all(&mut self, dead: &TopicDescription) -> Result<(), Error> {
-        let end = self.app.dead_end(&self.client.admin()).await?;
+        let admin = self.client.admin();
+        let stable = admin
+            .find_offset(&dead.name, 0, StartOffset::Latest)
+            .await?;
+        let end = self.app.dead_end(&admin).await?;
+        self.is_end_open = stable.offset.0 < end;
         let mut next = Some(Compression::None);
         while let Some(codec) = next {
             next = self.all_with(dead, end, codec).await?;
@@ -215,7 +223,8 @@ impl Replay<'_> {
             }
         }
         if batch.records > 0 {
-            progress.began_at = needed.and(progress.began_at);
+            let goes_on = needed.is_some() || self.is_end_open;
+            progress.began_at = progress.began_at.filter(|_| goes_on);
             self.commit(&producer, batch, &mut progress).await?;
         }
         Ok(needed)
