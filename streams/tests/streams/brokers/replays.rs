@@ -263,3 +263,21 @@ async fn a_record_goes_back_once_if_an_open_transaction_lies_between_its_failure
     command(&cluster, REPLAY).await;
     assert_eq!(cluster.records("in").await.len(), 2);
 }
+
+#[tokio::test]
+async fn the_records_in_a_dead_topic_that_a_user_has_made_are_not_passed_over() {
+    let cluster = Cluster::new(1).await;
+    cluster.create("app-dead", 1).await;
+    cluster.send(&["a"]).await;
+    cluster
+        .run(firsts(|events| events.inspect(|_, _, _| panic!("a bug"))))
+        .await;
+    assert_eq!(cluster.records("app-dead").await.len(), 1);
+    let shown = attempt(&cluster, "app dead app").await.json.unwrap();
+    assert!(shown.contains("a bug"), "{shown}");
+    let failures = format!("{:?}", attempt(&cluster, REPLAY).await.failures);
+    assert!(failures.contains("does not own app-dead"), "{failures}");
+    command(&cluster, "topic alter app-dead -c owner=app").await;
+    command(&cluster, REPLAY).await;
+    assert_eq!(cluster.records("in").await.len(), 2);
+}

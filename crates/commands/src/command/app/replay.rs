@@ -11,7 +11,7 @@ use highwater_client::{
     ApiError, Client, Compression, ConsumedRecord, Delivery, Error, Header, Isolation, NewRecord,
     Reason, Record, StartOffset, TopicDescription, Transaction, TransactionalProducer,
 };
-use highwater_streams_plan::{PLAN_KEY, Plan, Way, headers};
+use highwater_streams_plan::{PLAN_KEY, Plan, Way, headers, topics};
 use highwater_terminal::counted;
 use serde::Serialize;
 use tokio::sync::OnceCell;
@@ -95,6 +95,7 @@ pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Fail
     let what = format!("cannot replay the dead records of app \"{name}\"");
     let client = context.connect(&what).await?;
     let app = StoredApp::get(context, &client, name, &what).await?;
+    require_own_dead_topic(&client, &app, &what).await?;
     let mut replay = Replay {
         client: &client,
         app: &app,
@@ -145,6 +146,24 @@ pub(super) async fn run(name: &str, context: &CommandContext) -> Result<(), Fail
         || format!("replayed {}\n", counted(counts.replayed, "record")),
         || &counts,
     )
+}
+
+/// Resets and restores note only of the app's own topic which records they make it read again.
+async fn require_own_dead_topic(
+    client: &Client,
+    app: &StoredApp,
+    what: &str,
+) -> Result<(), Failure> {
+    let (name, dead) = (&app.name, topics::dead(&app.name));
+    let exists = app.has_set_aside(&client.admin(), &dead).await;
+    if app.dead().is_some() || !exists.map_err(|error| explain(what, &error))? {
+        return Ok(());
+    }
+    let why = format!("it does not own {dead}; nothing was done");
+    Err(Failure::new(what, why).remedy(format!(
+        "if the app was not reset, restored or deleted since those records failed: highwater \
+         topic alter {dead} -c owner={name}"
+    )))
 }
 
 impl Replay<'_> {

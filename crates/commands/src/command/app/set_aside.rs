@@ -105,9 +105,9 @@ pub(super) async fn run(
         Some(_) => EMBEDDED_FIELD_BYTES,
         None => usize::MAX,
     };
-    let found = match app.topic(&topic) {
-        Some(_) => read_last(&client, &topic, options.count, field_bytes).await,
-        None => Ok(Default::default()),
+    let found = match app.has_set_aside(&client.admin(), &topic).await {
+        Ok(true) => read_last(&client, &topic, options.count, field_bytes).await,
+        answer => answer.map(|_| Default::default()),
     };
     let (last, total) = found.map_err(|error| explain(&what, &error))?;
     if total > last.len() {

@@ -135,6 +135,11 @@ impl StoredApp {
         self.topic(&topics::dead(&self.name))
     }
 
+    /// Whether its late or dead topic exists. It writes there also if a user has made the topic.
+    pub(super) async fn has_set_aside(&self, admin: &Admin, topic: &str) -> Result<bool, Error> {
+        Ok(self.topic(topic).is_some() || admin.topics().await?.iter().any(|it| it.name == topic))
+    }
+
     /// Where its dead topic ends, as confirmed by the leader; 0 if it has none.
     pub(super) async fn dead_end(&self, admin: &Admin) -> Result<u64, Error> {
         match self.dead() {
