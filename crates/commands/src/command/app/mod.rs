@@ -1,8 +1,10 @@
 //! `highwater app`: list, describe, reset, savepoint, restore, late, dead, delete.
 
+mod app_topics;
 mod copies;
 mod delete;
 mod describe;
+mod letter;
 mod list;
 mod progress;
 mod reach;

@@ -8,21 +8,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_client::{
-    ApiError, Client, Compression, ConsumedRecord, Delivery, Error, Header, Isolation, NewRecord,
-    Reason, Record, StartOffset, TopicDescription, Transaction, TransactionalProducer,
+    ApiError, Client, Compression, ConsumedRecord, Error, Isolation, Reason, StartOffset,
+    TopicDescription, TransactionalProducer,
 };
-use highwater_streams_plan::{PLAN_KEY, Plan, Way, headers, topics};
+use highwater_streams_plan::{PLAN_KEY, Plan, headers, topics};
 use highwater_terminal::counted;
 use serde::Serialize;
 use tokio::sync::OnceCell;
 
 use super::copies::{self, Copies};
+use super::letter::Letter;
 use super::progress::Progress;
 use super::reach::is_behind_deduplicate;
 use super::rereading::Rereading;
-use super::rows::{self, Row, Rows};
+use super::rows::{self, Rows};
 use super::set_aside::{Origin, header};
-use super::skip::{Obstacle, Skip, Skipped};
+use super::skip::{Skip, Skipped};
 use super::stored::StoredApp;
 use super::target::{self, Kind, Target};
 use crate::context::CommandContext;
@@ -43,13 +44,6 @@ struct Counts {
     skipped: u64,
     /// Rows that are not the newest of their key.
     replaced: u64,
-}
-
-/// A dead record that is to go back.
-struct Letter {
-    record: ConsumedRecord,
-    origin: Origin,
-    target: Arc<Target>,
 }
 
 enum Admission {
@@ -421,68 +415,5 @@ impl Replay<'_> {
             _ => self.counts.skipped += 1,
         }
         self.skipped.add(skip, place);
-    }
-}
-
-impl Letter {
-    fn check_way(self, plan: &Plan) -> Result<Self, Skip> {
-        let way = header(&self.record, headers::WAY);
-        match way.and_then(|json| serde_json::from_str::<Way>(&json).ok()) {
-            Some(way) if !way.goes_on_in(plan, &self.origin.topic) => {
-                Err(Obstacle::OtherWay.into())
-            }
-            _ => Ok(self),
-        }
-    }
-
-    fn row(&self) -> Option<Row<'_>> {
-        let Kind::Rows(places) = &self.target.kind else {
-            return None;
-        };
-        Some(Row {
-            record: &self.record,
-            origin: &self.origin,
-            places,
-        })
-    }
-
-    /// `None` in a moved topic: that is partitioned by key, and a reset may change its size.
-    fn partition(&self) -> Option<u32> {
-        let is_by_key = matches!(self.target.kind, Kind::Moved(_)) && self.record.key.is_some();
-        (!is_by_key).then_some(self.origin.partition)
-    }
-
-    fn headers(&self) -> Vec<Header> {
-        let all = self.record.headers.iter();
-        let own = all.filter(|header| !header.key.starts_with(headers::PREFIX));
-        let mark = copies::mark(&self.record, &self.origin);
-        Vec::from_iter(own.chain([Header::new(headers::REPLAYED, mark)]))
-    }
-
-    fn codec(&self, preferred: Compression) -> Result<Compression, Skip> {
-        let copy = NewRecord {
-            timestamp_ms: self.record.timestamp_ms,
-            key: self.record.key.as_deref(),
-            value: self.record.value.as_deref(),
-            headers: &self.headers(),
-        };
-        self.target.codec_for(&copy, self.partition(), preferred)
-    }
-
-    async fn send(&self, transaction: &Transaction) -> Result<Delivery, Error> {
-        let headers = self.headers();
-        let mut copy = Record::to(&self.origin.topic)
-            .headers(&headers)
-            .timestamp_ms(self.record.timestamp_ms);
-        if let Some(partition) = self.partition() {
-            copy = copy.partition(partition);
-        }
-        if let Some(key) = &self.record.key {
-            copy = copy.key(key);
-        }
-        if let Some(value) = &self.record.value {
-            copy = copy.value(value);
-        }
-        transaction.send(copy).await
     }
 }

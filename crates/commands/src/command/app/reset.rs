@@ -10,10 +10,11 @@ use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::app_topics::existing_topics;
 use super::progress::Progress;
 use super::reach::moves_changes;
 use super::rereading::{REREADINGS_KEY, Rereading};
-use super::stored::{StoredApp, existing_topics, or_no_group};
+use super::stored::{StoredApp, or_no_group};
 use super::warnings::Warnings;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
@@ -60,7 +61,7 @@ struct Change {
 pub(super) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot reset app \"{}\"", options.app);
     let client = context.connect(&what).await?;
-    let mut warnings = Warnings::default();
+    let mut warnings = Warnings::new(context);
     prepare(&options, context, &client, &mut warnings, &what).await?;
     let deed = format!("discard the state of app {}", options.app);
     options.consent.ask_of_cluster(context, &what, &deed)?;
@@ -80,7 +81,7 @@ async fn prepare(
     options: &Options,
     context: &CommandContext,
     client: &Client,
-    warnings: &mut Warnings,
+    warnings: &mut Warnings<'_>,
     what: &str,
 ) -> Result<Change, Failure> {
     let admin = client.admin();
@@ -115,7 +116,6 @@ async fn prepare(
             .is_ok_and(|done| done.has_copies)
     {
         warnings.note(
-            context,
             "warning: a replay has appended copies of dead records to the input. Where the app \
              reads both a record and its copy again, it processes the record twice",
         );
@@ -126,7 +126,7 @@ async fn prepare(
              ones. For a table, `versioned` lets the newest win",
             input.topic
         );
-        warnings.note(context, &warning);
+        warnings.note(&warning);
     }
     let rereadings = Rereading::after_reset(&admin, &app, &plan, reread, has_events).await;
     let rereadings = rereadings.map_err(|error| explain(what, &error))?;

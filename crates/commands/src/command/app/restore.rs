@@ -10,11 +10,12 @@ use highwater_client::{
 use highwater_streams_plan::{PLAN_KEY, Plan, UNFINISHED, progress, topics};
 use serde_json::json;
 
+use super::app_topics::existing_topics;
 use super::rereading::{REREADINGS_KEY, Reread, Rereading};
 use super::rescale::Rescaling;
 use super::reset::{discard_state, write_plan};
 use super::savepoint_file::{Head, Reader, SavedRecord, SavedTopic};
-use super::stored::{StoredApp, existing_topics, or_no_group};
+use super::stored::{StoredApp, or_no_group};
 use super::warnings::Warnings;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
@@ -68,7 +69,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         Failure::new(&what, why).remedy("start the rebuilt app once, and make a new savepoint")
     })?;
     let client = context.connect(&what).await?;
-    let mut warnings = Warnings::default();
+    let mut warnings = Warnings::new(context);
     look_up(context, &client, &mut head, &mut warnings, &what).await?;
     let deed = format!("replace the state of app {}", head.app);
     options.consent.ask_of_cluster(context, &what, &deed)?;
@@ -103,7 +104,7 @@ async fn look_up(
     context: &CommandContext,
     client: &Client,
     head: &mut Head,
-    warnings: &mut Warnings,
+    warnings: &mut Warnings<'_>,
     what: &str,
 ) -> Result<(Option<StoredApp>, BTreeMap<String, Reread>), Failure> {
     let admin = client.admin();
@@ -112,37 +113,33 @@ async fn look_up(
     if let Some(app) = &app {
         app.require_stopped_and_whole(&admin, what).await?;
     }
-    let inputs = check_inputs(context, &admin, head, warnings, what).await?;
-    warn_of_dead_records(context, &admin, app.as_ref(), head, warnings).await;
+    let inputs = check_inputs(&admin, head, warnings, what).await?;
+    warn_of_dead_records(&admin, app.as_ref(), head, warnings).await;
     Ok((app, inputs))
 }
 
 async fn warn_of_dead_records(
-    context: &CommandContext,
     admin: &Admin,
     app: Option<&StoredApp>,
     head: &Head,
-    warnings: &mut Warnings,
+    warnings: &mut Warnings<'_>,
 ) {
     let Some(dead) = &head.dead else {
         return;
     };
     if dead.has_lost_records(app) {
         warnings.note(
-            context,
             "warning: the dead topic was deleted, so the records that may have waited for a replay \
              at the savepoint are gone",
         );
     }
     match app {
         Some(app) if dead.may_double(admin, app).await => warnings.note(
-            context,
             "warning: a replay may have appended copies of records that the saved state has \
              processed, or has yet to read. The app then processes such a record twice",
         ),
         Some(_) => {}
         None => warnings.note(
-            context,
             "note: the app was deleted. If a record has failed and was replayed after the \
              savepoint, the app processes it twice",
         ),
@@ -176,10 +173,9 @@ fn check_names(head: &Head, mut written: BTreeSet<String>, app: &str) -> Result<
 /// Checks that the inputs still have what the app reads next. Returns where that is. A
 /// deleted topic of a pattern loses its offsets, as it would have in a stopped app.
 async fn check_inputs(
-    context: &CommandContext,
     admin: &Admin,
     head: &mut Head,
-    warnings: &mut Warnings,
+    warnings: &mut Warnings<'_>,
     what: &str,
 ) -> Result<BTreeMap<String, Reread>, Failure> {
     let refusal = |why: String| {
@@ -200,7 +196,7 @@ async fn check_inputs(
                 "warning: the input {name} was deleted, so the app lacks its records after the \
                  savepoint"
             );
-            warnings.note(context, &warning);
+            warnings.note(&warning);
             head.offsets.retain(|saved| saved.topic != *name);
             continue;
         };

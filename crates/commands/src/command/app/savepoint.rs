@@ -12,9 +12,10 @@ use highwater_streams_plan::{Plan, VERSION, topics};
 use highwater_terminal::counted;
 use serde_json::json;
 
+use super::app_topics::existing_topics;
 use super::saved_dead::SavedDead;
 use super::savepoint_file::{self, Binary, Head, SavedOffset, SavedRecord, SavedTopic, Writer};
-use super::stored::{StoredApp, existing_topics, or_no_group};
+use super::stored::{StoredApp, or_no_group};
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;

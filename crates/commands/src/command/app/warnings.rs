@@ -8,13 +8,20 @@ use std::collections::BTreeSet;
 use crate::context::CommandContext;
 
 /// Gives each warning once.
-#[derive(Default)]
-pub(super) struct Warnings(BTreeSet<String>);
+pub(super) struct Warnings<'a> {
+    context: &'a CommandContext,
+    given: BTreeSet<String>,
+}
 
-impl Warnings {
-    pub(super) fn note(&mut self, context: &CommandContext, text: &str) {
-        if self.0.insert(text.to_owned()) {
-            context.note(text);
+impl<'a> Warnings<'a> {
+    pub(super) fn new(context: &'a CommandContext) -> Self {
+        let given = BTreeSet::new();
+        Self { context, given }
+    }
+
+    pub(super) fn note(&mut self, text: &str) {
+        if self.given.insert(text.to_owned()) {
+            self.context.note(text);
         }
     }
 }
