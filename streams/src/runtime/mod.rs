@@ -11,6 +11,7 @@ mod commit;
 mod deployment;
 mod disk;
 mod everywhere;
+mod expired_deletes;
 mod housekeeping;
 mod http;
 mod leftovers;

@@ -1,4 +1,4 @@
-//! Restores from a state log that the broker has cleaned.
+//! State logs and tables that the broker has cleaned.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -43,15 +43,19 @@ async fn await_cleaning(cluster: &Cluster) {
     }
 }
 
-#[tokio::test]
-async fn a_cleaned_state_log_restores_a_new_store_and_one_with_an_old_checkpoint() {
-    let folder = tempfile::tempdir().unwrap();
-    let on_disk = Backend::Disk(folder.path().into());
+async fn cleaning_cluster() -> Cluster {
     let broker = Broker::builder().in_memory().configure(|config| {
         config.compaction.check_ms = 50;
         config.compaction.active_segment_ms = 1;
     });
-    let cluster = Cluster::of(vec![broker.start().await.unwrap()], 1).await;
+    Cluster::of(vec![broker.start().await.unwrap()], 1).await
+}
+
+#[tokio::test]
+async fn a_cleaned_state_log_restores_a_new_store_and_one_with_an_old_checkpoint() {
+    let folder = tempfile::tempdir().unwrap();
+    let on_disk = Backend::Disk(folder.path().into());
+    let cluster = cleaning_cluster().await;
     let moves = async |person, city| cluster.send_to("in", person, city, at("10:00")).await;
     for person in ["ada", "bob", "eve"] {
         moves(person, "oslo").await;
@@ -74,4 +78,33 @@ async fn a_cleaned_state_log_restores_a_new_store_and_one_with_an_old_checkpoint
     moves("eve", "rome").await;
     cluster.run(census(on_disk)).await;
     assert_eq!(cluster.shown("out").await, "oslo=1 rome=2");
+}
+
+#[tokio::test]
+async fn a_table_does_not_go_on_once_deletes_that_it_has_not_read_may_have_expired() {
+    let cluster = cleaning_cluster().await;
+    let admin = cluster.client.admin();
+    let keep_deletes = async |ms: u32| {
+        let changes = ConfigChanges::default()
+            .set("cleanup.policy", "compact")
+            .set("min.cleanable.dirty.ratio", "0")
+            .set("delete.retention.ms", ms);
+        admin.alter_topic("in", changes).await.unwrap();
+    };
+    keep_deletes(0).await;
+    cluster.send_to("in", "ada", "oslo", at("10:00")).await;
+    cluster.run(census(Backend::Memory)).await;
+    // No pause is too long while nothing is unread.
+    cluster.run(census(Backend::Memory)).await;
+
+    let deleted = cluster.producer.send(Record::to("in").key("ada")).await;
+    deleted.unwrap().await.unwrap();
+    cluster.send_to("in", "bob", "rome", at("10:00")).await;
+    in_time(async { while cluster.records("in").await.len() > 1 {} }).await;
+    let refused = cluster.assert_refused(census(Backend::Memory), "deletes of in/0");
+    refused.await;
+
+    keep_deletes(3_600_000).await;
+    cluster.run(census(Backend::Memory)).await;
+    assert_eq!(cluster.shown("out").await, "oslo=1 rome=1");
 }
