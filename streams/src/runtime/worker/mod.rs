@@ -4,6 +4,7 @@
 //! stop, their buffers fill, and the consumer stops fetching.
 
 mod commits;
+mod following;
 mod lookup;
 mod notes;
 mod pacing;

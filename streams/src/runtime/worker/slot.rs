@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use highwater_client::{Assignment, BatchConsumer, BatchEvent, StartOffset};
 use highwater_streams_plan::{TaskReport, TaskStatus};
 
+use super::following::Following;
 use super::lookup::{self, Ends, Handover, Lookup};
 use super::notes::Notes;
 use super::pacing::Pacing;
@@ -51,6 +52,7 @@ pub(super) struct Slot {
     pub(super) is_congested: bool,
     pub(super) is_wanted_as_standby: bool,
     phase: Phase,
+    following: Following,
     committed: Vec<Progress>,
     needed_at: Duration,
     /// The high watermarks of the partitions that are being read. Empty while unknown.
@@ -77,16 +79,18 @@ impl Slot {
             Some(topic) => stores.store(session.deployment.topics[&**topic].0, id.partition)?,
             None => Store::default(),
         };
+        let now = session.instance.now().elapsed;
         let mut slot = Self {
             session: Arc::clone(session),
             id,
             state_topic,
+            following: Following::new(store.offset, now),
             store,
             is_congested: false,
             is_wanted_as_standby: false,
             phase: Phase::Standby,
             committed: Vec::new(),
-            needed_at: session.instance.now().elapsed,
+            needed_at: now,
             ends: Vec::new(),
             input_ends: Vec::new(),
             probe: None,
@@ -246,24 +250,36 @@ impl Slot {
                 } => self.store.reached_end(offset.0, has_open_transaction),
             }
             if self.store.is_stale() {
-                let partition = self.id.partition;
-                self.session.instance.warn(
-                    "stale",
-                    format_args!(
-                        "the checkpoint of {topic}/{partition} ends in a record that is no longer \
-                         there, as after compaction or the restore of a backup. It is rebuilt from \
-                         the state log"
-                    ),
-                );
-                self.store.clear()?;
-                consumer.seek(topic, partition, StartOffset::Earliest)?;
+                let cause = "ends in a record that is no longer there, as after compaction or the \
+                             restore of a backup";
+                self.rebuild(cause, consumer)?;
             }
         }
         Ok(())
     }
 
+    /// Empties the store of a task that does not run, and reads its state log from the start.
+    fn rebuild(&mut self, cause: &str, consumer: &mut BatchConsumer) -> Result<()> {
+        let (Some(topic), partition) = (&self.state_topic, self.id.partition) else {
+            return Ok(());
+        };
+        self.session.instance.warn(
+            "stale",
+            format_args!(
+                "the checkpoint of {topic}/{partition} {cause}. It is rebuilt from the state log"
+            ),
+        );
+        self.store.clear()?;
+        Ok(consumer.seek(topic, partition, StartOffset::Earliest)?)
+    }
+
     /// Moves on to the next phase where it can.
     pub(super) async fn tick(&mut self, consumer: &mut BatchConsumer, now: Now) -> Result<()> {
+        if self.running().is_some() {
+            self.following.was_complete(now.elapsed);
+        } else if self.following.is_lost(self.store.offset, now.elapsed) {
+            self.rebuild("has not followed its log for hours", consumer)?;
+        }
         if let Phase::Locating(lookup, _) = &mut self.phase
             && let Some(handover) = lookup.answer()
         {
@@ -332,6 +348,10 @@ impl Slot {
             self.probe = None;
             if let (Phase::Running(_), Ok(ends)) = (&self.phase, &answer) {
                 self.input_ends.clone_from(&ends.high_watermarks);
+            } else if let Ok(ends) = &answer
+                && (ends.high_watermarks.iter()).all(|end| self.store.has_reached(*end))
+            {
+                self.following.was_complete(ends.asked.elapsed);
             }
             match answer {
                 Ok(ends) if moves_time => self.confirm(ends),
