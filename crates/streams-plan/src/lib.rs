@@ -9,12 +9,14 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+mod deletes;
 mod past;
 pub mod pattern;
 pub mod progress;
 pub mod state_log;
 mod way;
 
+pub use deletes::ResumedTable;
 pub use way::Way;
 
 /// The names of the topics that an app creates.

@@ -53,7 +53,7 @@ pub(super) async fn check(
             ));
         }
     }
-    expired_deletes::check(instance, new, commits).await?;
+    expired_deletes::warn(instance, new, commits).await?;
     check_placement(instance, [old, new], existing).await?;
     check_moved_topics(
         instance,

@@ -209,7 +209,7 @@ async fn redeploy(
         let next = async {
             if !is_outdated && last.is_current(instance).await? {
                 let commits = leftovers::fetch_commits(instance).await?;
-                expired_deletes::check(instance, &last.stored, &commits).await?;
+                expired_deletes::warn(instance, &last.stored, &commits).await?;
                 return Ok(Arc::clone(&last));
             }
             let next = Deployment::new(instance, Some(&last.stored)).await;

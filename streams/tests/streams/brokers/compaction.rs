@@ -6,9 +6,12 @@ use std::time::Duration;
 use highwater_broker::Broker;
 use highwater_client::{ConfigChanges, Record};
 use highwater_streams::aggregate::count;
-use highwater_streams::{App, Backend, Topic, at};
+use highwater_streams::{App, Backend, Client, Topic, at};
 
-use super::{Cluster, app, in_time, pair};
+use super::past::attempt;
+use super::processes::{Process, broker_of_parent};
+use super::savepoints::Savepoint;
+use super::{Cluster, PATIENCE, app, in_time, pair};
 use crate::fixture::text;
 
 /// Counts the people of each city.
@@ -81,30 +84,43 @@ async fn a_cleaned_state_log_restores_a_new_store_and_one_with_an_old_checkpoint
 }
 
 #[tokio::test]
-async fn a_table_does_not_go_on_once_deletes_that_it_has_not_read_may_have_expired() {
-    let cluster = cleaning_cluster().await;
-    let admin = cluster.client.admin();
-    let keep_deletes = async |ms: u32| {
-        let changes = ConfigChanges::default()
-            .set("cleanup.policy", "compact")
-            .set("min.cleanable.dirty.ratio", "0")
-            .set("delete.retention.ms", ms);
-        admin.alter_topic("in", changes).await.unwrap();
+#[ignore = "the test below starts this in a process of its own"]
+async fn one_census() {
+    let Some(broker) = broker_of_parent() else {
+        return;
     };
-    keep_deletes(0).await;
+    let client = Client::connect(&broker).await.unwrap();
+    let census = census(Backend::Memory).session_timeout(PATIENCE);
+    census.run_to_end_on(&client).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_start_and_a_restore_warn_of_unread_deletes_that_may_have_expired() {
+    const WARNING: &str = "has not read in/0 for longer than its delete.retention.ms";
+    let cluster = cleaning_cluster().await;
+    let changes = ConfigChanges::default()
+        .set("cleanup.policy", "compact")
+        .set("min.cleanable.dirty.ratio", "0")
+        .set("delete.retention.ms", 0);
+    cluster
+        .client
+        .admin()
+        .alter_topic("in", changes)
+        .await
+        .unwrap();
     cluster.send_to("in", "ada", "oslo", at("10:00")).await;
     cluster.run(census(Backend::Memory)).await;
     // No pause is too long while nothing is unread.
-    cluster.run(census(Backend::Memory)).await;
+    let run = async || Process::warnings("compaction::one_census", &cluster).await;
+    assert!(!run().await.contains(WARNING));
+    let saved = Savepoint::make(&cluster).await;
 
     let deleted = cluster.producer.send(Record::to("in").key("ada")).await;
     deleted.unwrap().await.unwrap();
     cluster.send_to("in", "bob", "rome", at("10:00")).await;
     in_time(async { while cluster.records("in").await.len() > 1 {} }).await;
-    let refused = cluster.assert_refused(census(Backend::Memory), "deletes of in/0");
-    refused.await;
-
-    keep_deletes(3_600_000).await;
-    cluster.run(census(Backend::Memory)).await;
-    assert_eq!(cluster.shown("out").await, "oslo=1 rome=1");
+    assert!(run().await.contains(WARNING));
+    let restored = attempt(&cluster, &saved.line("restore")).await;
+    assert!(restored.failures.is_empty(), "{:?}", restored.failures);
+    assert!(restored.notes.concat().contains(WARNING));
 }

@@ -1,6 +1,6 @@
 //! Parts of tests that run in processes of their own. Each is an ignored test of this binary.
 
-use std::io::{Read, read_to_string};
+use std::io::{Read, Seek, read_to_string};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -16,6 +16,22 @@ pub(super) struct Process(Child);
 
 impl Process {
     pub(super) fn start(test: &str, cluster: &Cluster, cache: &Path) -> Self {
+        Self::with_stderr(test, cluster, cache, Stdio::inherit())
+    }
+
+    /// Runs a process to its end, and returns what it has written to stderr.
+    pub(super) async fn warnings(test: &str, cluster: &Cluster) -> String {
+        let cache = tempfile::tempdir().unwrap();
+        let mut stderr = tempfile::tempfile().unwrap();
+        let file = stderr.try_clone().unwrap().into();
+        Self::with_stderr(test, cluster, cache.path(), file)
+            .output()
+            .await;
+        stderr.rewind().unwrap();
+        read_to_string(stderr).unwrap()
+    }
+
+    fn with_stderr(test: &str, cluster: &Cluster, cache: &Path, stderr: Stdio) -> Self {
         let child = Command::new(std::env::current_exe().unwrap())
             .args(["--ignored", "--exact", "--nocapture"])
             .arg(format!("brokers::{test}"))
@@ -23,6 +39,7 @@ impl Process {
             .env("XDG_CACHE_HOME", cache)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
+            .stderr(stderr)
             .spawn();
         Self(child.unwrap())
     }

@@ -5,9 +5,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use highwater_client::{
-    Admin, Client, Error, Header, NewTopic, Offset, OffsetCommit, Producer, Record, TopicPartition,
+    Admin, Client, Error, Header, NewTopic, Offset, OffsetCommit, Producer, Record,
+    TopicDescription, TopicPartition,
 };
-use highwater_streams_plan::{PLAN_KEY, Plan, UNFINISHED, progress, topics};
+use highwater_streams_plan::{PLAN_KEY, Plan, ResumedTable, UNFINISHED, progress, topics};
+use jiff::Timestamp;
 use serde_json::json;
 
 use super::app_topics::existing_topics;
@@ -217,9 +219,38 @@ async fn check_inputs(
             }
             offsets.push(offset);
         }
+        if input.is_table {
+            let topic = admin.topic(name).await;
+            let topic = topic.map_err(|error| explain(what, &error))?;
+            if let Some(warning) = expired_deletes(head, &topic, &offsets) {
+                warnings.note(&format!("warning: {warning}"));
+            }
+        }
         inputs.insert(name.clone(), (input.id.clone(), offsets));
     }
     Ok(inputs)
+}
+
+/// The app cannot give this warning, because the restore renews its last commit.
+fn expired_deletes(head: &Head, topic: &TopicDescription, offsets: &[u64]) -> Option<String> {
+    let pause_ms = Timestamp::now()
+        .as_millisecond()
+        .saturating_sub(head.committed_at_ms?);
+    topic
+        .partitions
+        .iter()
+        .zip(offsets)
+        .find_map(|(of, offset)| {
+            let table = ResumedTable {
+                topic: &topic.name,
+                configs: &topic.configs,
+                partition: of.partition,
+                clean_offset: of.compaction().map_or(of.end, |it| it.clean_offset).0,
+                offset: *offset,
+                pause_ms,
+            };
+            table.warning()
+        })
 }
 
 /// Leaves the app with empty topics, no offsets, and a plan on which no program starts.

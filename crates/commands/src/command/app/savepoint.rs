@@ -152,6 +152,7 @@ fn head(
         topics: topics.map(saved_topic).collect(),
         plan,
         dead: Some(dead),
+        committed_at_ms: commits.offsets.values().map(|it| it.committed_at_ms).max(),
     }
 }
 
