@@ -43,6 +43,9 @@ const MAX_HURRIED_TABLES: usize = 192;
 const MAX_AGE: Duration = Duration::from_secs(DELETE_RETENTION.as_secs() / 2);
 /// fjall's default, which alone nearly fills the common limit of 1,024 for a process.
 const MAX_OPEN_TABLES: usize = 900;
+/// As fjall opens a database, it queues a merge for each keyspace before its thread runs. With more
+/// than this many it waits for good.
+const MAX_KEYSPACES_AT_OPEN: usize = 1000;
 /// Sorts after the keys of entries, which begin with ASCII.
 const HEADER_KEY: &[u8] = &[0xff];
 
@@ -252,6 +255,7 @@ fn open_database(path: &Path, file_limit: usize) -> fjall::Result<Database> {
         if !path.join("0.jnl").try_exists()? {
             return Err(io::Error::other("the file 0.jnl is missing").into());
         }
+        drop_surplus(&keyspaces, MAX_KEYSPACES_AT_OPEN)?;
         for keyspace in fs::read_dir(keyspaces)? {
             check_manifest(&keyspace?.path())?;
         }
@@ -260,6 +264,26 @@ fn open_database(path: &Path, file_limit: usize) -> fjall::Result<Database> {
     let open_tables = (file_limit / 8).min(MAX_OPEN_TABLES);
     let builder = Database::builder(path).worker_threads(1);
     builder.max_cached_files(Some(open_tables)).open()
+}
+
+/// The files `current` of the tasks' keyspaces, by their ids. fjall replaces one at each write.
+fn current_files(keyspaces: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
+    let mut files = BTreeMap::new();
+    for keyspace in fs::read_dir(keyspaces)? {
+        let keyspace = keyspace?;
+        let id = keyspace.file_name().to_str().and_then(|id| id.parse().ok());
+        let file = keyspace.path().join("current");
+        // The keyspace 0 holds the names of the others.
+        files.extend((id.filter(|id| *id > 0 && file.is_file())).map(|id| (id, file)));
+    }
+    Ok(files)
+}
+
+/// Has fjall delete all keyspaces but the `most` newest. Their names stay stored under their ids,
+/// so the highest id must stay too: fjall would give it to another keyspace.
+fn drop_surplus(keyspaces: &Path, most: usize) -> io::Result<()> {
+    let newest_first = current_files(keyspaces)?.into_values().rev();
+    newest_first.skip(most).try_for_each(fs::remove_file)
 }
 
 /// A manifest says which tables a keyspace has, and which of them are newer. fjall writes its

@@ -293,3 +293,42 @@ fn tables_take_a_small_part_of_the_files_that_the_process_may_open() {
     let open = files.filter(|file| file.starts_with(&path)).count();
     assert!(open < FILE_LIMIT / 2, "{open}");
 }
+
+#[test]
+fn the_oldest_checkpoints_make_room_and_their_tasks_begin_empty() {
+    let folder = tempfile::tempdir().unwrap();
+    let offsets_before_a_write = || {
+        let disk = Disk::lock(folder.path()).unwrap().unwrap();
+        Vec::from_iter((0..11).map(|task| {
+            let name = task.to_string();
+            let (mut saved, offset, _) = disk.checkpoint(&name).unwrap();
+            assert_eq!(saved.get(name.as_bytes()).unwrap().is_some(), offset > 0);
+            put(&mut saved, &name).unwrap();
+            offset
+        }))
+    };
+    offsets_before_a_write();
+    drop_surplus(&folder.path().join(DATABASE).join("keyspaces"), 9).unwrap();
+    assert_eq!(offsets_before_a_write(), [0, 0, 7, 7, 7, 7, 7, 7, 7, 7, 7]);
+    assert_eq!(offsets_before_a_write(), [7; 11]);
+}
+
+#[test]
+#[ignore = "fjall takes minutes to create that many"]
+fn a_database_opens_with_more_keyspaces_than_fjall_can_queue_merges_for() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join(DATABASE);
+    let without_merges = || Database::builder(&path).worker_threads_unchecked(0);
+    let database = without_merges().open().unwrap();
+    for task in 0..=MAX_KEYSPACES_AT_OPEN {
+        let keyspace = database.keyspace(&task.to_string(), options).unwrap();
+        let mut ingestion = keyspace.start_ingestion().unwrap();
+        ingestion.write("key", "value").unwrap();
+        ingestion.finish().unwrap();
+    }
+    drop(database);
+    let (report, opened) = mpsc::channel();
+    std::thread::spawn(move || report.send(open_database(&path, 1024).unwrap().keyspace_count()));
+    let kept = opened.recv_timeout(highwater_kit::PATIENCE);
+    assert_eq!(kept, Ok(MAX_KEYSPACES_AT_OPEN));
+}
