@@ -5,6 +5,7 @@
 //! write, so this module asks whether merging has failed or fallen behind.
 
 mod folder;
+mod opening;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -18,9 +19,9 @@ use fjall::config::PartitioningPolicy;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use highwater_client::TopicId;
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_128;
 
 use self::folder::{Folder, unusable};
+use self::opening::{file_limit, open_database};
 use super::deployment::DELETE_RETENTION;
 use super::{Backend, wall_clock};
 use crate::Time;
@@ -41,11 +42,6 @@ const MAX_UNMERGED_TABLES: usize = 32;
 const MAX_HURRIED_TABLES: usize = 192;
 /// An older checkpoint could lack a delete that its log has dropped.
 const MAX_AGE: Duration = Duration::from_secs(DELETE_RETENTION.as_secs() / 2);
-/// fjall's default, which alone nearly fills the common limit of 1,024 for a process.
-const MAX_OPEN_TABLES: usize = 900;
-/// As fjall opens a database, it queues a merge for each keyspace before its thread runs. With more
-/// than this many it waits for good.
-const MAX_KEYSPACES_AT_OPEN: usize = 1000;
 /// Sorts after the keys of entries, which begin with ASCII.
 const HEADER_KEY: &[u8] = &[0xff];
 
@@ -233,79 +229,6 @@ fn options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .filter_block_partitioning_policy(PartitioningPolicy::all(true))
         .index_block_partitioning_policy(PartitioningPolicy::all(true))
-}
-
-/// How many files the process may have open.
-#[cfg(unix)]
-fn file_limit() -> usize {
-    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-    limit.map_or(usize::MAX, |limit| limit.try_into().unwrap_or(usize::MAX))
-}
-
-#[cfg(not(unix))]
-fn file_limit() -> usize {
-    usize::MAX
-}
-
-fn open_database(path: &Path, file_limit: usize) -> fjall::Result<Database> {
-    let keyspaces = path.join("keyspaces");
-    if keyspaces.try_exists()? {
-        // Without its journal, although that is empty, fjall numbers new writes from zero, and a
-        // merge then prefers the old values.
-        if !path.join("0.jnl").try_exists()? {
-            return Err(io::Error::other("the file 0.jnl is missing").into());
-        }
-        drop_surplus(&keyspaces, MAX_KEYSPACES_AT_OPEN)?;
-        for keyspace in fs::read_dir(keyspaces)? {
-            check_manifest(&keyspace?.path())?;
-        }
-    }
-    // The rest is for merges, connections, other apps and the program itself.
-    let open_tables = (file_limit / 8).min(MAX_OPEN_TABLES);
-    let builder = Database::builder(path).worker_threads(1);
-    builder.max_cached_files(Some(open_tables)).open()
-}
-
-/// The files `current` of the tasks' keyspaces, by their ids. fjall replaces one at each write.
-fn current_files(keyspaces: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
-    let mut files = BTreeMap::new();
-    for keyspace in fs::read_dir(keyspaces)? {
-        let keyspace = keyspace?;
-        let id = keyspace.file_name().to_str().and_then(|id| id.parse().ok());
-        let file = keyspace.path().join("current");
-        // The keyspace 0 holds the names of the others.
-        files.extend((id.filter(|id| *id > 0 && file.is_file())).map(|id| (id, file)));
-    }
-    Ok(files)
-}
-
-/// Has fjall delete all keyspaces but the `most` newest. Their names stay stored under their ids,
-/// so the highest id must stay too: fjall would give it to another keyspace.
-fn drop_surplus(keyspaces: &Path, most: usize) -> io::Result<()> {
-    let newest_first = current_files(keyspaces)?.into_values().rev();
-    newest_first.skip(most).try_for_each(fs::remove_file)
-}
-
-/// A manifest says which tables a keyspace has, and which of them are newer. fjall writes its
-/// number and its checksum to the file `current`, but does not compare them.
-fn check_manifest(keyspace: &Path) -> io::Result<()> {
-    let current = keyspace.join("current");
-    if !current.is_file() {
-        // fjall deletes such a keyspace.
-        return Ok(());
-    }
-    let current = fs::read(current)?;
-    if let Some((number, rest)) = current.split_first_chunk() {
-        let manifest = fs::read(keyspace.join(format!("v{}", u64::from_le_bytes(*number))))?;
-        if rest.starts_with(&xxh3_128(&manifest).to_le_bytes()) {
-            return Ok(());
-        }
-    }
-    let problem = format!(
-        "the manifest of {} has a wrong checksum",
-        keyspace.display()
-    );
-    Err(io::Error::other(problem))
 }
 
 fn is_recent(written_at: Time) -> bool {

@@ -1,3 +1,4 @@
+use super::opening::{MAX_KEYSPACES_AT_OPEN, drop_surplus};
 use super::*;
 
 #[test]
@@ -331,4 +332,25 @@ fn a_database_opens_with_more_keyspaces_than_fjall_can_queue_merges_for() {
     std::thread::spawn(move || report.send(open_database(&path, 1024).unwrap().keyspace_count()));
     let kept = opened.recv_timeout(highwater_kit::PATIENCE);
     assert_eq!(kept, Ok(MAX_KEYSPACES_AT_OPEN));
+}
+
+#[test]
+fn a_database_is_made_anew_once_all_its_checkpoints_are_too_old() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = || Disk::lock(folder.path()).unwrap().unwrap();
+    let (disk, trace) = (open(), folder.path().join(DATABASE).join("trace"));
+    let files = ["one", "other"].map(|name| {
+        // Nothing merges an empty keyspace, which would replace the file.
+        let (saved, ..) = disk.checkpoint(name).unwrap();
+        saved.keyspace.path().join("current")
+    });
+    drop(disk);
+    fs::write(&trace, "").unwrap();
+    let stays = files.map(|file| {
+        let file = fs::File::options().write(true).open(file).unwrap();
+        file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        open().checkpoint("one").unwrap();
+        trace.exists()
+    });
+    assert_eq!(stays, [true, false]);
 }
