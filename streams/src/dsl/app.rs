@@ -241,7 +241,7 @@ impl App {
         )
     }
 
-    fn take_graph(&self) -> Graph {
+    pub(crate) fn take_graph(&self) -> Graph {
         std::mem::take(&mut self.graph.lock())
     }
 }

@@ -48,7 +48,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    fn new(
+    pub(super) fn new(
         instance: &Arc<Instance>,
         deployment: &Arc<Deployment>,
         member: &GroupMember,
@@ -152,7 +152,7 @@ pub(super) async fn run(
     end
 }
 
-fn join(instance: &Instance, deployment: &Deployment) -> Result<GroupMember> {
+pub(super) fn join(instance: &Instance, deployment: &Deployment) -> Result<GroupMember> {
     let settings = &instance.settings;
     let stages = deployment.stored.stages.iter().map(|stage| Stage {
         name: stage.name.clone(),

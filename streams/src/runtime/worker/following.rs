@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::runtime::deployment::DELETE_RETENTION;
 
 /// The checkpoint is renewed meanwhile, and is then good for half of the retention.
-const MAX_SILENCE: Duration = Duration::from_secs(DELETE_RETENTION.as_secs() / 4);
+pub(super) const MAX_SILENCE: Duration = Duration::from_secs(DELETE_RETENTION.as_secs() / 4);
 
 pub(super) struct Following {
     offset: u64,

@@ -466,3 +466,6 @@ impl Slot {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
