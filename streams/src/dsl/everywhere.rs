@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use super::SharedGraph;
 use crate::error::catch_panic;
 use crate::state::HashMap;
-use crate::topology::ApplyRecord;
+use crate::topology::{ApplyRecord, ClearRows};
 use crate::{Key, Topic, Value};
 
 /// Reference data that each copy of an app holds whole in memory.
@@ -16,14 +16,14 @@ use crate::{Key, Topic, Value};
 #[derive(Clone)]
 pub struct Everywhere<K, V> {
     pub(super) graph: SharedGraph,
-    pub(super) rows: Rows<K, V>,
+    pub(crate) rows: Rows<K, V>,
 }
 
 #[derive(Clone)]
-pub(super) struct Rows<K, V>(Arc<RwLock<HashMap<K, V>>>);
+pub(crate) struct Rows<K, V>(Arc<RwLock<HashMap<K, V>>>);
 
 impl<K, V> Rows<K, V> {
-    pub(super) fn read(&self) -> RwLockReadGuard<'_, HashMap<K, V>> {
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, HashMap<K, V>> {
         self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -45,7 +45,10 @@ impl<K: Key, V: Value> Everywhere<K, V> {
             };
             Ok(())
         });
-        graph.lock().everywhere.push((settings, apply));
+        let all = Arc::clone(&rows.0);
+        let clear: ClearRows =
+            Arc::new(move || all.write().unwrap_or_else(PoisonError::into_inner).clear());
+        graph.lock().everywhere.push((settings, apply, clear));
         Self {
             graph: graph.clone(),
             rows,

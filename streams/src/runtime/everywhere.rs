@@ -16,7 +16,10 @@ pub(super) struct EverywhereReader<'a> {
 }
 
 impl<'a> EverywhereReader<'a> {
-    /// Returns when the tables have all records that exist now.
+    /// Returns when the tables have all records that exist now. No task may be running.
+    ///
+    /// The rows of an earlier session go, since the topic may be another one or have dropped their
+    /// deletes. They stay if it is trimmed, which may have removed rows that are current.
     pub(super) async fn load(instance: &'a Instance, deployment: &Deployment) -> Result<Self> {
         let mut reader = Self {
             instance,
@@ -26,16 +29,15 @@ impl<'a> EverywhereReader<'a> {
             .graph
             .everywhere
             .iter()
-            .map(|(topic, _)| &topic.name)
+            .map(|(topic, ..)| &topic.name)
             .collect();
         let mut ends = BTreeMap::new();
         for topic in topics {
+            let (admin, mut is_trimmed) = (instance.client.admin(), false);
             for partition in 0..deployment.topics[&**topic].1 {
-                let end = instance
-                    .client
-                    .admin()
-                    .high_watermark(topic, partition)
-                    .await?;
+                let start = admin.find_offset(topic, partition, StartOffset::Earliest);
+                is_trimmed |= start.await?.offset.0 > 0;
+                let end = admin.high_watermark(topic, partition).await?;
                 ends.insert(partition_of(topic, partition), end.0);
                 reader
                     .consumer
@@ -45,6 +47,9 @@ impl<'a> EverywhereReader<'a> {
                         start: StartOffset::Earliest,
                     })
                     .await?;
+            }
+            if !is_trimmed {
+                instance.graph.clear_everywhere(topic);
             }
         }
         while !ends.is_empty() {
@@ -103,5 +108,105 @@ impl<'a> EverywhereReader<'a> {
                 Ok((partition_of(&topic, partition), next))
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use highwater_broker::Broker;
+    use highwater_client::{Client, NewTopic, Record};
+    use highwater_kit::in_time;
+
+    use super::*;
+    use crate::runtime::{Settings, Until};
+    use crate::{App, Topic};
+
+    /// The keys of a table that is loaded with `a`, and again after `change` and a write of `b`.
+    async fn keys_after(change: impl AsyncFnOnce(&Client)) -> Vec<String> {
+        let broker = Broker::builder().in_memory().configure(|config| {
+            config.compaction.check_ms = 50;
+            config.compaction.active_segment_ms = 1;
+        });
+        let broker = broker.start().await.unwrap();
+        let (client, app) = (
+            Client::connect(broker.address()).await.unwrap(),
+            App::new("app"),
+        );
+        let [input, rows, output] = ["in", "rows", "out"].map(Topic::<String, _>::text);
+        let table = app.table_everywhere(&rows);
+        app.stream(&input)
+            .with_everywhere(&table, String::clone, |_, row| row.cloned())
+            .to(&output);
+        let instance = Instance {
+            client: client.clone(),
+            settings: Settings::new("app"),
+            graph: app.take_graph(),
+            until: Until::Stopped,
+            started: Instant::now(),
+            stop: Default::default(),
+            board: Default::default(),
+        };
+        let load_with = async |key| {
+            for name in ["in", "rows"] {
+                let topic = NewTopic::new(name).partitions(1);
+                let topic = topic.config("cleanup.policy", "compact");
+                let topic = topic.config("min.cleanable.dirty.ratio", 0);
+                let topic = topic.config("delete.retention.ms", 0);
+                client.admin().ensure_topic(topic).await.unwrap();
+            }
+            send(&client, Record::to("rows").key(key).value("row")).await;
+            let deployment = Deployment::new(&instance, None).await.unwrap();
+            let loading = EverywhereReader::load(&instance, &deployment);
+            in_time(loading).await.unwrap();
+        };
+        load_with("a").await;
+        in_time(change(&client)).await;
+        load_with("b").await;
+        let keys = BTreeSet::from_iter(table.rows.read().keys().cloned());
+        Vec::from_iter(keys)
+    }
+
+    async fn send(client: &Client, record: Record<'_>) {
+        let producer = client.producer().build().unwrap();
+        producer.send(record).await.unwrap().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn the_rows_of_a_topic_that_is_created_anew_go() {
+        let delete = async |client: &Client| {
+            client.admin().delete_topic("rows", None).await.unwrap();
+        };
+        assert_eq!(keys_after(delete).await, ["b"]);
+    }
+
+    #[tokio::test]
+    async fn a_row_whose_delete_has_expired_goes() {
+        let delete = async |client: &Client| {
+            send(client, Record::to("rows").key("a")).await;
+            send(client, Record::to("rows").key("b").value("row")).await;
+            let first_offset = async || {
+                let consumer = client.consumer().topic("rows", StartOffset::Earliest);
+                let mut consumer = consumer.build().await.unwrap();
+                consumer.recv().await.unwrap().offset
+            };
+            while first_offset().await < 2 {}
+        };
+        assert_eq!(keys_after(delete).await, ["b"]);
+    }
+
+    #[tokio::test]
+    async fn the_rows_that_a_trim_has_removed_stay() {
+        let trim = async |client: &Client| {
+            let policy = highwater_client::ConfigChanges::default().set("cleanup.policy", "delete");
+            client.admin().alter_topic("rows", policy).await.unwrap();
+            client
+                .admin()
+                .trim_partition("rows", 0, None)
+                .await
+                .unwrap();
+        };
+        assert_eq!(keys_after(trim).await, ["a", "b"]);
     }
 }

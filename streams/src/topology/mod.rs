@@ -29,6 +29,7 @@ use crate::{Fetch, OnUnreadable};
 pub(crate) type BuildStep = Arc<dyn Fn(&Setup<'_>) -> Result<Box<dyn Step>> + Send + Sync>;
 pub(crate) type BuildSource = Arc<dyn Fn(&Setup<'_>) -> Box<dyn Source> + Send + Sync>;
 pub(crate) type ApplyRecord = Arc<dyn Fn(&Record) -> Result<(), String> + Send + Sync>;
+pub(crate) type ClearRows = Arc<dyn Fn() + Send + Sync>;
 pub(crate) type ToJson = fn(&Record) -> Option<String>;
 pub(crate) type FetchFor = Arc<dyn Fn(&Bytes) -> Option<Fetch> + Send + Sync>;
 /// Whether values of the format with this id can be read without `state_from`.
@@ -41,7 +42,7 @@ pub(crate) struct Graph {
     /// The source node of each topic that is read, and its `Topic` with the type of its events.
     pub(crate) sources: BTreeMap<String, (usize, Box<dyn Any + Send + Sync>)>,
     /// The topics that each copy reads whole.
-    pub(crate) everywhere: Vec<(TopicSettings, ApplyRecord)>,
+    pub(crate) everywhere: Vec<(TopicSettings, ApplyRecord, ClearRows)>,
     /// Mistakes in the program, which are reported when the app starts.
     pub(crate) problems: Vec<String>,
 }
@@ -63,8 +64,8 @@ impl Graph {
         let tables = self
             .everywhere
             .iter()
-            .filter(|(settings, _)| *settings.name == *topic);
-        match tables.fold(None, |first, (_, apply)| first.or(apply(record).err())) {
+            .filter(|(settings, ..)| *settings.name == *topic);
+        match tables.fold(None, |first, (_, apply, _)| first.or(apply(record).err())) {
             Some(cause) if on_unreadable == OnUnreadable::Stop => Err(Error::Poison {
                 topic: topic.to_owned(),
                 partition,
@@ -73,6 +74,12 @@ impl Graph {
             }),
             skipped => Ok(skipped),
         }
+    }
+
+    /// Empties the tables that each copy holds of a topic.
+    pub(crate) fn clear_everywhere(&self, topic: &str) {
+        let tables = self.everywhere.iter().filter(|it| *it.0.name == *topic);
+        tables.for_each(|(.., clear)| clear());
     }
 
     /// The topics that the program names.
@@ -87,7 +94,7 @@ impl Graph {
             .nodes
             .iter()
             .filter_map(|node| Some(&node.reading()?.topic));
-        sources.chain(self.everywhere.iter().map(|(topic, _)| topic))
+        sources.chain(self.everywhere.iter().map(|(topic, ..)| topic))
     }
 }
 

@@ -466,7 +466,8 @@ fn check(app: &str, graph: &Graph) -> Result<(), String> {
             topic.name
         ));
     }
-    if let Some((topic, _)) = (graph.everywhere.iter()).find(|it| pattern::is_pattern(&it.0.name)) {
+    if let Some((topic, ..)) = (graph.everywhere.iter()).find(|it| pattern::is_pattern(&it.0.name))
+    {
         return Err(format!(
             "`table_everywhere` takes one topic, and {} is a pattern",
             topic.name
