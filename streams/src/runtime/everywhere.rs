@@ -113,8 +113,6 @@ impl<'a> EverywhereReader<'a> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
     use highwater_broker::Broker;
     use highwater_client::{Client, NewTopic, Record};
     use highwater_kit::in_time;
@@ -139,15 +137,12 @@ mod tests {
         app.stream(&input)
             .with_everywhere(&table, String::clone, |_, row| row.cloned())
             .to(&output);
-        let instance = Instance {
-            client: client.clone(),
-            settings: Settings::new("app"),
-            graph: app.take_graph(),
-            until: Until::Stopped,
-            started: Instant::now(),
-            stop: Default::default(),
-            board: Default::default(),
-        };
+        let instance = Instance::new(
+            &client,
+            Settings::new("app"),
+            app.take_graph(),
+            Until::Stopped,
+        );
         let load_with = async |key| {
             for name in ["in", "rows"] {
                 let topic = NewTopic::new(name).partitions(1);

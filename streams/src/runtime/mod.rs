@@ -62,6 +62,18 @@ struct Instance {
 }
 
 impl Instance {
+    fn new(client: &Client, settings: Settings, graph: Graph, until: Until) -> Arc<Self> {
+        Arc::new(Self {
+            client: client.clone(),
+            settings,
+            graph,
+            until,
+            started: Instant::now(),
+            stop: CancellationToken::new(),
+            board: Mutex::default(),
+        })
+    }
+
     fn now(&self) -> Now {
         Now {
             wall: wall_clock(),

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use highwater_client::{Client, Error as ClientError, Reason};
@@ -101,15 +101,7 @@ pub(crate) fn start(
     Box::pin(async move {
         settings.validate()?;
         Plan::check(&settings.name, &graph)?;
-        let instance = Arc::new(Instance {
-            client: client.clone(),
-            settings,
-            graph,
-            until,
-            started: Instant::now(),
-            stop: Default::default(),
-            board: Default::default(),
-        });
+        let instance = Instance::new(client, settings, graph, until);
         let server = match &instance.settings.http {
             Some(address) => Some(Server::start(&instance, address).await?),
             None => None,

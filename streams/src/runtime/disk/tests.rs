@@ -314,14 +314,15 @@ fn the_oldest_checkpoints_make_room_and_their_tasks_begin_empty() {
     assert_eq!(offsets_before_a_write(), [7; 11]);
 }
 
+/// fjall takes minutes to create more keyspaces than it can queue merges for: see `tests/long`.
 #[test]
-#[ignore = "fjall takes minutes to create that many"]
-fn a_database_opens_with_more_keyspaces_than_fjall_can_queue_merges_for() {
+fn a_database_opens_with_any_number_of_unmerged_keyspaces() {
+    let count: usize = highwater_kit::setting("HIGHWATER_STREAMS_KEYSPACES", 3);
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join(DATABASE);
     let without_merges = || Database::builder(&path).worker_threads_unchecked(0);
     let database = without_merges().open().unwrap();
-    for task in 0..=MAX_KEYSPACES_AT_OPEN {
+    for task in 0..count {
         let keyspace = database.keyspace(&task.to_string(), options).unwrap();
         let mut ingestion = keyspace.start_ingestion().unwrap();
         ingestion.write("key", "value").unwrap();
@@ -331,7 +332,7 @@ fn a_database_opens_with_more_keyspaces_than_fjall_can_queue_merges_for() {
     let (report, opened) = mpsc::channel();
     std::thread::spawn(move || report.send(open_database(&path, 1024).unwrap().keyspace_count()));
     let kept = opened.recv_timeout(highwater_kit::PATIENCE);
-    assert_eq!(kept, Ok(MAX_KEYSPACES_AT_OPEN));
+    assert_eq!(kept, Ok(count.min(MAX_KEYSPACES_AT_OPEN)));
 }
 
 #[test]

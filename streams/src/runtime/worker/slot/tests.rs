@@ -29,18 +29,11 @@ impl Standby {
         let app = App::new("app");
         let counts = app.stream(&Topic::<String, _>::text("in")).count();
         counts.to(&Topic::json("out"));
-        let instance = Arc::new(Instance {
-            client: client.clone(),
-            settings: Settings {
-                backend: Some(Backend::Memory),
-                ..Settings::new("app")
-            },
-            graph: app.take_graph(),
-            until: Until::Stopped,
-            started: Instant::now(),
-            stop: Default::default(),
-            board: Default::default(),
-        });
+        let settings = Settings {
+            backend: Some(Backend::Memory),
+            ..Settings::new("app")
+        };
+        let instance = Instance::new(&client, settings, app.take_graph(), Until::Stopped);
         let deployment = Arc::new(Deployment::new(&instance, None).await.unwrap());
         let member = session::join(&instance, &deployment).unwrap();
         let session = Session::new(&instance, &deployment, &member);
