@@ -1,6 +1,5 @@
 //! `highwater app savepoint`
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -12,7 +11,7 @@ use highwater_streams_plan::{Plan, VERSION, topics};
 use highwater_terminal::counted;
 use serde_json::json;
 
-use super::app_topics::existing_topics;
+use super::app_topics::{existing_topics, step_topics};
 use super::saved_dead::SavedDead;
 use super::savepoint_file::{self, Binary, Head, SavedOffset, SavedRecord, SavedTopic, Writer};
 use super::stored::{StoredApp, or_no_group};
@@ -114,12 +113,8 @@ fn head(
     existing: &[TopicSummary],
     dead: SavedDead,
 ) -> Head {
-    let logs = plan.stages.iter().filter_map(|it| it.state_topic.clone());
-    let of_steps = plan
-        .state
-        .values()
-        .map(|it| topics::state(&app.name, &it.stage));
-    let names = BTreeSet::from_iter(logs.chain(of_steps).chain([topics::plan(&app.name)]));
+    let mut names = step_topics(&app.name, &plan);
+    names.insert(topics::plan(&app.name));
     let is_moved = |topic: &str| {
         plan.input(topic)
             .is_some_and(|it| it.moved_format.is_some())
@@ -142,7 +137,7 @@ fn head(
         former_input: former_input(&of.topic),
     });
     let topics = app.topics.iter();
-    let topics = topics.filter(|topic| names.contains(&topic.name) || is_moved(&topic.name));
+    let topics = topics.filter(|topic| names.contains(&topic.name));
     Head {
         savepoint: savepoint_file::VERSION,
         app: app.name.clone(),
