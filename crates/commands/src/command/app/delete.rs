@@ -25,12 +25,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let what = format!("cannot delete app \"{}\"", options.app);
     let failure = |error| explain(&what, &error);
     let client = context.connect(&what).await?;
-    let look_up = async || {
-        let app = StoredApp::get(context, &client, &options.app, &what).await?;
-        app.require_stopped_and_whole(&client.admin(), &what)
-            .await?;
-        Ok::<_, Failure>(app)
-    };
+    let look_up = || StoredApp::get_stopped(context, &client, &options.app, &what);
     let app = look_up().await?;
     let owned = counted(app.topics.len() as u64, "topic");
     let deed = format!("delete app {} with its offsets and {owned}", app.name);

@@ -85,13 +85,12 @@ async fn prepare(
     what: &str,
 ) -> Result<Change, Failure> {
     let admin = client.admin();
-    let app = StoredApp::get(context, client, &options.app, what).await?;
-    app.require_stopped_and_whole(&admin, what).await?;
+    let app = StoredApp::get_stopped(context, client, &options.app, what).await?;
     let (mut reread, mut has_events) = (BTreeMap::new(), false);
     let (plan, mut kept, mut starts) = (app.plan(what)?, Vec::new(), Vec::new());
     let tables = plan.known_inputs().filter(|input| input.is_table);
     let tables = Vec::from_iter(tables.map(|input| input.topic.clone()));
-    for input in inputs(&admin, &app, what).await? {
+    for input in inputs(&admin, &app, &plan, what).await? {
         let (topic, is_table) = (&input.name, tables.contains(&input.name));
         kept.push(kept_input(&plan, &input, is_table));
         let to = match is_table {
@@ -153,9 +152,13 @@ fn kept_input(plan: &Plan, topic: &TopicSummary, is_table: bool) -> Input {
 }
 
 /// The inputs that still exist. After an earlier reset only the group's offsets name them.
-async fn inputs(admin: &Admin, app: &StoredApp, what: &str) -> Result<Vec<TopicSummary>, Failure> {
+async fn inputs(
+    admin: &Admin,
+    app: &StoredApp,
+    plan: &Plan,
+    what: &str,
+) -> Result<Vec<TopicSummary>, Failure> {
     let failure = |error| explain(what, &error);
-    let plan = app.plan(what)?;
     let planned = plan.stages.iter().flat_map(|stage| &stage.inputs);
     let mut read: BTreeSet<_> = planned.map(|input| input.topic.clone()).collect();
     let committed = or_no_group(admin.committed_offsets(&app.name).await).map_err(failure)?;
@@ -164,7 +167,7 @@ async fn inputs(admin: &Admin, app: &StoredApp, what: &str) -> Result<Vec<TopicS
             .keys()
             .map(|partition| partition.topic.to_string()),
     );
-    let existing = existing_topics(admin, &plan).await.map_err(failure)?;
+    let existing = existing_topics(admin, plan).await.map_err(failure)?;
     Ok(existing
         .into_iter()
         .filter(|topic| read.contains(&topic.name) && app.topic(&topic.name).is_none())

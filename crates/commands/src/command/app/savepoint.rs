@@ -41,9 +41,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         return Err(Failure::new(&what, why).remedy("name a new file"));
     }
     let client = context.connect(&what).await?;
-    let app = StoredApp::get(context, &client, &options.app, &what).await?;
-    app.require_stopped_and_whole(&client.admin(), &what)
-        .await?;
+    let app = StoredApp::get_stopped(context, &client, &options.app, &what).await?;
     let plan = app.plan(&what)?;
     if plan.version != VERSION {
         let why = match plan.version {

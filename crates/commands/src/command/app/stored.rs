@@ -50,6 +50,18 @@ impl StoredApp {
             })
     }
 
+    /// As [`Self::get`], for a command that needs [`Self::require_stopped_and_whole`].
+    pub(super) async fn get_stopped(
+        context: &CommandContext,
+        client: &Client,
+        name: &str,
+        what: &str,
+    ) -> Result<Self, Failure> {
+        let app = Self::get(context, client, name, what).await?;
+        app.require_stopped_and_whole(&client.admin(), what).await?;
+        Ok(app)
+    }
+
     /// Looks up an app. It exists if it owns its plan topic.
     pub(super) async fn find(
         context: &CommandContext,
