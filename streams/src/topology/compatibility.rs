@@ -1,6 +1,6 @@
 //! Compares a plan with the one that the app has stored, and makes the next one to store.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_streams_plan as stored;
 
@@ -76,17 +76,16 @@ impl Plan {
 
     /// A replay compares the way that a dead record has come with that of the stored plan.
     fn note_ways(&mut self, new: &mut stored::Plan) {
-        let unnoted = new.clone();
-        let routes = Routes::new(&unnoted).expect("a new plan has the edges of its steps");
-        let inputs = unnoted.stages.iter().flat_map(|stage| &stage.inputs);
-        let noted = new.stages.iter_mut().flat_map(|stage| &mut stage.inputs);
-        for (input, noted) in inputs
-            .zip(noted)
-            .filter(|(it, _)| it.moved_format.is_some())
-        {
-            let way = noted.way.insert(routes.way(&input.topic));
-            let json = serde_json::to_string(way).expect("its maps have text keys");
-            self.ways.insert(input.topic.clone(), json);
+        let routes = Routes::new(new).expect("a new plan has the edges of its steps");
+        let inputs = new.stages.iter().flat_map(|stage| &stage.inputs);
+        let moved = inputs.filter(|input| input.moved_format.is_some());
+        let ways = BTreeMap::from_iter(moved.map(|it| (it.topic.clone(), routes.way(&it.topic))));
+        for input in new.stages.iter_mut().flat_map(|stage| &mut stage.inputs) {
+            input.way = ways.get(&input.topic).cloned();
+        }
+        for (topic, way) in ways {
+            let json = serde_json::to_string(&way).expect("its maps have text keys");
+            self.ways.insert(topic, json);
         }
     }
 
