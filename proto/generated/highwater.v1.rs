@@ -2360,6 +2360,10 @@ pub struct ReplicaDescription {
     /// Absent: the topic is not compacted, or the broker has not looked at the replica since its start.
     #[prost(message, optional, tag = "8")]
     pub compaction: ::core::option::Option<CompactionStatus>,
+    /// Compaction may have removed the tombstones below this offset, so a reader that has earlier records and is
+    /// still below it may miss deletes. 0: none has expired.
+    #[prost(uint64, tag = "9")]
+    pub deletes_expired_below: u64,
 }
 /// How far a replica is compacted, as of the cleaner's last look at it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -93,6 +93,8 @@ pub struct ReplicaDescription {
     pub leaderless_for: Option<Duration>,
     /// `None` if the topic is not compacted, or the cleaner has not looked at the replica yet.
     pub compaction: Option<CompactionStatus>,
+    /// Compaction may have removed the tombstones below this offset. 0 from a broker of 0.1.1.
+    pub deletes_expired_below: Offset,
 }
 
 /// The part that a replica has in its partition.
@@ -174,6 +176,14 @@ impl PartitionDescription {
     #[must_use]
     pub fn compaction(&self) -> Option<&CompactionStatus> {
         self.replica.as_ref()?.compaction.as_ref()
+    }
+
+    /// Whether a reader that has the records before `offset` may miss deletes of their keys,
+    /// because compaction has had the right to remove tombstones from there on.
+    #[must_use]
+    pub fn may_miss_deletes(&self, offset: Offset) -> bool {
+        let mut replica = self.replica.iter();
+        replica.any(|it| (1..it.deletes_expired_below.0).contains(&offset.0))
     }
 }
 
@@ -300,6 +310,7 @@ fn replica(replica: v1::ReplicaDescription) -> ReplicaDescription {
         finding: replica.finding.map(Into::into),
         newest_timestamp_ms: replica.newest_timestamp_ms,
         leaderless_for: replica.leaderless_ms.map(Duration::from_millis),
+        deletes_expired_below: Offset(replica.deletes_expired_below),
         compaction: replica.compaction.map(|status| CompactionStatus {
             code: status.code,
             message: status.message,

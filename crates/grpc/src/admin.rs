@@ -211,6 +211,7 @@ fn replica_description(replica: LocalReplica) -> v1::ReplicaDescription {
             dirty_bytes: status.dirty_bytes,
             awaited_broker_ids: status.awaited_brokers.iter().map(|id| id.0).collect(),
         }),
+        deletes_expired_below: replica.deletes_expired_below.0,
         finding: replica.finding.map(health_finding),
         high_watermark: replica.high_watermark.0,
         newest_timestamp_ms: replica.newest_timestamp_ms,
