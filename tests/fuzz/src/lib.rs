@@ -5,8 +5,10 @@ mod arguments;
 mod batch;
 pub mod corpus;
 mod credentials;
+mod grpc;
 mod kafka;
 mod machines;
+mod mirror;
 mod parts;
 mod peer;
 mod records;
@@ -14,6 +16,15 @@ mod schema;
 mod storage;
 mod streams;
 
+// These two files of `highwater-mirror` name each other from the root of their crate.
+#[allow(dead_code, reason = "only what is read is fuzzed")]
+#[path = "../../../crates/mirror/src/checkpoint.rs"]
+mod checkpoint;
+#[allow(dead_code, reason = "only what is read is fuzzed")]
+#[path = "../../../crates/mirror/src/offset_map.rs"]
+mod offset_map;
+
+use mirror::Producer;
 pub use streams::is_refusal;
 
 /// A parser with its promises.
@@ -64,6 +75,7 @@ targets! {
     batch::compression, compression_seeds, 32;
     kafka::kafka_request, request_seeds, 1;
     kafka::kafka_response, response_seeds, 1;
+    grpc::grpc_request, seeds, 4;
     peer::peer_message, seeds, 4;
     machines::partition_state, partition_seeds, 4;
     machines::controller_state, controller_seeds, 8;
@@ -74,6 +86,8 @@ targets! {
     storage::segment, segment_seeds, 16;
     storage::journal, journal_seeds, 16;
     storage::checkpoint, checkpoint_seeds, 16;
+    storage::small_file, small_file_seeds, 16;
+    mirror::import_checkpoint, seeds, 1;
     schema::avro, avro_seeds, 64;
     schema::protobuf, protobuf_seeds, 64;
     schema::json_schema, json_seeds, 64;
@@ -82,4 +96,5 @@ targets! {
     arguments::argument, seeds, 4;
     streams::streams_state, state_seeds, 32;
     streams::streams_key, key_seeds, 1;
+    streams::streams_metadata, metadata_seeds, 1;
 }

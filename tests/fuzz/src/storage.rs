@@ -3,6 +3,7 @@
 
 mod checksums;
 mod directory;
+mod small_files;
 
 use std::sync::{Arc, LazyLock};
 
@@ -12,6 +13,7 @@ use highwater_storage::{Detail, FrameKind, Log, Offset, Term, inspect};
 
 use self::checksums::{BLOCK_BYTES, CHECKPOINT_HEADER_BYTES, GROUP_HEADER_BYTES, SALT, u32_at};
 use self::directory::{Directory, open};
+pub(crate) use self::small_files::{small_file, small_file_seeds};
 use crate::parts;
 
 static CHECKPOINTED: LazyLock<Directory> = LazyLock::new(Directory::checkpointed);

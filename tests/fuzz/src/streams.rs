@@ -1,4 +1,5 @@
-//! What a streams app reads back: the entries of its state, its keys and its plan.
+//! What a streams app reads back: the entries of its state, its keys, its plan, and the text
+//! beside its offsets.
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -9,8 +10,9 @@ use bytes::Bytes;
 use highwater_streams::{
     App, Key, Pattern, Session, Sliding, Stream, TestDriver, Time, Topic, Tumbling, Within,
 };
+use highwater_streams_plan::progress::{self, Metadata};
 use highwater_streams_plan::state_log::{self, Owner};
-use highwater_streams_plan::{Plan, Stage, StepState};
+use highwater_streams_plan::{Plan, Stage, StepState, moved_format, task_key, task_of_key, topics};
 use uuid::Uuid;
 
 use crate::parts;
@@ -200,4 +202,39 @@ pub(crate) fn key_seeds() -> Vec<Vec<u8>> {
         b"/part/1/step/1/a,b".to_vec(),
         serde_json::to_vec(&plan()).expect("JSON"),
     ]
+}
+
+/// The input is the metadata of a committed offset, the key of a task's report, the name of a topic
+/// with watermarks, or the value of a moved record.
+pub(crate) fn streams_metadata(input: &[u8]) -> bool {
+    let format = moved_format(input);
+    let Ok(text) = str::from_utf8(input) else {
+        return format.is_some();
+    };
+    let metadata = Metadata::parse(text).map(|read| {
+        // A live partition is not loading.
+        let is_loading = read.is_loading && read.delay_ms.is_none();
+        let written = Metadata::parse(&read.to_string());
+        assert_eq!(written, Some(Metadata { is_loading, ..read }));
+        let sought = Metadata::parse(&progress::after_seek(text)).expect("an app's metadata");
+        assert_eq!((sought.epoch, sought.fill), (read.epoch, read.fill));
+    });
+    let task = task_of_key(text).map(|task| {
+        assert_eq!(task_of_key(&task_key(task.0, task.1)), Some(task));
+    });
+    let watermarks = topics::parse_watermarks(text).map(|(app, output)| {
+        assert_eq!(topics::watermarks(app, output), text);
+    });
+    format.is_some() || metadata.or(task).or(watermarks).is_some()
+}
+
+pub(crate) fn metadata_seeds() -> Vec<Vec<u8>> {
+    let seeds = [
+        "w1 5 -7 true d250 h9 e2 f10,4,3",
+        "w1 0 0 false loading f1,2",
+        "task/count/3",
+        "shop-watermarks.orders.eu",
+        "\0\x02\x01\x02\x03\x04value",
+    ];
+    Vec::from(seeds.map(Vec::from))
 }

@@ -8,9 +8,10 @@ use bytes::Bytes;
 use highwater_proto::batch;
 use highwater_storage::fs::{Fs, MemoryFs};
 use highwater_storage::{
-    AppliedState, Config, FrameKind, HardState, Log, LogId, LogSpec, NewFrame, Offset, Opened,
-    RaftIndex, Result, Store, Term, Turn,
+    AppliedState, Config, FrameKind, HardState, Log, LogId, LogSpec, NewClusterId, NewFrame,
+    Offset, Opened, Part, RaftIndex, Result, Store, Term, Turn,
 };
+use uuid::Uuid;
 
 use super::checksums::SALT;
 
@@ -117,7 +118,7 @@ fn go_on(store: &Store, [mut first, mut second]: [Log; 2]) -> Result<()> {
     })
 }
 
-/// The files of a store that was never closed.
+/// The files of a store.
 pub(super) struct Directory {
     folders: Vec<PathBuf>,
     files: BTreeMap<PathBuf, Vec<u8>>,
@@ -132,6 +133,22 @@ impl Directory {
     /// With groups in its journal behind the checkpoint.
     pub(super) fn journaled() -> Self {
         Self::written(|fs| begin(fs).and_then(|(store, logs)| go_on(&store, logs)))
+    }
+
+    /// With each of the small files.
+    pub(super) fn with_small_files() -> Self {
+        Self::written(|fs| {
+            let (store, _logs) = begin(fs)?;
+            store.adopt(Uuid::from_u128(1), 1)?;
+            store.begin_start()?;
+            store.note_time(1_000)?;
+            store.prepare_new_cluster_id(NewClusterId {
+                cluster: Uuid::from_u128(2),
+                part: Part::Begins,
+                is_fork: false,
+            })?;
+            store.close()
+        })
     }
 
     fn written(write: impl FnOnce(&Arc<MemoryFs>) -> Result<()>) -> Self {
