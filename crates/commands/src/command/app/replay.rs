@@ -406,6 +406,13 @@ impl Replay<'_> {
         for (skip, place) in skips {
             self.skip(skip, place);
         }
+        // Such a command looks at the progress after it has begun, which may have been too early.
+        if self.app.has_changed(self.client).await? {
+            let problem = "an upgrade, a reset or a restore of the app has begun during a commit, \
+                           and may not know of its records. Repeat such a reset or restore; after \
+                           an upgrade, run this command again";
+            return Err(ApiError::new(Reason::TransactionAbortable, problem).into());
+        }
         Ok(true)
     }
 
