@@ -42,11 +42,16 @@ impl Consent {
             return Ok(());
         }
         let cluster = context.cluster();
-        if self.yes || !is_anybody_there() {
+        if !self.is_awaited(context) {
             context.note(&format!("at {cluster}: {deed}"));
             return Ok(());
         }
         self.ask(what, &format!("At {cluster}: {deed}?"))
+    }
+
+    /// Whether [`Self::ask_of_cluster`] waits for an answer, during which the cluster may change.
+    pub(crate) fn is_awaited(&self, context: &CommandContext) -> bool {
+        context.embedded.is_none() && !self.yes && is_anybody_there()
     }
 
     /// Succeeds if `--yes` was given, if there is no terminal, or if the answer to `question` is

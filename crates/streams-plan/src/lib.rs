@@ -2,7 +2,8 @@
 //!
 //! Tools use this crate to inspect an app without building the stream processor. An app's consumer
 //! group has the app's name. Its plan topic is compacted, has one partition and holds JSON: a
-//! [`Plan`] under [`PLAN_KEY`], and a [`TaskReport`] under each [`task_key`].
+//! [`Plan`] under [`PLAN_KEY`], a [`TaskReport`] under each [`task_key`], and offsets under each
+//! [`first_read_key`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,7 +17,7 @@ pub mod progress;
 pub mod state_log;
 mod way;
 
-pub use deletes::ResumedTable;
+pub use deletes::{expired_deletes_warning, first_read_key};
 pub use way::Way;
 
 /// The names of the topics that an app creates.

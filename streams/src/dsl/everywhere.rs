@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use super::SharedGraph;
 use crate::error::catch_panic;
 use crate::state::HashMap;
-use crate::topology::{ApplyRecord, ClearRows};
+use crate::topology::{ApplyRecord, ClearRows, WholeTopic};
 use crate::{Key, Topic, Value};
 
 /// Reference data that each copy of an app holds whole in memory.
@@ -48,7 +48,11 @@ impl<K: Key, V: Value> Everywhere<K, V> {
         let all = Arc::clone(&rows.0);
         let clear: ClearRows =
             Arc::new(move || all.write().unwrap_or_else(PoisonError::into_inner).clear());
-        graph.lock().everywhere.push((settings, apply, clear));
+        graph.lock().everywhere.push(WholeTopic {
+            topic: settings,
+            apply,
+            clear,
+        });
         Self {
             graph: graph.clone(),
             rows,

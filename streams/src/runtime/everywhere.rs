@@ -29,7 +29,7 @@ impl<'a> EverywhereReader<'a> {
             .graph
             .everywhere
             .iter()
-            .map(|(topic, ..)| &topic.name)
+            .map(|table| &table.topic.name)
             .collect();
         let mut ends = BTreeMap::new();
         for topic in topics {
@@ -70,6 +70,13 @@ impl<'a> EverywhereReader<'a> {
 
     /// Applies the next batch, and returns how far its partition is read.
     async fn read(&mut self) -> Result<(TopicPartition, u64)> {
+        let (partition, position) = self.apply_next().await?;
+        let mut board = self.instance.board();
+        board.everywhere.insert(partition.clone(), position);
+        Ok((partition, position))
+    }
+
+    async fn apply_next(&mut self) -> Result<(TopicPartition, u64)> {
         let Instance {
             graph, settings, ..
         } = self.instance;

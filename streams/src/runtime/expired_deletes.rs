@@ -1,38 +1,285 @@
-//! Warns an app that goes on with rows whose deletes it may no longer be able to read.
+//! Warns an app that is so far behind in a table that deletes may expire before it reads them.
 
-use highwater_client::{GroupCommits, PartitionDescription};
-use highwater_streams_plan::{Plan, ResumedTable};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
 
-use super::{Instance, wall_clock};
+use highwater_client::{GroupCommits, Offset, PartitionDescription, TopicPartition};
+use highwater_streams_plan::{Plan, expired_deletes_warning, first_read_key};
+
+use super::plan_topic::{PlanWriter, Reading};
+use super::{Instance, leftovers, partition_of};
 use crate::error::Result;
 use crate::task::Progress;
 
-/// The pause counts from the last commit of any task, since an idle one makes none.
-pub(super) async fn warn(instance: &Instance, plan: &Plan, commits: &GroupCommits) -> Result<()> {
-    let Some(last) = commits.offsets.values().map(|it| it.committed_at_ms).max() else {
-        return Ok(());
-    };
-    let inputs = plan.stages.iter().flat_map(|stage| &stage.inputs);
-    for input in inputs.filter(|input| input.is_table && input.moved_format.is_none()) {
-        let topic = instance.client.admin().topic(&input.topic).await?;
-        let warning = |of: &PartitionDescription| {
-            let mut commits = commits.offsets.iter();
-            let (_, commit) = commits.find(|(at, _)| at.is(&topic.name, of.partition))?;
-            // An offset that a command has set has no watermarks.
-            Progress::parse(0, &commit.metadata)?;
-            let table = ResumedTable {
-                topic: &topic.name,
-                configs: &topic.configs,
-                partition: of.partition,
-                clean_offset: of.compaction().map_or(of.end, |it| it.clean_offset).0,
-                offset: commit.offset.0,
-                pause_ms: wall_clock().as_millis() - last,
-            };
-            table.warning()
+const INTERVAL: Duration = Duration::from_mins(1);
+
+type Offsets = BTreeMap<TopicPartition, u64>;
+
+pub(super) struct DeleteWatch<'a> {
+    instance: &'a Instance,
+    plan: &'a Plan,
+    /// By topic and partition, how far each table was cleaned when the app had no row of it.
+    first_reads: BTreeMap<&'a str, Vec<u64>>,
+    /// Where the app was at the last check. What it has read since then had to be whole.
+    earlier: Offsets,
+}
+
+impl<'a> DeleteWatch<'a> {
+    /// Makes the first check. No task of this copy may be running.
+    pub(super) async fn start(instance: &'a Instance, plan: &'a Plan) -> Result<Self> {
+        let mut watch = Self {
+            instance,
+            plan,
+            first_reads: BTreeMap::new(),
+            earlier: Offsets::new(),
         };
-        if let Some(warning) = topic.partitions.iter().find_map(warning) {
-            instance.warn(&format!("deletes of {}", topic.name), warning);
+        if plan.row_inputs().next().is_some() {
+            watch.note_first_reads().await?;
+            watch.check().await?;
+        }
+        Ok(watch)
+    }
+
+    pub(super) async fn run(&mut self) -> Infallible {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            // The next check covers the time of one that fails.
+            if let Err(error) = self.check().await {
+                tracing::debug!(%error, "cannot look for expired deletes");
+            }
         }
     }
-    Ok(())
+
+    /// Stores them, since a copy that starts during a long first read is not behind.
+    async fn note_first_reads(&mut self) -> Result<()> {
+        let instance = self.instance;
+        let mut stored = Reading::new(instance);
+        stored.read_on().await?;
+        let read = committed_by_tasks(&leftovers::fetch_commits(instance).await?);
+        for input in self.plan.row_inputs() {
+            let key = first_read_key(&input.id);
+            let old: Vec<u64> = stored.value(&key)?.unwrap_or_default();
+            let name = Arc::from(input.topic.as_str());
+            let has_rows = |partition| read.contains_key(&partition_of(&name, partition));
+            let first_read = |of: &PartitionDescription| match has_rows(of.partition) {
+                true => old.get(of.partition as usize).copied().unwrap_or(0),
+                false => clean_offset(of),
+            };
+            let topic = instance.client.admin().topic(&input.topic).await?;
+            let new = Vec::from_iter(topic.partitions.iter().map(first_read));
+            if new != old && new.iter().any(|offset| *offset > 0) {
+                PlanWriter::new(instance)?.write(&key, &new).await?;
+            }
+            self.first_reads.insert(&input.topic, new);
+        }
+        Ok(())
+    }
+
+    async fn check(&mut self) -> Result<()> {
+        let instance = self.instance;
+        let held = instance.board().everywhere.clone();
+        for topic in &self.plan.everywhere {
+            let offset = |of: &TopicPartition| held.get(of).copied();
+            if let Some(partition) = self.find_overtaken(topic, offset).await? {
+                let warning = format!(
+                    "this copy is behind in {topic}/{partition} by more than its \
+                     delete.retention.ms, so `table_everywhere` may keep rows that were deleted. \
+                     Restart the copy"
+                );
+                instance.warn(&format!("deletes of all of {topic}"), warning);
+            }
+        }
+        if self.first_reads.is_empty() {
+            return Ok(());
+        }
+        let now = committed_by_tasks(&leftovers::fetch_commits(instance).await?);
+        for (topic, first_reads) in &self.first_reads {
+            let offset = |of: &TopicPartition| {
+                let read = self.earlier.get(of).or_else(|| now.get(of))?;
+                Some(*read.max(first_reads.get(of.partition as usize).unwrap_or(&0)))
+            };
+            if let Some(partition) = self.find_overtaken(topic, offset).await? {
+                let warning = expired_deletes_warning(topic, partition);
+                instance.warn(&format!("deletes of {topic}"), warning);
+            }
+        }
+        self.earlier = now;
+        Ok(())
+    }
+
+    /// A partition in which deletes may have expired at or behind its `offset`.
+    async fn find_overtaken(
+        &self,
+        topic: &str,
+        offset: impl Fn(&TopicPartition) -> Option<u64>,
+    ) -> Result<Option<u32>> {
+        let partitions = self.instance.client.admin().topic(topic).await?.partitions;
+        let name = Arc::from(topic);
+        let is_overtaken = |of: &&PartitionDescription| {
+            let offset = offset(&partition_of(&name, of.partition));
+            offset.is_some_and(|offset| of.may_miss_deletes(Offset(offset)))
+        };
+        Ok(partitions.iter().find(is_overtaken).map(|of| of.partition))
+    }
+}
+
+/// After an offset that a command has set, the app has no rows from before it.
+fn committed_by_tasks(commits: &GroupCommits) -> Offsets {
+    let all = commits.offsets.iter();
+    all.filter(|(_, commit)| Progress::parse(0, &commit.metadata).is_some())
+        .map(|(at, commit)| (at.clone(), commit.offset.0))
+        .collect()
+}
+
+/// A broker that has just started knows only which deletes have expired.
+fn clean_offset(of: &PartitionDescription) -> u64 {
+    let expired = of.replica.as_ref().map(|it| it.deletes_expired_below);
+    let cleaned = of.compaction().map(|it| it.clean_offset);
+    cleaned.max(expired).map_or(0, |offset| offset.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_broker::Broker;
+    use highwater_client::{Client, NewTopic, OffsetCommit, Record};
+    use highwater_kit::in_time;
+    use highwater_streams_plan::progress::Metadata;
+
+    use super::*;
+    use crate::runtime::deployment::Deployment;
+    use crate::runtime::{Settings, Until};
+    use crate::{App, Topic};
+
+    /// An app that does not run, on a table with one row whose deletes expire at once.
+    struct Rig {
+        _broker: Broker,
+        instance: Arc<Instance>,
+        plan: Plan,
+    }
+
+    impl Rig {
+        async fn new(program: impl FnOnce(&App, &Topic<String, String>)) -> Self {
+            let broker = Broker::builder().in_memory().configure(|config| {
+                config.compaction.check_ms = 50;
+                config.compaction.active_segment_ms = 1;
+            });
+            let broker = broker.start().await.unwrap();
+            let client = Client::connect(broker.address()).await.unwrap();
+            let rows = NewTopic::new("rows").partitions(1);
+            let rows = rows.config("cleanup.policy", "compact");
+            let rows = rows.config("min.cleanable.dirty.ratio", 0);
+            let rows = rows.config("delete.retention.ms", 0);
+            client.admin().create_topic(rows).await.unwrap();
+            append(&client, Record::to("rows").key("first").value("row")).await;
+            let app = App::new("app");
+            program(&app, &Topic::text("rows"));
+            let (settings, graph) = (Settings::new("app"), app.take_graph());
+            let instance = Instance::new(&client, settings, graph, Until::Stopped);
+            let plan = Deployment::new(&instance, None).await.unwrap().stored;
+            Self {
+                _broker: broker,
+                instance,
+                plan,
+            }
+        }
+
+        async fn watch(&self) -> DeleteWatch<'_> {
+            DeleteWatch::start(&self.instance, &self.plan)
+                .await
+                .unwrap()
+        }
+
+        /// Appends two records, and waits until the delete among them has expired.
+        async fn write_and_delete(&self) {
+            let client = &self.instance.client;
+            append(client, Record::to("rows").key("a").value("row")).await;
+            let delete = append(client, Record::to("rows").key("a")).await;
+            let has_expired = async || {
+                let topic = client.admin().topic("rows").await.unwrap();
+                topic.partitions[0].may_miss_deletes(delete)
+            };
+            in_time(async { while !has_expired().await {} }).await;
+        }
+
+        async fn commit(&self, offset: u64) {
+            let commit = OffsetCommit {
+                partition: partition_of(&"rows".into(), 0),
+                offset: Offset(offset),
+                metadata: Metadata::NOTHING.to_string(),
+            };
+            let admin = self.instance.client.admin();
+            admin.set_group_commits("app", &[commit]).await.unwrap();
+        }
+
+        /// Whether there was a warning about `subject` since the last question.
+        fn has_warned(&self, subject: &str) -> bool {
+            let mut board = std::mem::take(&mut *self.instance.board());
+            !board.may_warn(subject, self.instance.started.elapsed())
+        }
+    }
+
+    async fn append(client: &Client, record: Record<'_>) -> Offset {
+        let producer = client.producer().build().unwrap();
+        Offset(producer.send(record).await.unwrap().await.unwrap().offset)
+    }
+
+    fn table(app: &App, rows: &Topic<String, String>) {
+        app.table(rows).to(&Topic::text("out"));
+    }
+
+    fn latest(app: &App, rows: &Topic<String, String>) {
+        let events = app.stream(rows).key_by(String::clone).map(Some);
+        events.latest_with_deletes().to(&Topic::text("out"));
+    }
+
+    #[tokio::test]
+    async fn a_running_app_that_falls_behind_the_expired_deletes_warns() {
+        for program in [table, latest] {
+            let rig = Rig::new(program).await;
+            rig.commit(1).await;
+            let mut watch = rig.watch().await;
+            assert!(!rig.has_warned("deletes of rows"));
+
+            // It has caught up again when the check comes.
+            rig.write_and_delete().await;
+            rig.commit(3).await;
+            watch.check().await.unwrap();
+            assert!(rig.has_warned("deletes of rows"));
+            watch.check().await.unwrap();
+            assert!(!rig.has_warned("deletes of rows"));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_first_read_warns_only_of_deletes_that_expire_meanwhile() {
+        let rig = Rig::new(table).await;
+        rig.write_and_delete().await;
+        rig.watch().await;
+        rig.commit(1).await;
+        let mut restarted = rig.watch().await;
+        assert!(!rig.has_warned("deletes of rows"));
+
+        rig.write_and_delete().await;
+        restarted.check().await.unwrap();
+        assert!(rig.has_warned("deletes of rows"));
+    }
+
+    #[tokio::test]
+    async fn a_copy_that_falls_behind_in_a_whole_table_warns() {
+        let rig = Rig::new(|app, rows| {
+            app.table_everywhere(rows);
+            app.stream(rows).to(&Topic::text("out"));
+        });
+        let rig = rig.await;
+        let mut watch = rig.watch().await;
+        rig.write_and_delete().await;
+        for (position, is_behind) in [(1, true), (3, false)] {
+            let partition = partition_of(&"rows".into(), 0);
+            rig.instance.board().everywhere.insert(partition, position);
+            watch.check().await.unwrap();
+            assert_eq!(rig.has_warned("deletes of all of rows"), is_behind);
+        }
+    }
 }

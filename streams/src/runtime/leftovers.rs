@@ -8,8 +8,8 @@ use highwater_client::{
 use highwater_proto::batch::Record;
 use highwater_streams_plan::{self as stored, state_log};
 
+use super::Instance;
 use super::deployment::Catalog;
-use super::{Instance, expired_deletes};
 use crate::error::{Error, Result};
 use crate::steps::moved;
 use crate::task::{Progress, read_records};
@@ -53,7 +53,6 @@ pub(super) async fn check(
             ));
         }
     }
-    expired_deletes::warn(instance, new, commits).await?;
     check_placement(instance, [old, new], existing).await?;
     check_moved_topics(
         instance,

@@ -8,6 +8,7 @@ use highwater_client::{
 };
 use highwater_streams_plan::{PLAN_KEY, Plan, TaskReport, task_key, topics};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{Instance, wall_clock};
@@ -92,18 +93,24 @@ impl<'a> Reading<'a> {
             };
         };
         self.end = Some(end);
-        let unreadable = |error: serde_json::Error| {
-            Error::Incompatible(format!("the plan in {topic} is unreadable: {error}"))
-        };
-        let mut values = BTreeMap::<String, Value>::new();
+        let mut values = BTreeMap::<&str, Value>::new();
         for &key in Plan::KEYS {
-            if let Some(json) = self.records.get(key.as_bytes())? {
-                let value = serde_json::from_slice(&json).map_err(unreadable)?;
-                values.insert(key.to_owned(), value);
-            }
+            values.extend(self.value(key)?.map(|value| (key, value)));
         }
-        self.plan = Plan::from_records(|key| values.get(key)).map_err(unreadable)?;
+        let plan = Plan::from_records(|key| values.get(key));
+        self.plan = plan.map_err(|error| self.unreadable(&error))?;
         Ok(())
+    }
+
+    /// The last value of a key.
+    pub(super) fn value<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {
+        let json = self.records.get(key.as_bytes())?;
+        let value = json.map(|json| serde_json::from_slice(&json)).transpose();
+        value.map_err(|error| self.unreadable(&error))
+    }
+
+    fn unreadable(&self, error: &serde_json::Error) -> Error {
+        Error::Incompatible(format!("the plan in {} is unreadable: {error}", self.topic))
     }
 }
 
@@ -122,6 +129,13 @@ impl PlanWriter {
             topic: topics::plan(&instance.settings.name),
             producer: instance.producer().override_owner().build()?,
         })
+    }
+
+    pub(super) async fn write(&self, key: &str, value: &impl Serialize) -> Result<()> {
+        let value = json(value);
+        let record = Record::to(&self.topic).key(key).value(&value);
+        self.producer.send(record).await?.await?;
+        Ok(())
     }
 
     pub(super) async fn write_tasks(&self, tasks: &[TaskReport]) -> Result<()> {

@@ -12,7 +12,7 @@ use super::deployment::Deployment;
 use super::http::Server;
 use super::session::{self, End};
 use super::stores::Stores;
-use super::{Instance, Settings, Status, Summary, expired_deletes, joined, leftovers};
+use super::{Instance, Settings, Status, Summary, joined};
 use crate::error::{Error, Result};
 use crate::topology::{Graph, Plan};
 
@@ -200,8 +200,6 @@ async fn redeploy(
         tokio::time::sleep(RETRY_DELAY).await;
         let next = async {
             if !is_outdated && last.is_current(instance).await? {
-                let commits = leftovers::fetch_commits(instance).await?;
-                expired_deletes::warn(instance, &last.stored, &commits).await?;
                 return Ok(Arc::clone(&last));
             }
             let next = Deployment::new(instance, Some(&last.stored)).await;

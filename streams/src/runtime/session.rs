@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::assignment::Assignment;
 use super::deployment::Deployment;
 use super::everywhere::EverywhereReader;
+use super::expired_deletes::DeleteWatch;
 use super::housekeeping::Housekeeping;
 use super::published::{Publisher, follow_writers};
 use super::stores::Stores;
@@ -90,11 +91,15 @@ pub(super) async fn run(
     deployment: &Arc<Deployment>,
     stores: &Stores,
 ) -> Result<End> {
-    let loading = EverywhereReader::load(instance, deployment);
-    let Some(everywhere) = instance.stop.run_until_cancelled(loading).await else {
+    let loading = async {
+        let everywhere = EverywhereReader::load(instance, deployment).await?;
+        let deletes = DeleteWatch::start(instance, &deployment.stored).await;
+        deletes.map(|deletes| (everywhere, deletes))
+    };
+    let Some(loaded) = instance.stop.run_until_cancelled(loading).await else {
         return Ok(End::Stopped);
     };
-    let mut everywhere = everywhere?;
+    let (mut everywhere, mut deletes) = loaded?;
     stores.remove_unused(deployment).await?;
     let mut member = join(instance, deployment)?;
     let session = Session::new(instance, deployment, &member);
@@ -121,6 +126,7 @@ pub(super) async fn run(
         Some(Err(error)) = workers.next() => Err(error),
         error = watchdog.until_stuck() => Err(error),
         never = publisher.run() => match never {},
+        never = deletes.run() => match never {},
         never = topic_times::follow(&session) => match never {},
     };
     if matches!(end, Ok(End::Stopped | End::TopicsChanged)) {

@@ -101,6 +101,8 @@ pub(super) struct Board {
     pub(super) busy_ratios: BTreeMap<u32, f64>,
     /// Committed offsets of moved topics that are not trimmed yet.
     pub(super) trimmable: BTreeMap<TopicPartition, u64>,
+    /// How far this copy has read the topics of `table_everywhere`.
+    pub(super) everywhere: BTreeMap<TopicPartition, u64>,
     /// Where a bounded run ends.
     pub(super) ends: BTreeMap<TopicPartition, u64>,
     /// The tasks that have made the last commit of a bounded run.

@@ -42,9 +42,16 @@ pub(crate) struct Graph {
     /// The source node of each topic that is read, and its `Topic` with the type of its events.
     pub(crate) sources: BTreeMap<String, (usize, Box<dyn Any + Send + Sync>)>,
     /// The topics that each copy reads whole.
-    pub(crate) everywhere: Vec<(TopicSettings, ApplyRecord, ClearRows)>,
+    pub(crate) everywhere: Vec<WholeTopic>,
     /// Mistakes in the program, which are reported when the app starts.
     pub(crate) problems: Vec<String>,
+}
+
+/// A table that each copy keeps of all partitions of a topic.
+pub(crate) struct WholeTopic {
+    pub(crate) topic: TopicSettings,
+    pub(crate) apply: ApplyRecord,
+    pub(crate) clear: ClearRows,
 }
 
 impl Graph {
@@ -61,11 +68,8 @@ impl Graph {
         record: &Record,
         on_unreadable: OnUnreadable,
     ) -> Result<Option<String>> {
-        let tables = self
-            .everywhere
-            .iter()
-            .filter(|(settings, ..)| *settings.name == *topic);
-        match tables.fold(None, |first, (_, apply, _)| first.or(apply(record).err())) {
+        let tables = self.everywhere.iter().filter(|it| *it.topic.name == *topic);
+        match tables.fold(None, |first, table| first.or((table.apply)(record).err())) {
             Some(cause) if on_unreadable == OnUnreadable::Stop => Err(Error::Poison {
                 topic: topic.to_owned(),
                 partition,
@@ -78,8 +82,8 @@ impl Graph {
 
     /// Empties the tables that each copy holds of a topic.
     pub(crate) fn clear_everywhere(&self, topic: &str) {
-        let tables = self.everywhere.iter().filter(|it| *it.0.name == *topic);
-        tables.for_each(|(.., clear)| clear());
+        let tables = self.everywhere.iter().filter(|it| *it.topic.name == *topic);
+        tables.for_each(|table| (table.clear)());
     }
 
     /// The topics that the program names.
@@ -94,7 +98,7 @@ impl Graph {
             .nodes
             .iter()
             .filter_map(|node| Some(&node.reading()?.topic));
-        sources.chain(self.everywhere.iter().map(|(topic, ..)| topic))
+        sources.chain(self.everywhere.iter().map(|table| &table.topic))
     }
 }
 

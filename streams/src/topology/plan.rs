@@ -97,7 +97,7 @@ impl Plan {
         let mut plan = Self {
             app: app.to_owned(),
             stages: Vec::new(),
-            everywhere: everywhere.map(|it| it.0.name.to_string()).collect(),
+            everywhere: everywhere.map(|it| it.topic.name.to_string()).collect(),
             outputs: BTreeMap::new(),
             patterns: BTreeMap::new(),
             limits: BTreeMap::new(),
@@ -466,8 +466,8 @@ fn check(app: &str, graph: &Graph) -> Result<(), String> {
             topic.name
         ));
     }
-    if let Some((topic, ..)) = (graph.everywhere.iter()).find(|it| pattern::is_pattern(&it.0.name))
-    {
+    let mut whole = graph.everywhere.iter().map(|table| &table.topic);
+    if let Some(topic) = whole.find(|topic| pattern::is_pattern(&topic.name)) {
         return Err(format!(
             "`table_everywhere` takes one topic, and {} is a pattern",
             topic.name

@@ -96,7 +96,7 @@ async fn one_census() {
 
 #[tokio::test]
 async fn a_start_and_a_restore_warn_of_unread_deletes_that_may_have_expired() {
-    const WARNING: &str = "has not read in/0 for longer than its delete.retention.ms";
+    const WARNING: &str = "is behind in in/0 by more than its delete.retention.ms";
     let cluster = cleaning_cluster().await;
     let changes = ConfigChanges::default()
         .set("cleanup.policy", "compact")

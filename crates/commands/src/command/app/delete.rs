@@ -26,12 +26,14 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let failure = |error| explain(&what, &error);
     let client = context.connect(&what).await?;
     let look_up = || StoredApp::get_stopped(context, &client, &options.app, &what);
-    let app = look_up().await?;
+    let mut app = look_up().await?;
     let owned = counted(app.topics.len() as u64, "topic");
     let deed = format!("delete app {} with its offsets and {owned}", app.name);
     options.consent.ask_of_cluster(context, &what, &deed)?;
     // It may have run while the question was open.
-    let mut app = look_up().await?;
+    if options.consent.is_awaited(context) {
+        app = look_up().await?;
+    }
     let admin = client.admin().override_owner();
     for group in [&app.name, &app.replay_group()] {
         or_no_group(admin.delete_group(group).await).map_err(failure)?;

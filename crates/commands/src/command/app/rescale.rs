@@ -157,7 +157,6 @@ mod tests {
             offsets: Vec::new(),
             topics: Vec::new(),
             dead: None,
-            committed_at_ms: None,
         };
         let mut rescaling = Rescaling::new(&mut head, 3).unwrap();
         for (partition, watermark) in (0..).zip(stored) {

@@ -56,20 +56,39 @@ struct Change {
     starts: Vec<Start>,
     /// What the plan topic holds afterwards.
     left: [(&'static str, Value); 3],
+    /// Whether the app reads events again.
+    has_events: bool,
+}
+
+impl Change {
+    async fn warn_of_copies(&self, admin: &Admin, warnings: &mut Warnings<'_>) {
+        // A reset needs no permission on the replay's group.
+        if self.has_events && (Progress::read(admin, &self.app).await).is_ok_and(|it| it.has_copies)
+        {
+            warnings.note(
+                "warning: a replay has appended copies of dead records to the input. Where the app \
+                 reads both a record and its copy again, it processes the record twice",
+            );
+        }
+    }
 }
 
 pub(super) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot reset app \"{}\"", options.app);
     let client = context.connect(&what).await?;
     let mut warnings = Warnings::new(context);
-    prepare(&options, context, &client, &mut warnings, &what).await?;
+    let mut change = prepare(&options, context, &client, &mut warnings, &what).await?;
     let deed = format!("discard the state of app {}", options.app);
     options.consent.ask_of_cluster(context, &what, &deed)?;
-    let Change { app, starts, left } =
-        prepare(&options, context, &client, &mut warnings, &what).await?;
-    reset(&client, &app, &starts, &left)
+    if options.consent.is_awaited(context) {
+        change = prepare(&options, context, &client, &mut warnings, &what).await?;
+    }
+    reset(&client, &change.app, &change.starts, &change.left)
         .await
         .map_err(|error| explain(&what, &error).remedy("run the command again"))?;
+    // A replay may have committed until the reset began.
+    change.warn_of_copies(&client.admin(), &mut warnings).await;
+    let starts = change.starts;
     let mut table = Table::new(["TOPIC", "PARTITION", "OFFSET"]);
     for start in &starts {
         table.row([&start.topic, &start.partition, &start.offset]);
@@ -108,17 +127,6 @@ async fn prepare(
         let offsets = Vec::from_iter(found.iter().map(Position::nearest_held));
         reread.insert(topic.clone(), (input.id.to_string(), offsets));
     }
-    // A reset needs no permission on the replay's group.
-    if has_events
-        && Progress::read(&admin, &app)
-            .await
-            .is_ok_and(|done| done.has_copies)
-    {
-        warnings.note(
-            "warning: a replay has appended copies of dead records to the input. Where the app \
-             reads both a record and its copy again, it processes the record twice",
-        );
-    }
     for input in kept.iter().filter(|input| input.has_grown) {
         let warning = format!(
             "warning: {} has grown, so the app may get the older records of a key after the newer \
@@ -134,7 +142,14 @@ async fn prepare(
         (TABLES_KEY, json!(tables)),
         (REREADINGS_KEY, json!(rereadings)),
     ];
-    Ok(Change { app, starts, left })
+    let change = Change {
+        app,
+        starts,
+        left,
+        has_events,
+    };
+    change.warn_of_copies(&admin, warnings).await;
+    Ok(change)
 }
 
 /// What the app must still know of an input after the reset.

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use highwater_client::{
-    Admin, Client, Error, Header, NewTopic, Offset, OffsetCommit, Producer, Record,
-    TopicDescription, TopicPartition,
+    Admin, Client, Error, Header, NewTopic, Offset, OffsetCommit, Producer, Record, TopicPartition,
 };
-use highwater_streams_plan::{PLAN_KEY, Plan, ResumedTable, UNFINISHED, progress, topics};
-use jiff::Timestamp;
+use highwater_streams_plan::{
+    PLAN_KEY, Plan, UNFINISHED, expired_deletes_warning, progress, topics,
+};
 use serde_json::json;
 
 use super::app_topics::existing_topics;
@@ -72,18 +72,23 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     })?;
     let client = context.connect(&what).await?;
     let mut warnings = Warnings::new(context);
-    look_up(context, &client, &mut head, &mut warnings, &what).await?;
+    let mut found = look_up(context, &client, &mut head, &mut warnings, &what).await?;
     let deed = format!("replace the state of app {}", head.app);
     options.consent.ask_of_cluster(context, &what, &deed)?;
-    let (app, inputs) = look_up(context, &client, &mut head, &mut warnings, &what).await?;
+    if options.consent.is_awaited(context) {
+        found = look_up(context, &client, &mut head, &mut warnings, &what).await?;
+    }
+    let (app, inputs) = found;
 
     let failure = |error| explain(&what, &error).remedy("run the command again");
     let producer = client
         .producer()
         .max_batch_bytes(highwater_streams_plan::MAX_WRITE_BYTES);
     let producer = producer.override_owner().build().map_err(failure)?;
-    let cleared = clear(&client, &producer, app, &head, inputs).await;
+    let cleared = clear(&client, &producer, app.as_ref(), &head, inputs).await;
     cleared.map_err(failure)?;
+    // A replay may have committed until the restore began.
+    warn_of_dead_records(&client.admin(), app.as_ref(), &head, &mut warnings).await;
     let (_, mut file) = Reader::open(path).map_err(unreadable)?;
     while let Some(record) = file.record().map_err(unreadable)? {
         let record = match &mut rescaling {
@@ -187,6 +192,7 @@ async fn check_inputs(
     let existing = existing_topics(admin, &head.plan).await;
     let existing = existing.map_err(|error| explain(what, &error))?;
     let mut inputs = BTreeMap::new();
+    let with_rows = BTreeSet::from_iter(head.plan.row_inputs().map(|input| &input.topic));
     let planned = head.plan.stages.iter().flat_map(|stage| &stage.inputs);
     for input in planned.filter(|input| input.moved_format.is_none()) {
         let name = &input.topic;
@@ -219,45 +225,35 @@ async fn check_inputs(
             }
             offsets.push(offset);
         }
-        if input.is_table {
-            let topic = admin.topic(name).await;
-            let topic = topic.map_err(|error| explain(what, &error))?;
-            if let Some(warning) = expired_deletes(head, &topic, &offsets) {
-                warnings.note(&format!("warning: {warning}"));
-            }
+        if with_rows.contains(name) {
+            let warned = warn_of_expired_deletes(admin, name, &offsets, warnings).await;
+            warned.map_err(|error| explain(what, &error))?;
         }
         inputs.insert(name.clone(), (input.id.clone(), offsets));
     }
     Ok(inputs)
 }
 
-/// The app cannot give this warning, because the restore renews its last commit.
-fn expired_deletes(head: &Head, topic: &TopicDescription, offsets: &[u64]) -> Option<String> {
-    let pause_ms = Timestamp::now()
-        .as_millisecond()
-        .saturating_sub(head.committed_at_ms?);
-    topic
-        .partitions
-        .iter()
-        .zip(offsets)
-        .find_map(|(of, offset)| {
-            let table = ResumedTable {
-                topic: &topic.name,
-                configs: &topic.configs,
-                partition: of.partition,
-                clean_offset: of.compaction().map_or(of.end, |it| it.clean_offset).0,
-                offset: *offset,
-                pause_ms,
-            };
-            table.warning()
-        })
+async fn warn_of_expired_deletes(
+    admin: &Admin,
+    topic: &str,
+    offsets: &[u64],
+    warnings: &mut Warnings<'_>,
+) -> Result<(), Error> {
+    let partitions = admin.topic(topic).await?.partitions;
+    let mut saved = partitions.iter().zip(offsets);
+    if let Some((of, _)) = saved.find(|(of, offset)| of.may_miss_deletes(Offset(**offset))) {
+        let warning = expired_deletes_warning(topic, of.partition);
+        warnings.note(&format!("warning: {warning}"));
+    }
+    Ok(())
 }
 
 /// Leaves the app with empty topics, no offsets, and a plan on which no program starts.
 async fn clear(
     client: &Client,
     producer: &Producer,
-    app: Option<StoredApp>,
+    app: Option<&StoredApp>,
     head: &Head,
     inputs: BTreeMap<String, Reread>,
 ) -> Result<(), Error> {
@@ -272,7 +268,7 @@ async fn clear(
     for topic in plans.into_iter().filter(|_| app.is_none()) {
         admin.create_topic(new_topic(topic)).await?;
     }
-    let rereadings = match (&app, &head.dead) {
+    let rereadings = match (app, &head.dead) {
         (Some(app), Some(dead)) => dead.rereadings(&admin, app, inputs).await?,
         (Some(app), None) => Rereading::after_reset(&admin, app, &head.plan, inputs, true).await?,
         (None, _) => Vec::new(),
@@ -285,10 +281,10 @@ async fn clear(
             (PLAN_KEY, json!(unfinished)),
             (REREADINGS_KEY, json!(rereadings)),
         ];
-        discard_state(client, producer, &app, &left).await?;
+        discard_state(client, producer, app, &left).await?;
         // Only the new list makes a replay look for the copies of the records that this rewinds.
         if let Some(dead) = &head.dead {
-            dead.rewind_replay(&admin, &app).await?;
+            dead.rewind_replay(&admin, app).await?;
         }
     }
     for topic in others {

@@ -145,7 +145,6 @@ fn head(
         topics: topics.map(saved_topic).collect(),
         plan,
         dead: Some(dead),
-        committed_at_ms: commits.offsets.values().map(|it| it.committed_at_ms).max(),
     }
 }
 

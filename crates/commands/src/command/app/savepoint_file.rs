@@ -34,8 +34,6 @@ pub(super) struct Head {
     pub(super) topics: Vec<SavedTopic>,
     /// Without it, a restore counts for a replay as a reset to `offsets`.
     pub(super) dead: Option<SavedDead>,
-    /// When the app had last committed.
-    pub(super) committed_at_ms: Option<i64>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

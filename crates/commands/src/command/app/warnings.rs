@@ -1,7 +1,7 @@
 //! The warnings of a command that looks at an app before it asks for consent, and again after it.
 //!
 //! The question can stay open for long. Meanwhile the app may run or be upgraded, and its dead
-//! records may be replayed, so only the second look says what to change.
+//! records may be replayed, so only the last look says what to change.
 
 use std::collections::BTreeSet;
 
