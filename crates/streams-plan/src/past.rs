@@ -59,6 +59,13 @@ impl Plan {
     }
 }
 
+impl Input {
+    /// Whether a partition is known to have been added after this was noted.
+    pub fn lacks(&self, partition: u32) -> bool {
+        (1..=partition).contains(&self.partitions)
+    }
+}
+
 /// A reset by 0.1.1 leaves only the names of the tables.
 fn tables<'de>(names: impl Deserializer<'de>) -> Vec<Input> {
     let names = Vec::<String>::deserialize(names).unwrap_or_default();

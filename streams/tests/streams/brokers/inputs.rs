@@ -1,8 +1,10 @@
 //! Topics that are not as an app expects them, or that come while it runs.
 
-use highwater_client::{Record, partition_of_key};
+use highwater_client::{Offset, Record, partition_of_key};
 use highwater_streams::{App, Compression, TableReader, Topic, at};
 
+use super::past::attempt;
+use super::savepoints::Savepoint;
 use super::{Cluster, app, runs, until, word_count};
 use crate::fixture::{minutes, patient, text};
 
@@ -155,4 +157,25 @@ async fn an_input_may_grow_while_its_stage_merges_a_wider_topic() {
     cluster.send(&["a"]).await;
     cluster.run(program()).await;
     assert_eq!(cluster.shown("out").await, "a=2 b=1 c=1 d=1");
+}
+
+#[tokio::test]
+async fn records_that_an_added_partition_has_lost_are_not_skipped_without_a_word() {
+    let (cluster, program) = (Cluster::new(1).await, || counting(&text("in")));
+    let admin = cluster.client.admin();
+    send_at(&cluster, "a", 0).await;
+    cluster.run(program()).await;
+    let saved = Savepoint::make(&cluster).await;
+    admin.add_partitions("in", 2).await.unwrap();
+    send_at(&cluster, "a", 1).await;
+    admin.trim_partition("in", 1, None).await.unwrap();
+    send_at(&cluster, "a", 1).await;
+
+    cluster.assert_refused(program(), "of in/1").await;
+    let skipped = [("in".into(), 1, Offset(1))];
+    admin.set_group_offsets("app", &skipped).await.unwrap();
+    cluster.run(program()).await;
+    assert_eq!(cluster.shown("out").await, "a=2");
+    let failures = attempt(&cluster, &saved.line("restore")).await.failures;
+    assert!(format!("{failures:?}").contains("in/1 no longer has offset 0"));
 }
