@@ -10,8 +10,8 @@ mod notes;
 mod pacing;
 mod slot;
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -106,6 +106,13 @@ impl Slots {
         self.by_task
             .get(&self.task_of(topic, partition))
             .is_none_or(|slot| slot.wants(topic))
+    }
+
+    fn has_finished(&mut self, stage: usize) -> bool {
+        let of_stage = self.by_task.iter_mut().filter(|(id, _)| id.stage == stage);
+        of_stage
+            .filter_map(|(_, slot)| slot.running())
+            .all(|(task, _)| task.is_finished())
     }
 
     fn tasks(&mut self) -> impl Iterator<Item = &mut Task> {
@@ -297,7 +304,7 @@ impl Worker {
         let mut slots = Vec::from_iter(&mut self.slots.by_task);
         let first = slots.partition_point(|(id, _)| Some(**id) <= self.last_worked);
         slots.rotate_left(first);
-        let mut bytes = 0;
+        let (mut bytes, mut finishing) = (0, BTreeSet::new());
         for (id, slot) in slots {
             match slot.work(now)? {
                 Worked::Nothing => continue,
@@ -308,12 +315,17 @@ impl Worker {
                 }
             }
             self.last_worked = Some(*id);
-            bytes += slot
-                .running()
-                .map_or(0, |(task, _)| task.uncommitted_bytes());
+            if let Some((task, _)) = slot.running() {
+                bytes += task.uncommitted_bytes();
+                finishing.extend(task.is_finished().then_some(id.stage));
+            }
             if bytes >= COMMIT_BYTES {
                 break;
             }
+        }
+        // A bounded run has nothing to wait for once a stage has done its work.
+        if (finishing.into_iter()).any(|stage| self.slots.has_finished(stage)) {
+            self.next_commit = now.elapsed;
         }
         for id in poisoned {
             self.await_commit().await?;

@@ -84,3 +84,14 @@ async fn a_new_app_can_skip_old_events_and_still_has_all_reference_data() {
     cluster.run(naming()).await;
     assert_eq!(cluster.shown("out").await, "it=Italy");
 }
+
+#[tokio::test]
+async fn a_run_to_the_end_does_not_wait_for_the_commit_interval() {
+    let cluster = Cluster::new(3).await;
+    cluster.send(&["a b", "a"]).await;
+    for _ in 0..2 {
+        let rare = app().commit_every(Duration::from_hours(1));
+        cluster.run(word_count(rare)).await;
+        assert_eq!(cluster.shown("out").await, "a=2 b=1");
+    }
+}
