@@ -337,6 +337,9 @@ pub struct StepState {
     pub definition: String,
     /// For each of the step's stores, the formats that its values may have.
     pub formats: Vec<BTreeSet<u32>>,
+    /// For each of the step's stores, the type of its keys. Empty in a plan of 0.1.1.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub key_types: Vec<String>,
     /// False if the program no longer has the step. The state is kept.
     pub is_used: bool,
     /// The stores whose keys are pairs that end in the event's key. `None` in a plan of 0.1.1.

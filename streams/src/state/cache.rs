@@ -20,6 +20,8 @@ pub(crate) trait Persist {
     fn format(&self) -> u32;
     /// Whether it can read values of another format without `state_from`.
     fn reads(&self, format: u32) -> bool;
+    /// The name of the type of its keys, without modules, which differ between compilers.
+    fn key_type(&self) -> String;
     /// Its number, if its keys are pairs that end in the key of the events.
     fn paired_store(&self) -> Option<u8>;
     /// Writes the changed entries to the state log.
@@ -292,6 +294,11 @@ impl<K: Key, M: Stored, V: Stored> Persist for Cache<K, M, V> {
 
     fn reads(&self, format: u32) -> bool {
         self.format.reads(format)
+    }
+
+    fn key_type(&self) -> String {
+        let paths = std::any::type_name::<K>().split_inclusive(['(', '<', ' ']);
+        paths.filter_map(|path| path.rsplit("::").next()).collect()
     }
 
     fn paired_store(&self) -> Option<u8> {

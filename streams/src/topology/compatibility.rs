@@ -47,6 +47,8 @@ impl Plan {
                 if before.is_some_and(|it| !it.is_used) {
                     self.warnings.push(warning_of_return(&step.node));
                 }
+                let warning = before.and_then(|it| warning_of_keys(&step.node, it, &state));
+                self.warnings.extend(warning);
                 with_new_state.extend((before != Some(&state)).then_some(index));
                 new.state.insert(step.node.name.clone(), state);
             }
@@ -189,6 +191,21 @@ fn warning_of_return(node: &Node) -> String {
     )
 }
 
+/// No refusal, since a key keeps its bytes when it goes from `u32` to `u64`, for example.
+fn warning_of_keys(
+    node: &Node,
+    old: &stored::StepState,
+    new: &stored::StepState,
+) -> Option<String> {
+    let mut stores = old.key_types.iter().zip(&new.key_types);
+    let (old, new) = stores.find(|(old, new)| old != new)?;
+    Some(format!(
+        "step `{}` had keys of type `{old}` and has `{new}`, so it finds only the old entries whose \
+         keys have the same bytes. Under another name it begins with empty state",
+        node.name
+    ))
+}
+
 /// In any order: moved topics are planned earlier once they exist.
 fn has_same<T: PartialEq>(one: &[T], other: &[T]) -> bool {
     one.iter().all(|it| other.contains(it)) && other.iter().all(|it| one.contains(it))
@@ -230,6 +247,7 @@ fn step_state(
         known.insert(store.format());
     }
     Ok(stored::StepState {
+        key_types: stores.iter().map(|it| it.key_type()).collect(),
         is_used: true,
         paired_stores: Some(stores.iter().filter_map(|it| it.paired_store()).collect()),
         ..state
@@ -259,5 +277,33 @@ fn conflict(
         Some("has stored another type. Convert it with `.state_from(|old: Old| ..)`".to_owned())
     } else {
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::Settings;
+    use crate::{App, Key, Topic};
+
+    /// The next stored plan of a count by `key`, and the warnings.
+    fn upgrade<K: Key>(old: &stored::Plan, key: fn(&String) -> K) -> (stored::Plan, Vec<String>) {
+        let app = App::new("app");
+        let events = app.stream(&Topic::<String, _>::text("in"));
+        events.key_by(key).count().to(&Topic::json("out"));
+        let (topics, tolerance) = ([("in".into(), 1)].into(), Settings::new("app").tolerance);
+        let mut plan = Plan::new("app", &app.take_graph(), &topics, old, tolerance).unwrap();
+        (plan.succeed(old).unwrap(), plan.warnings)
+    }
+
+    #[test]
+    fn another_type_of_key_gets_one_warning() {
+        let (old, warnings) = upgrade(&stored::Plan::default(), String::clone);
+        assert!(warnings.is_empty());
+        let pair = |word: &String| (word.len(), Some(word.clone()));
+        let (new, warnings) = upgrade(&old, pair);
+        let expected = "had keys of type `String` and has `(usize, Option<String>)`";
+        assert!(warnings.concat().contains(expected), "{warnings:?}");
+        assert!(upgrade(&new, pair).1.is_empty());
     }
 }

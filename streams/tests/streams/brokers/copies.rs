@@ -3,7 +3,7 @@
 use highwater_streams::{Delivery, Start, Topic, at};
 
 use super::{Cluster, app, bare_word_count, runs, until, word_count};
-use crate::fixture::text;
+use crate::fixture::{minutes, text};
 
 #[tokio::test]
 async fn two_copies_share_the_tasks_and_one_takes_over() {
@@ -90,7 +90,7 @@ async fn a_run_to_the_end_does_not_wait_for_the_commit_interval() {
     let cluster = Cluster::new(3).await;
     cluster.send(&["a b", "a"]).await;
     for _ in 0..2 {
-        let rare = app().commit_every(Duration::from_hours(1));
+        let rare = app().commit_every(minutes(60));
         cluster.run(word_count(rare)).await;
         assert_eq!(cluster.shown("out").await, "a=2 b=1");
     }
