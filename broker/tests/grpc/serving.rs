@@ -543,7 +543,11 @@ async fn a_watcher_of_metadata_hears_of_a_new_leader_epoch() {
     let epoch = |metadata: &v1::ClusterMetadata| metadata.topics[0].partitions[0].leader_epoch;
     assert!(epoch(&second) > epoch(&first));
     assert!(second.version > first.version);
-    assert_eq!(broker.metadata().await, second);
+    // A watcher gets no message for a new version alone.
+    let mut newest = broker.metadata().await;
+    assert!(newest.version >= second.version);
+    newest.version = second.version;
+    assert_eq!(newest, second);
 }
 
 #[tokio::test(flavor = "multi_thread")]
