@@ -6,6 +6,7 @@
 
 mod folder;
 mod opening;
+mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,7 +21,7 @@ use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use highwater_client::TopicId;
 use serde::{Deserialize, Serialize};
 
-use self::folder::{Folder, unusable};
+use self::folder::{Ending, Folder, unusable};
 use self::opening::{file_limit, open_database};
 use super::deployment::DELETE_RETENTION;
 use super::{Backend, wall_clock};
@@ -206,6 +207,7 @@ impl Disk {
 
     pub(super) fn discard(&self) -> Result<()> {
         let mut current = self.current();
+        self.folder.await_sweep();
         current.database = None;
         self.folder.renew_lock()?;
         let removed = fs::remove_dir_all(&current.path);
@@ -220,6 +222,12 @@ impl Disk {
             }
             _ => Ok(()),
         }
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        self.folder.await_sweep();
     }
 }
 
@@ -270,6 +278,23 @@ impl Saved {
         timeout: Duration,
         write: impl FnOnce(&Keyspace) -> fjall::Result<()> + Send + 'static,
     ) -> Result<()> {
+        let ended = self.spawn(write)?;
+        self.folder.await_write(|| ended.recv_timeout(timeout).ok())
+    }
+
+    /// Begins to merge the whole checkpoint if that is due, and no other is being merged so.
+    fn sweep(&self) -> Result<()> {
+        self.folder.sweep_in_turn(|| {
+            let is_due = guarded(&self.folder.path, || sweep::is_due(&self.keyspace))?;
+            let begin = || self.spawn(Keyspace::major_compact);
+            is_due.then(begin).transpose()
+        })
+    }
+
+    fn spawn(
+        &self,
+        write: impl FnOnce(&Keyspace) -> fjall::Result<()> + Send + 'static,
+    ) -> Result<Ending> {
         self.folder.require_lock()?;
         let (folder, keyspace) = (Arc::clone(&self.folder), self.keyspace.clone());
         // Closing a stuck database could block too, so the writer keeps it open.
@@ -287,7 +312,7 @@ impl Saved {
         let thread = std::thread::Builder::new().name("highwater-store".to_owned());
         let spawned = thread.spawn(writer);
         spawned.map_err(|error| Error::Invalid(format!("cannot start a thread: {error}")))?;
-        self.folder.await_write(|| ended.recv_timeout(timeout).ok())
+        Ok(ended)
     }
 }
 
@@ -333,7 +358,8 @@ impl Checkpoint for Saved {
             };
             ingestion.write(HEADER_KEY, header.map_err(io::Error::other)?)?;
             ingestion.finish()
-        })
+        })?;
+        self.sweep()
     }
 
     fn clear(&mut self) -> Result<()> {

@@ -1,3 +1,6 @@
+use fjall::AbstractTree;
+use fjall::compaction::Leveled;
+
 use super::opening::{MAX_KEYSPACES_AT_OPEN, drop_surplus};
 use super::*;
 
@@ -83,11 +86,16 @@ fn a_merge_that_has_failed_is_damage_at_the_next_write() {
     assert!(matches!(error, Error::Store { is_damaged, .. } if is_damaged));
 }
 
+fn without_merges(folder: &Path) -> Disk {
+    let disk = Disk::lock(folder).unwrap().unwrap();
+    let builder = Database::builder(folder.join(DATABASE)).worker_threads_unchecked(0);
+    disk.current().database = Some(builder.open().unwrap());
+    disk
+}
+
 /// A checkpoint with tables that nothing merges.
 fn congested(folder: &Path) -> Saved {
-    let disk = Disk::lock(folder).unwrap().unwrap();
-    let without_merges = Database::builder(folder.join(DATABASE)).worker_threads_unchecked(0);
-    disk.current().database = Some(without_merges.open().unwrap());
+    let disk = without_merges(folder);
     let (mut saved, ..) = disk.checkpoint("task").unwrap();
     for _ in 0..MAX_UNMERGED_TABLES {
         assert!(!saved.is_congested());
@@ -354,4 +362,43 @@ fn a_database_is_made_anew_once_all_its_checkpoints_are_too_old() {
         trace.exists()
     });
     assert_eq!(stays, [true, false]);
+}
+
+/// As the entries of windows and joins do, these come and go in the order of their keys.
+#[test]
+fn deleted_entries_with_ascending_keys_do_not_pile_up() {
+    const VALUE_BYTES: usize = 20 << 10;
+    const KEPT: u64 = 10;
+    let folder = tempfile::tempdir().unwrap();
+    let disk = without_merges(folder.path());
+    let (mut saved, ..) = disk.checkpoint("task").unwrap();
+    let small_levels = Arc::new(Leveled::default().with_table_target_size(32 << 10));
+    let key = |number: u64| format!("window/0/{number:03}").into_bytes();
+    for newest in 100..180 {
+        let changes = vec![
+            (b"/watermark"[..].into(), Some([0].into())),
+            (key(newest - KEPT).into(), None),
+            (key(newest).into(), Some([0; VALUE_BYTES].into())),
+        ];
+        saved.write(changes, 7, None).unwrap();
+        disk.folder.await_sweep();
+        let (tree, now) = (&saved.keyspace.tree, saved.database.visible_seqno());
+        tree.compact(small_levels.clone(), now).unwrap();
+        let entries = saved.bytes() / VALUE_BYTES as u64;
+        assert!(entries <= 4 * KEPT, "{entries} at {newest}");
+    }
+    let kept = (0..180).filter(|number| saved.get(&key(*number)).unwrap().is_some());
+    assert_eq!(Vec::from_iter(kept), Vec::from_iter(170..180));
+}
+
+#[test]
+fn one_sweep_runs_at_a_time_and_its_failure_is_reported() {
+    let path = tempfile::tempdir().unwrap();
+    let folder = Folder::lock(path.path()).unwrap().unwrap();
+    let (report, ending) = mpsc::channel();
+    folder.sweep_in_turn(|| Ok(Some(ending))).unwrap();
+    folder.sweep_in_turn(|| panic!("one runs")).unwrap();
+    report.send(Err(folder.stuck())).unwrap();
+    let failed = folder.sweep_in_turn(|| Ok(None));
+    assert!(matches!(failed, Err(Error::Store { .. })));
 }
