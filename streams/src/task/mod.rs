@@ -437,7 +437,7 @@ impl Task {
         self.effects.outbox.bytes() + held + changed.max(absorbed / INPUT_PER_STATE_BYTE)
     }
 
-    /// Whether a bounded run has no work left. Right after [`Task::seal`], that was its last commit.
+    /// Whether a bounded run has no work left. Right after [`Task::seal`], that commit is its last.
     pub(crate) fn is_finished(&self) -> bool {
         self.has_ended && !self.has_due_timers && self.jobs == Jobs::None && self.fill.is_none()
     }

@@ -200,8 +200,8 @@ fn warning_of_keys(
     let mut stores = old.key_types.iter().zip(&new.key_types);
     let (old, new) = stores.find(|(old, new)| old != new)?;
     Some(format!(
-        "step `{}` had keys of type `{old}` and has `{new}`, so it finds only the old entries whose \
-         keys have the same bytes. Under another name it begins with empty state",
+        "step `{}` had keys of type `{old}` and has `{new}`, so it finds only the old entries \
+         whose keys have the same bytes. Under another name it begins with empty state",
         node.name
     ))
 }
