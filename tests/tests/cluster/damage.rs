@@ -381,41 +381,22 @@ fn cancel_move(scene: &Scene, admin: &Admin, partition: u32) -> Result<(), Reaso
 
 #[test]
 fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_same_run() {
-    const SPARE: u32 = 4;
-    // The first broker decides, so that two others can be away.
-    let setup = without_checkpoints(setup())
-        .set("cluster.moves_at_once", 1)
-        // It must also keep leading both partitions on a busy machine.
-        .set("cluster.missed_heartbeats", 30)
-        .set("cluster.controller_voters", 1);
-    let mut scene = Scene::around(Cluster::started(&setup, SPARE).unwrap());
-    let places = scene.topic("events", 2);
+    // The first broker alone decides, and holds no replica.
+    let (controller, others, victim) = (1, [2, 4], 3);
+    let setup = without_checkpoints(setup()).set("cluster.controller_voters", 1);
+    let mut scene = Scene::around(Cluster::started(&setup, 4).unwrap());
+    let places = scene.topic("events", 1);
     let admin = scene.admin();
-    let move_to = |scene: &Scene, partition, brokers: &[u32]| {
-        let moves = Moves::new().partition("events", partition, brokers);
-        scene.begin_moves(&admin, &moves);
-    };
-    for partition in 0..2 {
-        move_to(&scene, partition, &[1, 2, 3]);
-    }
-    wait_for_moves(&scene, &admin, "the end of the moves", <[_]>::is_empty);
-    for place in &places {
-        wait_for("the first broker to lead", || {
-            let transfer = admin.transfer_leader("events", place.partition.0, Some(1));
-            scene.runtime.block_on(transfer).ok()?;
-            (scene.leader(*place) == 1).then_some(())
-        });
-    }
+    scene.begin_moves(&admin, &Moves::new().partition("events", 0, &[2, 3, 4]));
+    wait_for_moves(&scene, &admin, "the end of the move", <[_]>::is_empty);
     let load = scene.load(places.clone());
     wait_for_acks_in(&load, &places, 200);
-    let victim = 3;
     wait_for("records on the victim", || {
         held(&scene, victim, places[0], Offset(200))
     });
-    assert_eq!(lose_unapplied_entries(&mut scene, victim, &places[..1]), 1);
-    // The leader makes one move at a time, and this one does not come to an end.
-    scene.cluster.kill(SPARE).unwrap();
-    move_to(&scene, 1, &[1, 2, SPARE]);
+    assert_eq!(lose_unapplied_entries(&mut scene, victim, &places), 1);
+    // A leader that does not reach the controller takes no step of the rebuilding.
+    scene.cluster.network().part(&others, &[controller]);
     let before = replicas(&scene, victim, places[0]);
     let started = scene.cluster.change(victim, |broker| {
         // The files of the old replica go with a checkpoint.
@@ -428,10 +409,11 @@ fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_s
         moves.iter().any(is_rebuilding)
     });
 
-    let cancel = |scene: &Scene, partition| cancel_move(scene, &admin, partition);
-    assert_eq!(cancel(&scene, 0), Err(Reason::PolicyViolation));
+    let cancel = || cancel_move(&scene, &admin, 0);
+    assert_eq!(cancel(), Err(Reason::PolicyViolation));
     scene.cluster.freeze(victim).unwrap();
-    wait_for("its absence to be known", || cancel(&scene, 0).ok());
+    wait_for("its absence to be known", || cancel().ok());
+    scene.cluster.network().heal();
     wait_for_moves(&scene, &admin, "the end of the rebuilding", |moves| {
         moves.iter().all(|at| at.partition != 0)
     });
@@ -440,7 +422,6 @@ fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_s
         let log = scene.cluster.broker(victim).log();
         log.contains("replica is back in its place").then_some(())
     });
-    cancel(&scene, 1).unwrap();
     wait_for("another replica", || {
         let now = replicas(&scene, victim, places[0]);
         (!now.is_empty() && now.is_disjoint(&before)).then_some(())
