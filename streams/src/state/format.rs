@@ -3,6 +3,8 @@
 //! ```text
 //! format id: u32, big-endian | the value in postcard, or in MessagePack if its type needs that
 //! ```
+//!
+//! A note about [`nulls`] may follow MessagePack.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -13,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::earlier::Earlier;
-use super::shape;
+use super::{nulls, shape};
 use crate::BoxError;
 use crate::error::catch_panic;
 
@@ -60,8 +62,9 @@ impl<T: Stored> Format<T> {
         if self.is_postcard {
             postcard::to_io(value, out)?;
         } else {
-            let serializer = rmp_serde::Serializer::new(out);
+            let serializer = rmp_serde::Serializer::new(&mut *out);
             value.serialize(&mut serializer.with_struct_map().with_human_readable())?;
+            nulls::write_note(value, out)?;
         }
         Ok(())
     }
@@ -72,7 +75,7 @@ impl<T: Stored> Format<T> {
         if id == self.id {
             return match self.is_postcard {
                 true => Ok(postcard::from_bytes(value)?),
-                false => from_message_pack(value),
+                false => nulls::read(value),
             };
         }
         if let Some(upgrade) = self.upgrades.iter().find(|upgrade| upgrade.from == id) {
@@ -80,7 +83,7 @@ impl<T: Stored> Format<T> {
         }
         match self.earlier(id) {
             Some(earlier) if earlier.is_postcard => Ok(earlier.read_postcard(value)?),
-            Some(_) => from_message_pack(value),
+            Some(_) => nulls::read(value),
             None => Err("it was written as another type, which `state_from` can convert".into()),
         }
     }
@@ -107,11 +110,6 @@ impl<T: Stored> Format<T> {
         let found = found.or_insert_with(|| Earlier::find::<T>(id).map(Arc::new));
         found.clone()
     }
-}
-
-fn from_message_pack<T: Stored>(bytes: &[u8]) -> Result<T, BoxError> {
-    let deserializer = rmp_serde::Deserializer::from_read_ref(bytes);
-    Ok(T::deserialize(&mut deserializer.with_human_readable())?)
 }
 
 type Convert = dyn Fn(&[u8]) -> Result<Vec<u8>, BoxError> + Send + Sync;

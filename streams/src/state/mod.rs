@@ -7,6 +7,7 @@
 mod cache;
 mod earlier;
 mod format;
+mod nulls;
 mod parts;
 mod shape;
 mod store;

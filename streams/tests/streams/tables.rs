@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use highwater_streams::aggregate::{count, distinct, max, mean, min, sum, top};
-use highwater_streams::{Session, TestDriver, Tumbling, at};
+use highwater_streams::{Session, Table, TestDriver, Tumbling, at};
+use serde_json::Value as Json;
 
-use crate::fixture::{Fixture, minutes, patient, seconds, text};
+use crate::fixture::{Fixture, Texts, minutes, patient, seconds, text};
 
 #[test]
 fn words_are_counted_once_across_partitions_and_crashes() {
@@ -298,4 +299,33 @@ fn the_delete_of_a_group_is_not_older_than_its_row() {
     input.delete("early".to_owned(), at("10:01"));
     let last = test.driver.output(&test.out).take_timed().pop();
     assert_eq!(last, Some(("group".to_owned(), None, at("10:06"))));
+}
+
+/// What steps make of a row whose value is JSON's null. That type is stored as MessagePack.
+fn with_null_row(build: impl FnOnce(&Texts, Table<String, Json>) -> Texts) -> Vec<String> {
+    let test = Fixture::new(|events| build(&events, events.map(|_| Json::Null).latest()));
+    test.send("x", "10:00");
+    test.restart();
+    test.finish()
+}
+
+#[test]
+fn a_null_value_stays_a_row() {
+    let show = |table: Table<String, Json>| table.changes().map(|row| format!("{row:?}"));
+    let counted = with_null_row(|_, rows| {
+        let groups = rows.regroup(|_, row| ("all".to_owned(), row.clone()));
+        show(groups.aggregate(count()).map(|_, count| (*count).into()))
+    });
+    let joined = with_null_row(|_, rows| {
+        show(rows.join_on(&rows, |_| "k".to_owned(), |row, _| Some(row.clone())))
+    });
+    let held = with_null_row(|_, rows| show(rows.at_most_every(minutes(5))));
+    let found = with_null_row(|events, rows| {
+        let rows = rows.versioned(minutes(5));
+        events.with_table(&rows, |_, row| Some(format!("{row:?}")))
+    });
+    assert_eq!(
+        [counted, joined, held, found],
+        ["Some(Number(1))", "Some(Null)", "Some(Null)", "Some(Null)"].map(|it| [it])
+    );
 }
