@@ -281,6 +281,26 @@ impl<F> Top<F> {
             ranked.truncate(most);
         }
     }
+
+    /// A value that holds a NaN does not equal itself. Its bytes tell it from others of its rank,
+    /// unless a hash map has changed their order.
+    fn find_with_nan<V: Stored + PartialEq, N: PartialOrd>(
+        &self,
+        ranked: &[V],
+        value: &V,
+    ) -> Option<usize>
+    where
+        F: Fn(&V) -> N,
+    {
+        let bytes = |value| rmp_serde::to_vec(value).ok();
+        let (rank, own) = ((self.rank)(value), bytes(value));
+        let is_tied = |other: N| {
+            !beats(&rank, &other, Ordering::Greater) && !beats(&other, &rank, Ordering::Greater)
+        };
+        let is_alike = |kept: &V| kept.ne(kept) && is_tied((self.rank)(kept));
+        let alike = (0..ranked.len()).filter(|place| is_alike(&ranked[*place]));
+        alike.min_by_key(|place| bytes(&ranked[*place]) != own)
+    }
 }
 
 impl<V, N, F> Aggregate<V> for Top<F>
@@ -318,7 +338,8 @@ where
         self.keep(state, value, usize::MAX);
     }
     fn remove(&self, state: &mut Vec<V>, value: &V) {
-        if let Some(place) = state.iter().position(|kept| kept == value) {
+        let equal = state.iter().position(|kept| kept == value);
+        if let Some(place) = equal.or_else(|| self.find_with_nan(state, value)) {
             state.remove(place);
         }
     }

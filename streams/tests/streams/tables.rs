@@ -329,3 +329,21 @@ fn a_null_value_stays_a_row() {
         ["Some(Number(1))", "Some(Null)", "Some(Null)", "Some(Null)"].map(|it| [it])
     );
 }
+
+#[test]
+fn a_row_with_nan_leaves_the_top_of_its_group() {
+    let test = Fixture::of(|app| {
+        let groups = app.table(&text("in")).regroup(|name, ratio| {
+            let ratio: f64 = ratio.parse().unwrap();
+            ("all".to_owned(), (name.clone(), ratio))
+        });
+        let best = groups.aggregate(top(3, |(name, _): &(String, f64)| name.len()));
+        best.map(|_, best| format!("{best:?}")).changes()
+    });
+    test.send_to("in", "ann", "NaN", "10:00");
+    test.send_to("in", "bob", "NaN", "10:00");
+    test.restart();
+    test.send_to("in", "bob", "1", "10:00");
+    let expected = r#"[("ann", NaN), ("bob", 1.0)]"#.to_owned();
+    assert_eq!(test.take().pop(), Some(Some(expected)));
+}
