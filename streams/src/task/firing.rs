@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use super::{Origin, Pass};
+use super::{CHUNK_RECORDS, CHUNK_RESULTS, Origin, Pass, TIMERS_PER_RECORD};
 use crate::Time;
 use crate::time::{Expiry, Timers};
+
+const COPIES_PER_TIMER: usize = CHUNK_RESULTS / (CHUNK_RECORDS * TIMERS_PER_RECORD);
 
 impl Pass<'_> {
     /// The step has given its results up to this, perhaps when it had a shorter grace period.
@@ -68,6 +70,11 @@ impl Pass<'_> {
             self.hold();
         }
         !self.is_cut_short
+    }
+
+    /// A timer has made results with this many copies of events, so fewer others may fire.
+    pub(crate) fn count_copies(&mut self, copies: usize) {
+        self.timers_left = self.timers_left.saturating_sub(copies / COPIES_PER_TIMER);
     }
 
     /// Whether [`Pass::may_fire`] has left something to the next pass.

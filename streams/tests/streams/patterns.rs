@@ -1,6 +1,9 @@
 //! Patterns.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use highwater_streams::{Match, Pattern, TestDriver};
+use serde::{Deserialize, Serialize};
 
 use crate::fixture::{Fixture, clock, minutes};
 
@@ -116,4 +119,31 @@ fn the_oldest_of_too_many_attempts_times_out() {
     let test = finding(a().then("b", is('b')));
     (0..1001).for_each(|n| test.send(&format!("a{n}"), "10:00"));
     assert_eq!(test.finish(), ["only a0 10:00"]);
+}
+
+#[test]
+fn the_matches_of_a_burst_are_not_in_memory_at_once() {
+    const EVENTS: usize = 120;
+    static COPIES: AtomicUsize = AtomicUsize::new(0);
+
+    #[derive(Serialize, Deserialize)]
+    struct Counted;
+
+    impl Clone for Counted {
+        fn clone(&self) -> Self {
+            COPIES.fetch_add(1, Ordering::Relaxed);
+            Self
+        }
+    }
+
+    let test = Fixture::new(|events| {
+        let pattern = Pattern::first("a", |_| true).times(1..).overlapping();
+        let found = events.map(|_| Counted).find(pattern);
+        found.map(|_, _| COPIES.swap(0, Ordering::Relaxed))
+    });
+    (0..EVENTS).for_each(|_| test.send("a", "10:00"));
+    let copies = test.finish();
+    assert_eq!(copies.len(), EVENTS * (EVENTS + 1) / 2);
+    let most = copies.into_iter().max();
+    assert!((Some(EVENTS)..Some(100_000)).contains(&most), "{most:?}");
 }

@@ -94,6 +94,8 @@ impl<K: Key, V: Value + Stored> Finder<K, V> {
             };
             let result = change(&mut search);
             search.drop_unused_events();
+            let ended = search.matches.iter().chain(&search.timed_out);
+            pass.count_copies(ended.flat_map(Match::events).count());
             let event = |found: Match<V>| Event::computed(key.clone(), (), found.end).with(found);
             pass.put(RESULTS, search.matches.into_iter().map(event).collect());
             pass.put(TIMED_OUT, search.timed_out.into_iter().map(event).collect());
