@@ -254,6 +254,10 @@ pub struct Regrouped<J, W>(Stream<J, Exchange<W>>);
 
 impl<J: Key, W: Value + Stored> Regrouped<J, W> {
     /// An aggregate of each group. A group is deleted when its last row leaves.
+    ///
+    /// `sum` and `mean` subtract a value that leaves. With floats, its rounding error stays until
+    /// the group is empty, and so does a NaN or an infinity: once 1e30 has come and gone, the
+    /// earlier values count as 0. So filter out such rows first, or sum integers.
     pub fn aggregate<A: Retract<W>>(self, aggregate: A) -> Table<J, A::Output> {
         let exchange = |aggregate: &A, state: &mut A::State, (old, new): &Exchange<W>, time| {
             if let Some(old) = old {
