@@ -14,11 +14,17 @@ use crate::{Key, Stored, Time, Value};
 /// How far the watermark may rise within a chunk. Timers that set further ones cannot be counted
 /// beforehand, and a gap between two events would fire any number of them.
 const CHUNK_SPAN: Duration = Duration::from_mins(1);
+/// The events that an earlier step releases at once can span any time, and cannot wait here. So
+/// this many timers at most fire between them, and those load at most this much state.
+const MAX_TIMERS_BETWEEN: usize = 65_536;
+const MAX_BYTES_BETWEEN: u64 = 256 << 20;
 
 /// A step with its own state for each key, and timers in event time or by the clock.
 ///
 /// Events come in the order of their arrival, including those behind the watermark. After
-/// [`Stream::sort_by_time`](crate::Stream::sort_by_time) they come in the order of their times.
+/// [`Stream::sort_by_time`](crate::Stream::sort_by_time) they come in the order of their times,
+/// each after the timers up to its time. If a step releases events at once that have more than
+/// 65,536 timers between them, or timers that load more than 256 MiB, the others follow the events.
 pub trait Process<K, V>: Send + Sync + 'static {
     /// What is kept for a key. Setting it to `None` deletes it.
     type State: Stored;
@@ -241,9 +247,14 @@ impl<K: Key, V: Value, P: Process<K, V>> Processor<K, V, P> {
 
 impl<K: Key, V: Value, P: Process<K, V>> Step for Processor<K, V, P> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        for event in pass.take::<K, V>(0) {
-            let watermark = pass.watermark_at(event.origin);
-            while let Some((due, _, key)) = self.alarms[0].timers.pop(watermark) {
+        let events = pass.take::<K, V>(0);
+        let (mut fired, read_limit) = (0, pass.store.read_bytes() + MAX_BYTES_BETWEEN);
+        for (watermark, event) in pass.watermarks_at(&events).into_iter().zip(events) {
+            while (pass.step().is_direct
+                || (fired < MAX_TIMERS_BETWEEN && pass.store.read_bytes() < read_limit))
+                && let Some((due, _, key)) = self.alarms[0].timers.pop(watermark)
+            {
+                fired += 1;
                 self.wake(pass, By::Watermark, (due, key), watermark)?;
             }
             self.call(pass, event.map(|_, value| Cause::Event(value)), watermark)?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{CHUNK_RECORDS, CHUNK_RESULTS, Origin, Pass, TIMERS_PER_RECORD};
+use super::{CHUNK_RECORDS, CHUNK_RESULTS, Event, Origin, Pass, TIMERS_PER_RECORD};
 use crate::Time;
 use crate::time::{Expiry, Timers};
 
@@ -93,11 +93,19 @@ impl Pass<'_> {
         start.max(*known)
     }
 
-    /// The step's watermark just before an event, as far as it is known within a chunk.
-    pub(crate) fn watermark_at(&self, origin: Origin) -> Time {
-        let arrival = origin
-            .arrival(self.arrivals)
-            .filter(|_| self.step().is_direct);
-        arrival.map_or(self.before, |arrival| arrival.watermark)
+    /// The step's watermark just before each of its events. Behind a step that may have held them,
+    /// that is the highest which neither the event nor a later one is behind.
+    pub(crate) fn watermarks_at<K, V>(&self, events: &[Event<K, V>]) -> Vec<Time> {
+        let mut lowest = self.watermark;
+        let mut watermarks = Vec::from_iter(events.iter().rev().map(|event| {
+            let arrived = event.origin.arrival(self.arrivals).map(|it| it.watermark);
+            if self.step().is_direct {
+                return arrived.unwrap_or(self.before);
+            }
+            lowest = lowest.min(event.time).min(arrived.unwrap_or(Time::MAX));
+            lowest.max(self.before)
+        }));
+        watermarks.reverse();
+        watermarks
     }
 }

@@ -44,7 +44,8 @@ impl Task {
             };
             let steps_go_first = known_to_steps < self.watermark
                 && (time < self.watermark
-                    || *crowded_at.get_or_insert_with(|| self.crowded_at()) <= self.watermark);
+                    || *crowded_at.get_or_insert_with(|| self.crowded_at(known_to_steps))
+                        <= self.watermark);
             if steps_go_first || has_skipped_poison || consumed == most {
                 return Ok(consumed);
             }
@@ -53,11 +54,14 @@ impl Task {
         }
     }
 
-    /// The watermark at which a step would fire too many timers before the chunk's next event.
-    fn crowded_at(&self) -> Time {
+    /// The watermark at which a step would fire too many timers before the chunk's next event. A
+    /// step that is held behind `known_to_steps` has none, since that would end each chunk at once.
+    fn crowded_at(&self, known_to_steps: Time) -> Time {
         let (planned, most) = (&self.stage().steps, self.timers_of_a_pass());
-        let direct = self.steps.iter().filter(|it| planned[it.index].is_direct);
-        let times = direct.filter_map(|open| open.step.crowded_at(most, open.watermark));
+        let steps = self.steps.iter();
+        let level =
+            steps.filter(|it| planned[it.index].is_direct || it.watermark == known_to_steps);
+        let times = level.filter_map(|open| open.step.crowded_at(most, open.watermark));
         times.min().unwrap_or(Time::MAX)
     }
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use highwater_streams::aggregate::sum;
 use highwater_streams::{
-    Aggregate, Context, LateReason, Process, Session, Sliding, Time, Tumbling, Windowed, at,
+    Aggregate, App, Context, LateReason, Process, Session, Sliding, Time, Tumbling, Windowed, at,
 };
 
-use crate::fixture::{Fixture, Texts, clock, minutes, seconds, show};
+use crate::fixture::{Fixture, Texts, clock, minutes, patient, seconds, show};
 
 fn per_minute(events: Texts) -> Texts {
     events.window(Tumbling::of(minutes(1))).count().map(show)
@@ -212,6 +212,38 @@ fn timers_survive_a_crash_fire_between_events_and_end_with_the_input() {
     assert_eq!(test.finish(), ["b 10:03:10", "a 10:03:20"]);
 }
 
+#[test]
+fn timers_fire_between_the_events_that_another_step_passes_on() {
+    let befores: [fn(Texts) -> Texts; 3] = [
+        |events| events.sort_by_time(),
+        |events| events.deduplicate(seconds(1)),
+        |events| events.window(Tumbling::of(seconds(1))).count().map(show),
+    ];
+    for before in befores {
+        let test = Fixture::new(|events| before(events).process(Silence));
+        for (key, time) in [("a", "10:00"), ("b", "10:01:10"), ("a", "10:01:20")] {
+            test.send_to("in", key, "", time);
+        }
+        test.send_to("in", "b", "", "10:01:30");
+        test.driver.crash();
+        assert_eq!(test.take().concat().get(..10), Some("a 10:01:00"));
+    }
+}
+
+/// Sorts events of which none is released before the input ends.
+fn sorted_at_the_end(app: &App) -> Texts {
+    app.stream(&patient("in").disorder(minutes(24 * 60)))
+        .sort_by_time()
+}
+
+#[test]
+fn timers_fire_between_the_events_that_are_released_at_once() {
+    let test = Fixture::of(|app| sorted_at_the_end(app).process(Silence));
+    test.send("", "10:01:30");
+    test.send("", "10:00");
+    assert_eq!(test.finish(), ["k 10:01:00", "k 10:02:30"]);
+}
+
 /// More than one pass through the steps may make.
 const CROWD: usize = 4500;
 
@@ -369,17 +401,35 @@ impl Process<String, String> for Ticking {
 
 #[test]
 fn a_repeating_timer_crosses_a_gap_between_two_events_in_parts() {
+    for is_sorted in [false, true] {
+        let numbering = Numbering::default();
+        let test = Fixture::new(|mut events| {
+            if is_sorted {
+                events = events.sort_by_time();
+            }
+            let numbers = events.process(Ticking(numbering.clone()));
+            numbers.map(move |number| numbering.made_since(number))
+        });
+        test.send("set", "10:00");
+        test.driver.commit();
+        test.send("", "11:15");
+        test.send("", "11:15:00.001");
+        test.driver.crash();
+        assert_in_parts(&test.take());
+    }
+}
+
+#[test]
+fn the_timers_between_events_that_are_released_at_once_have_a_limit() {
     let numbering = Numbering::default();
-    let test = Fixture::new(|events| {
-        let numbers = events.process(Ticking(numbering.clone()));
-        numbers.map(move |number| numbering.made_since(number))
+    let test = Fixture::of(|app| {
+        let numbers = sorted_at_the_end(app).process(Ticking(numbering.clone()));
+        numbers.filter(|number| *number >= 65_535)
     });
-    test.send("set", "10:00");
-    test.driver.commit();
-    test.send("", "11:15");
-    test.send("", "11:15");
-    test.driver.crash();
-    assert_in_parts(&test.take());
+    test.send("set", "01:00");
+    test.send("", "23:00");
+    // The one that is still set fires as the input ends.
+    assert_eq!(test.finish(), [65_535, 65_536]);
 }
 
 #[test]
