@@ -65,10 +65,6 @@ impl Pass<'_> {
     pub(crate) fn may_fire(&mut self) -> bool {
         self.is_cut_short |= self.timers_left == 0 || self.store.read_bytes() >= self.read_limit;
         self.timers_left = self.timers_left.saturating_sub(1);
-        // The end of a bounded run is not recorded, so no time on the way to it is handed on.
-        if self.is_cut_short && self.watermark == Time::MAX {
-            self.hold();
-        }
         !self.is_cut_short
     }
 
@@ -96,7 +92,7 @@ impl Pass<'_> {
     /// The step's watermark just before each of its events. Behind a step that may have held them,
     /// that is the highest which neither the event nor a later one is behind.
     pub(crate) fn watermarks_at<K, V>(&self, events: &[Event<K, V>]) -> Vec<Time> {
-        let mut lowest = self.watermark;
+        let mut lowest = self.complete_until;
         let mut watermarks = Vec::from_iter(events.iter().rev().map(|event| {
             let arrived = event.origin.arrival(self.arrivals).map(|it| it.watermark);
             if self.step().is_direct {

@@ -186,6 +186,7 @@ impl Task {
             outlets.push(Outlet {
                 events,
                 watermark: Time::MIN,
+                complete_until: Time::MIN,
                 is_idle: false,
                 history_start: Time::MIN,
             });
@@ -353,6 +354,7 @@ impl Task {
             let sources = || node.inputs.iter().map(|edge| &self.outlets[edge.from.node]);
             let watermark = sources().map(|source| source.watermark).min();
             let watermark = watermark.unwrap_or(Time::MIN);
+            let complete_until = sources().map(|it| it.complete_until.max(it.watermark));
             let entered = self.host.enter(self.id, open.index);
             let mut pass = Pass {
                 store,
@@ -361,6 +363,7 @@ impl Task {
                 occasion,
                 before: std::mem::replace(&mut open.watermark, watermark),
                 watermark,
+                complete_until: complete_until.min().unwrap_or(Time::MIN),
                 is_idle: sources().all(|source| source.is_idle),
                 reached: self.watermark,
                 frontier,

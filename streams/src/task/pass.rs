@@ -29,6 +29,8 @@ pub(super) struct Outlet {
     /// By output.
     pub(super) events: Vec<Option<Events>>,
     pub(super) watermark: Time,
+    /// See [`Pass::complete_until`].
+    pub(super) complete_until: Time,
     pub(super) is_idle: bool,
     /// See [`Pass::history_start`].
     pub(super) history_start: Time,
@@ -45,6 +47,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) before: Time,
     /// The step's watermark after this chunk.
     pub(crate) watermark: Time,
+    /// No older event follows this chunk. It exceeds the watermark only as a bounded run ends.
+    pub(super) complete_until: Time,
     /// No input is active, and no step up to here waits for the watermark.
     pub(crate) is_idle: bool,
     /// The task's watermark, which the end of a bounded run does not raise.
@@ -257,8 +261,17 @@ impl<'a> Pass<'a> {
     }
 
     /// Hands the watermark to the next steps.
-    pub(super) fn finish(self, took: Duration) {
+    pub(super) fn finish(mut self, took: Duration) {
         self.effects.counts.ran(self.index, self.taken, took);
+        let holds_nothing = !self.step().node.is_keyed && self.forward == self.watermark;
+        self.outlets[self.index].complete_until = match holds_nothing {
+            true => self.complete_until,
+            false => self.forward,
+        };
+        // The end of a bounded run is not recorded, so no time on the way to it is handed on.
+        if self.is_cut_short && self.watermark == Time::MAX {
+            self.hold();
+        }
         let outlet = &mut self.outlets[self.index];
         (outlet.watermark, outlet.is_idle) = (outlet.watermark.max(self.forward), self.is_idle);
     }

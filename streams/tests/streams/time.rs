@@ -247,6 +247,14 @@ fn timers_fire_between_the_events_that_are_released_at_once() {
 /// More than one pass through the steps may make.
 const CROWD: usize = 4500;
 
+#[test]
+fn timers_fire_between_the_events_that_a_bounded_run_releases_in_parts() {
+    let test = Fixture::of(|app| sorted_at_the_end(app).map(|it| it).process(Silence));
+    test.send("", "10:00");
+    (0..CROWD).for_each(|_| test.send("", "10:01:30"));
+    assert_eq!(test.finish(), ["k 10:01:00", "k 10:02:30"]);
+}
+
 /// Numbers its results, so that the next step can tell how many were made at once.
 #[derive(Clone, Default)]
 struct Numbering(Arc<AtomicUsize>);
