@@ -72,6 +72,7 @@ impl<K: Key, V: Value> Step for Deduplicate<K, V> {
             }
         }
         while seen.forget(pass)?.is_some() {}
+        pass.holds_from = Time::MAX;
         pass.put(RESULTS, out);
         Ok(())
     }

@@ -70,6 +70,7 @@ impl<K: Key, V: Value, R: Value + Stored, W: Value> Step for Lookup<K, V, R, W> 
             }
         }
         self.replaced.forget(pass)?;
+        pass.holds_from = Time::MAX;
         pass.put(RESULTS, out);
         Ok(())
     }

@@ -25,6 +25,7 @@ const MAX_BYTES_BETWEEN: u64 = 256 << 20;
 /// [`Stream::sort_by_time`](crate::Stream::sort_by_time) they come in the order of their times,
 /// each after the timers up to its time. If a step releases events at once that have more than
 /// 65,536 timers between them, or timers that load more than 256 MiB, the others follow the events.
+/// Behind `map_async`, `merge` or a join, that order needs a `sort_by_time` right before this step.
 pub trait Process<K, V>: Send + Sync + 'static {
     /// What is kept for a key. Setting it to `None` deletes it.
     type State: Stored;
@@ -265,6 +266,7 @@ impl<K: Key, V: Value, P: Process<K, V>> Step for Processor<K, V, P> {
                 self.wake(pass, by, (due, key), watermark)?;
             }
         }
+        pass.holds_from = self.alarms[By::Watermark as usize].timers.last_quiet();
         pass.put(RESULTS, std::mem::take(&mut self.out));
         Ok(())
     }

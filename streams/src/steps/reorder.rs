@@ -85,7 +85,7 @@ impl<K: Key, V: Stored> Reorder<K, V> {
 
     /// The time of the oldest event, or the end of time.
     pub(super) fn oldest(&self) -> Time {
-        self.timers.next_due().map_or(Time::MAX, |due| due.plus(-1))
+        self.timers.last_quiet()
     }
 
     /// The oldest event, if it is older than `watermark`.

@@ -106,6 +106,10 @@ impl<K: Key, V: Value + Stored> Step for ForInterval<K, V> {
                 out.push(Event::computed(key, value, time.max(self.earliest)));
             }
         }
+        // The next timer goes by the clock, and says nothing about the times of the changes.
+        if until == Time::MAX && pass.has_fired_enough() {
+            pass.hold();
+        }
         pass.put(RESULTS, out);
         Ok(())
     }

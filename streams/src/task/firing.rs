@@ -23,13 +23,13 @@ impl Pass<'_> {
 
     /// Keeps the watermark of the next steps where it is, because older events are held here.
     pub(crate) fn hold(&mut self) {
-        self.forward = Time::MIN;
-        self.is_idle = false;
+        self.hold_at(Time::MIN);
     }
 
     /// Keeps the watermark of the next steps at or below this one.
     pub(crate) fn hold_at(&mut self, watermark: Time) {
         self.forward = self.forward.min(watermark);
+        self.holds_from = self.holds_from.min(watermark);
         self.is_idle = false;
     }
 

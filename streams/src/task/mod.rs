@@ -364,6 +364,7 @@ impl Task {
                 before: std::mem::replace(&mut open.watermark, watermark),
                 watermark,
                 complete_until: complete_until.min().unwrap_or(Time::MIN),
+                holds_from: if node.is_keyed { Time::MIN } else { Time::MAX },
                 is_idle: sources().all(|source| source.is_idle),
                 reached: self.watermark,
                 frontier,

@@ -47,8 +47,12 @@ pub(crate) struct Pass<'a> {
     pub(crate) before: Time,
     /// The step's watermark after this chunk.
     pub(crate) watermark: Time,
-    /// No older event follows this chunk. It exceeds the watermark only as a bounded run ends.
+    /// No older event follows this chunk. It exceeds the watermark where a step holds that back for
+    /// another reason, as at the end of a bounded run.
     pub(super) complete_until: Time,
+    /// The step keeps nothing that gives an older result. A step with state may say so when it has
+    /// run; otherwise only the watermark that it hands on counts.
+    pub(crate) holds_from: Time,
     /// No input is active, and no step up to here waits for the watermark.
     pub(crate) is_idle: bool,
     /// The task's watermark, which the end of a bounded run does not raise.
@@ -263,11 +267,8 @@ impl<'a> Pass<'a> {
     /// Hands the watermark to the next steps.
     pub(super) fn finish(mut self, took: Duration) {
         self.effects.counts.ran(self.index, self.taken, took);
-        let holds_nothing = !self.step().node.is_keyed && self.forward == self.watermark;
-        self.outlets[self.index].complete_until = match holds_nothing {
-            true => self.complete_until,
-            false => self.forward,
-        };
+        let complete_until = self.complete_until.min(self.holds_from);
+        self.outlets[self.index].complete_until = complete_until.max(self.forward);
         // The end of a bounded run is not recorded, so no time on the way to it is handed on.
         if self.is_cut_short && self.watermark == Time::MAX {
             self.hold();

@@ -249,10 +249,45 @@ const CROWD: usize = 4500;
 
 #[test]
 fn timers_fire_between_the_events_that_a_bounded_run_releases_in_parts() {
-    let test = Fixture::of(|app| sorted_at_the_end(app).map(|it| it).process(Silence));
+    let betweens: [fn(&App, Texts) -> Texts; 4] = [
+        |_, events| events.map(|it| it),
+        |_, events| events.deduplicate(seconds(1)),
+        |_, events| (events.process(Watermarks).named("first")).map(|it| it.to_string()),
+        |app, events| events.with_table(&app.table(&patient("rows")), |it, _| Some(it)),
+    ];
+    for between in betweens {
+        let test = Fixture::of(|app| between(app, sorted_at_the_end(app)).process(Silence));
+        test.send("", "10:00");
+        (0..CROWD).for_each(|_| test.send("", "10:01:30"));
+        assert_eq!(test.finish(), ["k 10:01:00", "k 10:02:30"]);
+    }
+}
+
+/// Gives the watermark that each event meets.
+struct Watermarks;
+
+impl<V> Process<String, V> for Watermarks {
+    type State = ();
+    type Out = i64;
+
+    fn on_event(&self, _: &String, _: V, _: &mut Option<()>, context: &mut Context<'_, i64>) {
+        context.emit(context.watermark().as_millis());
+    }
+}
+
+#[test]
+fn the_watermark_does_not_fall_between_the_held_changes_of_a_bounded_run() {
+    let test = Fixture::of(|app| {
+        let rows = app.stream(&patient("in").disorder(minutes(60))).latest();
+        let changes = rows.at_most_every(minutes(5)).changes();
+        changes.process(Watermarks)
+    });
+    (0..CROWD).for_each(|key| test.send_to("in", &key.to_string(), "", "10:01"));
+    test.driver.commit();
     test.send("", "10:00");
-    (0..CROWD).for_each(|_| test.send("", "10:01:30"));
-    assert_eq!(test.finish(), ["k 10:01:00", "k 10:02:30"]);
+    let watermarks = test.finish();
+    assert_eq!(watermarks.len(), CROWD + 1);
+    assert!(watermarks.is_sorted());
 }
 
 /// Numbers its results, so that the next step can tell how many were made at once.
