@@ -347,6 +347,14 @@ pub struct StepState {
     pub paired_stores: Option<BTreeSet<u8>>,
 }
 
+impl StepState {
+    /// The first type of key that differs, here and in `other`, as far as both say.
+    pub fn other_key_type<'a>(&'a self, other: &'a Self) -> Option<(&'a String, &'a String)> {
+        let mut stores = self.key_types.iter().zip(&other.key_types);
+        stores.find(|(own, other)| own != other)
+    }
+}
+
 /// What the tasks of one copy promise about a topic that they write.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutputWatermarks {

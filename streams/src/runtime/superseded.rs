@@ -141,6 +141,9 @@ fn difference_in_state(own: &Plan, stored: &Plan) -> Option<String> {
     let state = used.find_map(|(step, own)| match stored.state.get(step)? {
         state if !state.is_used => Some(format!("lacks the step `{step}`")),
         state if state.formats != own.formats => Some(format!("has another type in `{step}`")),
+        state if state.other_key_type(own).is_some() => {
+            Some(format!("has another type of key in `{step}`"))
+        }
         _ => None,
     });
     lacking_step(own, stored).or(state)

@@ -197,8 +197,7 @@ fn warning_of_keys(
     old: &stored::StepState,
     new: &stored::StepState,
 ) -> Option<String> {
-    let mut stores = old.key_types.iter().zip(&new.key_types);
-    let (old, new) = stores.find(|(old, new)| old != new)?;
+    let (old, new) = old.other_key_type(new)?;
     Some(format!(
         "step `{}` had keys of type `{old}` and has `{new}`, so it finds only the old entries \
          whose keys have the same bytes. Under another name it begins with empty state",

@@ -317,8 +317,12 @@ async fn a_copy_does_not_take_back_a_stage_whose_state_a_later_program_keeps_oth
     let moved = app();
     let events = moved.stream(&text("in")).key_by(String::clone);
     events.count().to(&Topic::json("out"));
+    let numbered = app();
+    let events = numbered.stream(&Topic::<u64, _>::text("in"));
+    events.count().to(&Topic::json("out"));
     for (old, new, note) in [
         (counts(true), counts(false), "lacks the step `added`"),
+        (counts(false), numbered, "another type of key in `count`"),
         (counts(false), moved, "through app-count-moved"),
     ] {
         let cluster = Cluster::new(1).await;
