@@ -6,8 +6,8 @@
 
 use crate::{Input, Plan};
 
-/// The key of a list with an offset for each partition of a table: how far it was cleaned when the
-/// app began to read it. A delete before that offset has no earlier record that the app could have.
+/// The key of a list with an offset for each partition of a table: how far it is cleaned at the
+/// app's first read. A delete below that offset has no earlier record that the app could have.
 pub fn first_read_key(topic_id: &str) -> String {
     format!("first-read/{topic_id}")
 }

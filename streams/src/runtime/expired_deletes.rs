@@ -22,7 +22,7 @@ pub(super) struct DeleteWatch<'a> {
     plan: &'a Plan,
     /// By topic and partition, how far each table was cleaned when the app had no row of it.
     first_reads: BTreeMap<&'a str, Vec<u64>>,
-    /// Where the app was at the last check. What it has read since then had to be whole.
+    /// The offsets at the last check. The next one covers all that is read from there on.
     earlier: Offsets,
 }
 
@@ -36,8 +36,9 @@ impl<'a> DeleteWatch<'a> {
             earlier: Offsets::new(),
         };
         if plan.row_inputs().next().is_some() {
-            watch.note_first_reads().await?;
-            watch.check().await?;
+            let committed = watch.note_first_reads().await?;
+            watch.check_everywhere().await?;
+            watch.check_inputs(committed).await?;
         }
         Ok(watch)
     }
@@ -52,8 +53,9 @@ impl<'a> DeleteWatch<'a> {
         }
     }
 
-    /// Stores them, since a copy that starts during a long first read is not behind.
-    async fn note_first_reads(&mut self) -> Result<()> {
+    /// Stores them, since a copy that starts during a long first read is not behind. Returns where
+    /// the tasks are.
+    async fn note_first_reads(&mut self) -> Result<Offsets> {
         let instance = self.instance;
         let mut stored = Reading::new(instance);
         stored.read_on().await?;
@@ -74,10 +76,19 @@ impl<'a> DeleteWatch<'a> {
             }
             self.first_reads.insert(&input.topic, new);
         }
-        Ok(())
+        Ok(read)
     }
 
     async fn check(&mut self) -> Result<()> {
+        self.check_everywhere().await?;
+        if self.first_reads.is_empty() {
+            return Ok(());
+        }
+        let commits = leftovers::fetch_commits(self.instance).await?;
+        self.check_inputs(committed_by_tasks(&commits)).await
+    }
+
+    async fn check_everywhere(&self) -> Result<()> {
         let instance = self.instance;
         let held = instance.board().everywhere.clone();
         for topic in &self.plan.everywhere {
@@ -91,10 +102,10 @@ impl<'a> DeleteWatch<'a> {
                 instance.warn(&format!("deletes of all of {topic}"), warning);
             }
         }
-        if self.first_reads.is_empty() {
-            return Ok(());
-        }
-        let now = committed_by_tasks(&leftovers::fetch_commits(instance).await?);
+        Ok(())
+    }
+
+    async fn check_inputs(&mut self, now: Offsets) -> Result<()> {
         for (topic, first_reads) in &self.first_reads {
             let offset = |of: &TopicPartition| {
                 let read = self.earlier.get(of).or_else(|| now.get(of))?;
@@ -102,7 +113,7 @@ impl<'a> DeleteWatch<'a> {
             };
             if let Some(partition) = self.find_overtaken(topic, offset).await? {
                 let warning = expired_deletes_warning(topic, partition);
-                instance.warn(&format!("deletes of {topic}"), warning);
+                self.instance.warn(&format!("deletes of {topic}"), warning);
             }
         }
         self.earlier = now;
