@@ -12,6 +12,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::{AddAssign, SubAssign};
 
+use crate::exact_sum::{VisitSum, as_float};
 use crate::{Stored, Time, Value};
 
 /// Reduces the values of a key, or of a key in a window, to one result.
@@ -40,6 +41,10 @@ pub trait Retract<V>: Aggregate<V> {
 
     /// Removes a value that was inserted.
     fn remove(&self, state: &mut Self::State, value: &V);
+
+    /// Visits the sums of floats in a state, always the same ones. `regroup` keeps them exact.
+    #[doc(hidden)]
+    fn visit_float_sums(&self, _state: &mut Self::State, _visit: &mut VisitSum<'_, V>) {}
 }
 
 /// The number of values.
@@ -167,6 +172,12 @@ where
     fn remove(&self, state: &mut N, value: &V) {
         *state -= self.0(value);
     }
+    fn visit_float_sums(&self, state: &mut N, visit: &mut VisitSum<'_, V>) {
+        let term = |value: &V| as_float(&mut self.0(value)).map_or(0.0, |term| term.get());
+        if let Some(sum) = as_float(state) {
+            visit(sum, &term);
+        }
+    }
 }
 
 /// The least of something in each value. NaN is the result only if there is nothing else.
@@ -252,6 +263,9 @@ impl<V, F: Fn(&V) -> f64 + Send + Sync + 'static> Aggregate<V> for Mean<F> {
 impl<V, F: Fn(&V) -> f64 + Send + Sync + 'static> Retract<V> for Mean<F> {
     fn remove(&self, state: &mut Self::State, value: &V) {
         *state = (state.0 - self.0(value), state.1 - 1);
+    }
+    fn visit_float_sums(&self, (sum, _): &mut Self::State, visit: &mut VisitSum<'_, V>) {
+        visit(sum, &self.0);
     }
 }
 
@@ -441,6 +455,9 @@ macro_rules! tuple_aggregate {
             }
             fn remove(&self, state: &mut Self::State, value: &V) {
                 $(self.$index.remove(&mut state.$index, value);)*
+            }
+            fn visit_float_sums(&self, state: &mut Self::State, visit: &mut VisitSum<'_, V>) {
+                $(self.$index.visit_float_sums(&mut state.$index, visit);)*
             }
         }
     };

@@ -30,6 +30,7 @@ pub mod aggregate;
 mod calls;
 mod dsl;
 mod error;
+mod exact_sum;
 mod host;
 mod late;
 mod metadata;

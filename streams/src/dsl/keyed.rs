@@ -103,7 +103,7 @@ impl<K: Key, V: Value + Stored> Stream<K, V> {
 
     /// An aggregate of all values of each key.
     pub fn aggregate<A: Aggregate<V>>(&self, aggregate: A) -> Table<K, A::Output> {
-        let add = |aggregate: &A, state: &mut A::State, value: &V, time| {
+        let add = |aggregate: &A, (state, _): fold::Group<'_, A::State>, value: &V, time| {
             aggregate.add(state, value, time);
             1
         };
@@ -111,6 +111,7 @@ impl<K: Key, V: Value + Stored> Stream<K, V> {
             "aggregate",
             self.movable(false),
             aggregate,
+            false,
             add,
         )))
     }

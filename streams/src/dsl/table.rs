@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::Stream;
 use crate::steps::regroup::{self, Exchange};
-use crate::steps::{expiry, fold, foreign_key, suppress, table_join, versioned};
+use crate::steps::{expiry, foreign_key, suppress, table_join, versioned};
 use crate::topology::{Edge, Node, Rows};
 use crate::{Key, Retract, Stored, Topic, Value};
 
@@ -255,20 +255,10 @@ pub struct Regrouped<J, W>(Stream<J, Exchange<W>>);
 impl<J: Key, W: Value + Stored> Regrouped<J, W> {
     /// An aggregate of each group. A group is deleted when its last row leaves.
     ///
-    /// `sum` and `mean` subtract a value that leaves. With floats, its rounding error stays until
-    /// the group is empty, and so does a NaN or an infinity: once 1e30 has come and gone, the
-    /// earlier values count as 0. So filter out such rows first, or sum integers.
+    /// A value leaves a `sum` of `f32` or `f64`, or a `mean`, without a trace, even if it is a NaN.
+    /// From a `sum` of any other type it is subtracted.
     pub fn aggregate<A: Retract<W>>(self, aggregate: A) -> Table<J, A::Output> {
-        let exchange = |aggregate: &A, state: &mut A::State, (old, new): &Exchange<W>, time| {
-            if let Some(old) = old {
-                aggregate.remove(state, old);
-            }
-            if let Some(new) = new {
-                aggregate.insert(state, new, time);
-            }
-            i64::from(new.is_some()) - i64::from(old.is_some())
-        };
-        let node = fold::node::<J, _, W, A>("regroup", self.0.movable(true), aggregate, exchange);
+        let node = regroup::groups::<J, W, A>(self.0.movable(true), aggregate);
         Table {
             parts: vec![(self.0.subject, "rows")],
             ..Table::new(self.0.add(node))

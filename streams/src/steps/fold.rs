@@ -5,18 +5,23 @@ use std::sync::Arc;
 
 use super::RESULTS;
 use crate::error::Result;
-use crate::state::{Cache, Persist};
+use crate::exact_sum::ExactSum;
+use crate::state::{Cache, Persist, Store};
 use crate::task::{Event, Pass, Step};
 use crate::time::{Expiry, Timers};
 use crate::topology::{Edge, FillRole, Node, Rows};
 use crate::{Aggregate, Key, Time, Value};
+
+/// A key's state, and the exact form of its sums of floats if the step `has_sums`.
+pub(crate) type Group<'a, S> = (&'a mut S, &'a mut Vec<ExactSum>);
 
 /// `apply` changes the state by an event, and returns by how much the number of values changed.
 pub(crate) fn node<K: Key, E: Value, V: Value, A: Aggregate<V>>(
     kind: &str,
     input: Edge,
     aggregate: A,
-    apply: impl Fn(&A, &mut A::State, &E, Time) -> i64 + Value,
+    has_sums: bool,
+    apply: impl Fn(&A, Group<'_, A::State>, &E, Time) -> i64 + Value,
 ) -> Node {
     let aggregate = Arc::new(aggregate);
     let node = Node::step(kind, vec![input], move |setup| {
@@ -24,6 +29,7 @@ pub(crate) fn node<K: Key, E: Value, V: Value, A: Aggregate<V>>(
             aggregate: Arc::clone(&aggregate),
             apply: apply.clone(),
             states: Cache::new(setup, 0),
+            sums: has_sums.then(|| Cache::new(setup, 1)),
             expiry: setup.time_to_live.map(Expiry::new),
             newest: Time::MIN,
             to_give: None,
@@ -42,6 +48,7 @@ struct Fold<K, E, V, A: Aggregate<V>, F> {
     apply: F,
     /// With the time of the key's newest event, and the number of its values.
     states: Cache<K, (Time, i64), A::State>,
+    sums: Option<Cache<K, Vec<ExactSum>, ()>>,
     /// The time of the newest event of any key, which deletes get.
     newest: Time,
     expiry: Option<Expiry<K>>,
@@ -75,6 +82,14 @@ impl<K: Key, E, V, A: Aggregate<V>, F> Fold<K, E, V, A, F> {
         Ok(())
     }
 
+    fn swap_sums(&mut self, store: &Store, key: &K, new: Vec<ExactSum>) -> Result<Vec<ExactSum>> {
+        let Some(sums) = &mut self.sums else {
+            return Ok(Vec::new());
+        };
+        let old = sums.replace(store, key, (!new.is_empty()).then_some((new, ())))?;
+        Ok(old.unwrap_or_default().0)
+    }
+
     /// Deletes the keys that have expired, and returns them with the times of that.
     fn expire(&mut self, pass: &mut Pass<'_>) -> Result<Vec<(K, Time)>> {
         let mut expired = Vec::new();
@@ -85,6 +100,7 @@ impl<K: Key, E, V, A: Aggregate<V>, F> Fold<K, E, V, A, F> {
                 Some(((time, _), _)) if !expiry.has_expired(*time, due) => expiry.watch(key, *time),
                 _ => {
                     self.states.replace(pass.store, &key, None)?;
+                    self.swap_sums(pass.store, &key, Vec::new())?;
                     self.newest = self.newest.max(due);
                     expired.push((key, due));
                 }
@@ -96,7 +112,7 @@ impl<K: Key, E, V, A: Aggregate<V>, F> Fold<K, E, V, A, F> {
 
 impl<K: Key, E: Value, V: Value, A: Aggregate<V>, F> Step for Fold<K, E, V, A, F>
 where
-    F: Fn(&A, &mut A::State, &E, Time) -> i64 + Value,
+    F: Fn(&A, Group<'_, A::State>, &E, Time) -> i64 + Value,
 {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         if pass.fill == Some(FillRole::GiveRows) {
@@ -110,6 +126,7 @@ where
         let mut out = Vec::new();
         for mut event in pass.take::<K, E>(0) {
             pass.begin(event.origin);
+            let mut sums = self.swap_sums(pass.store, &event.key, Vec::new())?;
             let result = self.states.update(pass.store, &event.key, |entry| {
                 match (&mut self.expiry, &*entry) {
                     (Some(expiry), None) => expiry.watch(event.key.clone(), event.time),
@@ -120,18 +137,22 @@ where
                     }
                     _ => {}
                 }
-                let ((time, values), state) =
-                    entry.get_or_insert_with(|| ((event.time, 0), aggregate.start()));
+                let ((time, values), state) = entry.get_or_insert_with(|| {
+                    sums.clear();
+                    ((event.time, 0), aggregate.start())
+                });
                 *time = event.time.max(*time);
-                *values += (self.apply)(aggregate, state, &event.value, event.time);
+                *values += (self.apply)(aggregate, (state, &mut sums), &event.value, event.time);
                 // As at a commit, a row has the time of its newest event.
                 event.time = *time;
                 self.newest = self.newest.max(*time);
                 if *values <= 0 {
                     *entry = None;
+                    sums.clear();
                 }
                 is_eager.then(|| entry.as_ref().map(|(_, state)| aggregate.finish(state)))
             })?;
+            self.swap_sums(pass.store, &event.key, sums)?;
             out.extend(result.map(|result| event.with(result)));
         }
         let expired = self.expire(pass)?.into_iter().filter(|_| is_eager);
@@ -156,6 +177,8 @@ where
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.states]
+        let mut caches: Vec<&mut dyn Persist> = vec![&mut self.states];
+        caches.extend(self.sums.as_mut().map(|sums| sums as &mut dyn Persist));
+        caches
     }
 }

@@ -3,12 +3,13 @@
 use std::marker::PhantomData;
 
 use super::RESULTS;
+use super::fold::{self, Group};
 use crate::error::{Error, Result};
 use crate::state::{Cache, Persist};
 use crate::task::{Event, Pass, Step};
 use crate::topic::key_bytes;
 use crate::topology::{Edge, Node, Rows};
-use crate::{Key, Stored, Value};
+use crate::{Key, Retract, Stored, Value, exact_sum};
 
 /// The value that leaves a group, and the one that enters it.
 pub(crate) type Exchange<W> = (Option<W>, Option<W>);
@@ -32,6 +33,24 @@ pub(crate) fn node<K: Key, J: Key, W: Value + Stored>(input: Edge) -> Node {
         scatters_keys: true,
         ..node.keyed().with_rows(Rows::Derives)
     }
+}
+
+/// The input has the `Exchange`s of each group.
+pub(crate) fn groups<J: Key, W: Value, A: Retract<W>>(input: Edge, aggregate: A) -> Node {
+    let exchange = |aggregate: &A, group: Group<'_, A::State>, (old, new): &Exchange<W>, time| {
+        let (old, new) = (old.as_ref(), new.as_ref());
+        exact_sum::correct(aggregate, group, (old, new), |state| {
+            if let Some(old) = old {
+                aggregate.remove(state, old);
+            }
+            if let Some(new) = new {
+                aggregate.insert(state, new, time);
+            }
+        });
+        i64::from(new.is_some()) - i64::from(old.is_some())
+    };
+    let has_sums = exact_sum::has_sums(&aggregate);
+    fold::node::<J, _, W, A>("regroup", input, aggregate, has_sums, exchange)
 }
 
 struct Regroup<K, J, W> {

@@ -347,3 +347,29 @@ fn a_row_with_nan_leaves_the_top_of_its_group() {
     let expected = r#"[("ann", NaN), ("bob", 1.0)]"#.to_owned();
     assert_eq!(test.take().pop(), Some(Some(expected)));
 }
+
+#[test]
+fn a_float_leaves_the_sum_and_the_mean_of_its_group_without_a_trace() {
+    let test = Fixture::of(|app| {
+        let groups = app.table(&text("in"));
+        let groups = groups.regroup(|_, number| ("all".to_owned(), number.clone()));
+        let double = |number: &String| number.parse::<f64>().unwrap();
+        let single = |number: &String| number.parse::<f32>().unwrap();
+        let all = groups.aggregate((sum(double), (count(), sum(single)), mean(double)));
+        all.map(|_, all| format!("{all:?}")).changes()
+    });
+    test.send_to("in", "ann", "1.5", "10:00");
+    for (visitor, meanwhile) in [
+        ("NaN", "(NaN, (2, NaN), NaN)"),
+        ("-inf", "(-inf, (2, -inf), -inf)"),
+        ("1e30", "(1e30, (2, 1e30), 5e29)"),
+        ("1e300", "(1e300, (2, inf), 5e299)"),
+    ] {
+        test.send_to("in", "bob", visitor, "10:00");
+        assert_eq!(test.take().pop().flatten().unwrap(), meanwhile);
+        test.restart();
+        test.send_to("in", "bob", "0.25", "10:00");
+        let after = test.take().pop().flatten().unwrap();
+        assert_eq!(after, "(1.75, (2, 1.75), 0.875)");
+    }
+}

@@ -1,0 +1,196 @@
+//! Sums of floats that a term can leave without a trace.
+//!
+//! Subtracting does not undo an addition: a NaN stays, and `1.0 + 1e30 - 1e30` is 0. So `regroup`
+//! keeps the terms as integers beside the state of its aggregate, and rounds only the result.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Retract;
+
+/// A bin takes the terms of this many exponents. One then has 84 bits, which leaves room for 2^43.
+const EXPONENTS_PER_BIN: u64 = 32;
+/// The bins that count what is not finite. Those of the finite terms are below them.
+const NAN: u8 = 64;
+const INFINITY: u8 = 65;
+const NEG_INFINITY: u8 = 66;
+
+/// `f32` or `f64`.
+pub trait Float {
+    /// Its value.
+    fn get(&self) -> f64;
+    /// Rounds `value` to this type.
+    fn set(&mut self, value: f64);
+}
+
+impl Float for f64 {
+    fn get(&self) -> f64 {
+        *self
+    }
+    fn set(&mut self, value: f64) {
+        *self = value;
+    }
+}
+
+impl Float for f32 {
+    fn get(&self) -> f64 {
+        f64::from(*self)
+    }
+    #[expect(clippy::cast_possible_truncation, reason = "it is the rounding")]
+    fn set(&mut self, value: f64) {
+        *self = value as f32;
+    }
+}
+
+pub(crate) fn as_float(number: &mut dyn Any) -> Option<&mut dyn Float> {
+    match number.is::<f32>() {
+        true => Some(number.downcast_mut::<f32>()?),
+        false => Some(number.downcast_mut::<f64>()?),
+    }
+}
+
+/// Gets a sum in the state of an aggregate, and the function that gives the term of a value.
+pub(crate) type VisitSum<'a, V> = dyn FnMut(&mut dyn Float, &dyn Fn(&V) -> f64) + 'a;
+
+pub(crate) fn has_sums<V>(aggregate: &impl Retract<V>) -> bool {
+    let mut is_found = false;
+    aggregate.visit_float_sums(&mut aggregate.start(), &mut |_, _| is_found = true);
+    is_found
+}
+
+/// Follows `change`, which removes `old` from a state and inserts `new`, and corrects its sums.
+pub(crate) fn correct<V, A: Retract<V>>(
+    aggregate: &A,
+    (state, sums): (&mut A::State, &mut Vec<ExactSum>),
+    (old, new): (Option<&V>, Option<&V>),
+    change: impl FnOnce(&mut A::State),
+) {
+    let (mut stored, mut next) = (std::mem::take(sums).into_iter(), Vec::new());
+    aggregate.visit_float_sums(state, &mut |sum, term| {
+        next.push(stored.next().unwrap_or_default().fit(sum).map(|mut exact| {
+            old.inspect(|old| exact.add(term(old), -1));
+            new.inspect(|new| exact.add(term(new), 1));
+            exact
+        }));
+    });
+    change(state);
+    let mut next = next.into_iter();
+    aggregate.visit_float_sums(state, &mut |sum, _| {
+        let exact = next.next().flatten().inspect(|it| sum.set(it.total()));
+        sums.push(exact.unwrap_or_default());
+    });
+}
+
+/// By bin, the sum of its terms in the bin's unit. In a state log it is in postcard.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct ExactSum(BTreeMap<u8, i128>);
+
+impl ExactSum {
+    fn add(&mut self, term: f64, times: i128) {
+        let (bin, units) = split(term);
+        let sum = self.0.entry(bin).or_default();
+        *sum = sum.wrapping_add(units * times);
+        if *sum == 0 {
+            self.0.remove(&bin);
+        }
+    }
+
+    fn total(&self) -> f64 {
+        let value = |(bin, units): (&u8, &i128)| match *bin {
+            NAN => f64::NAN,
+            INFINITY => f64::INFINITY,
+            NEG_INFINITY => f64::NEG_INFINITY,
+            _ => *units as f64 * unit(*bin),
+        };
+        self.0.iter().map(value).fold(0.0, |sum, it| sum + it)
+    }
+
+    /// A sum that 0.1.1 or `state_from` has written becomes the only term. If it is not finite, the
+    /// other terms are lost in it, and there is no exact sum until the group is empty.
+    fn fit(self, sum: &mut dyn Float) -> Option<Self> {
+        let written = sum.get();
+        sum.set(self.total());
+        if sum.get() == written || (sum.get().is_nan() && written.is_nan()) {
+            return Some(self);
+        }
+        sum.set(written);
+        let mut begun = Self::default();
+        begun.add(written, 1);
+        written.is_finite().then_some(begun)
+    }
+}
+
+/// A term's bin, and how many of its units the term has.
+fn split(term: f64) -> (u8, i128) {
+    let (exponent, fraction) = (term.abs().to_bits() >> 52, term.to_bits() & ((1 << 52) - 1));
+    let (shift, digits) = match exponent {
+        0x7ff if term.is_nan() => return (NAN, 1),
+        0x7ff if term > 0.0 => return (INFINITY, 1),
+        0x7ff => return (NEG_INFINITY, 1),
+        0 => (0, fraction),
+        _ => (exponent - 1, fraction | 1 << 52),
+    };
+    let units = i128::from(digits) << (shift % EXPONENTS_PER_BIN);
+    let bin = u8::try_from(shift / EXPONENTS_PER_BIN).expect("an exponent has 11 bits");
+    (bin, if term < 0.0 { -units } else { units })
+}
+
+/// That of the first bin is the smallest float.
+fn unit(bin: u8) -> f64 {
+    f64::from_bits(match u64::from(bin) * EXPONENTS_PER_BIN {
+        subnormal @ ..52 => 1 << subnormal,
+        shift => (shift - 51) << 52,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TERMS: [f64; 12] = [
+        0.1,
+        -7.0,
+        1e30,
+        1e-300,
+        1e-310,
+        5e-324,
+        f64::MIN_POSITIVE,
+        f64::MAX,
+        f64::MIN,
+        f64::INFINITY,
+        f64::NEG_INFINITY,
+        f64::NAN,
+    ];
+
+    fn of(terms: &[f64]) -> ExactSum {
+        let mut sum = ExactSum::default();
+        terms.iter().for_each(|term| sum.add(*term, 1));
+        sum
+    }
+
+    #[test]
+    fn two_terms_add_up_as_floats_do_whatever_has_come_and_gone() {
+        for (one, other) in TERMS.into_iter().flat_map(|a| TERMS.map(|b| (a, b))) {
+            let mut sum = of(&[&TERMS[..], &[one, other]].concat());
+            TERMS.iter().for_each(|term| sum.add(*term, -1));
+            assert_eq!(sum.total().to_string(), (one + other).to_string());
+        }
+    }
+
+    #[test]
+    fn a_sum_that_was_written_without_its_terms_goes_on() {
+        let fit = |mut written: f64| Some(of(&[1.0]).fit(&mut written)?.total());
+        assert_eq!([fit(1.0), fit(2.5), fit(0.0)], [1.0, 2.5, 0.0].map(Some));
+        assert_eq!([fit(f64::NAN), fit(f64::INFINITY)], [None, None]);
+        assert_eq!(of(&[0.1]).fit(&mut 0.1_f32).unwrap().total(), 0.1);
+    }
+
+    #[test]
+    fn the_bytes_are_stable() {
+        let bytes = postcard::to_stdvec(&of(&[-5e-324, f64::NAN, 0.0])).unwrap();
+        assert_eq!(bytes, [2, 0, 1, 64, 2]);
+        assert_eq!(split(1.0), (31, 1 << 82));
+    }
+}
