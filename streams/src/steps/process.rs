@@ -261,10 +261,11 @@ impl<K: Key, V: Value, P: Process<K, V>> Step for Processor<K, V, P> {
             self.call(pass, event.map(|_, value| Cause::Event(value)), watermark)?;
         }
         let watermark = pass.watermark;
-        for (by, until) in [(By::Clock, pass.clock), (By::Watermark, watermark)] {
-            while let Some((due, _, key)) = pass.fire(&mut self.alarms[by as usize].timers, until) {
-                self.wake(pass, by, (due, key), watermark)?;
-            }
+        while let Some((due, _, key)) = pass.fire_by_clock(&mut self.alarms[1].timers, pass.clock) {
+            self.wake(pass, By::Clock, (due, key), watermark)?;
+        }
+        while let Some((due, _, key)) = pass.fire(&mut self.alarms[0].timers, watermark) {
+            self.wake(pass, By::Watermark, (due, key), watermark)?;
         }
         pass.holds_from = self.alarms[By::Watermark as usize].timers.last_quiet();
         pass.put(RESULTS, std::mem::take(&mut self.out));

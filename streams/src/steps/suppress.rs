@@ -101,14 +101,10 @@ impl<K: Key, V: Value + Stored> Step for ForInterval<K, V> {
             self.earliest = pass.closed(Duration::ZERO);
         }
         let mut out = Vec::new();
-        while let Some((_, _, key)) = pass.fire(&mut self.timers, until) {
+        while let Some((_, _, key)) = pass.fire_by_clock(&mut self.timers, until) {
             if let Some(((_, _, time), value)) = self.held.replace(pass.store, &key, None)? {
                 out.push(Event::computed(key, value, time.max(self.earliest)));
             }
-        }
-        // The next timer goes by the clock, and says nothing about the times of the changes.
-        if until == Time::MAX && pass.has_fired_enough() {
-            pass.hold();
         }
         pass.put(RESULTS, out);
         Ok(())

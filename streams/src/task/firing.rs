@@ -48,13 +48,36 @@ impl Pass<'_> {
         timers: &mut Timers<T>,
         until: Time,
     ) -> Option<(Time, u64, T)> {
+        self.fire_or_hold(timers, until, |due| due.plus(-1))
+    }
+
+    /// The same for timers by the clock, whose results are as new as the watermark that they meet.
+    /// So one that waits holds back only the end of a bounded run.
+    pub(crate) fn fire_by_clock<T>(
+        &mut self,
+        timers: &mut Timers<T>,
+        until: Time,
+    ) -> Option<(Time, u64, T)> {
+        let held = match self.watermark {
+            Time::MAX => Time::MIN,
+            _ => Time::MAX,
+        };
+        self.fire_or_hold(timers, until, |_| held)
+    }
+
+    fn fire_or_hold<T>(
+        &mut self,
+        timers: &mut Timers<T>,
+        until: Time,
+        held: impl FnOnce(Time) -> Time,
+    ) -> Option<(Time, u64, T)> {
         self.begin(Origin::NONE);
         let next = timers.next_due();
         if let Some(due) = next.filter(|due| *due <= until) {
             if self.may_fire() {
                 return timers.pop(until);
             }
-            self.hold_at(due.plus(-1));
+            self.hold_at(held(due));
         }
         self.is_idle &= next.is_none();
         None
