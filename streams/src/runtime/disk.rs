@@ -21,7 +21,7 @@ use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use highwater_client::TopicId;
 use serde::{Deserialize, Serialize};
 
-use self::folder::{Ending, Folder, unusable};
+use self::folder::{Folder, unusable};
 use self::opening::{file_limit, open_database};
 use super::deployment::DELETE_RETENTION;
 use super::{Backend, wall_clock};
@@ -45,6 +45,9 @@ const MAX_HURRIED_TABLES: usize = 192;
 const MAX_AGE: Duration = Duration::from_secs(DELETE_RETENTION.as_secs() / 2);
 /// Sorts after the keys of entries, which begin with ASCII.
 const HEADER_KEY: &[u8] = &[0xff];
+
+/// Gets the result of a write that runs on a thread of its own.
+type Ending = mpsc::Receiver<Result<()>>;
 
 pub(crate) struct Disk {
     folder: Arc<Folder>,
@@ -154,7 +157,7 @@ impl Disk {
             let saved = Saved {
                 folder: Arc::clone(&self.folder),
                 database: database.clone(),
-                keyspace,
+                keyspace: Arc::new(keyspace),
                 written_at,
                 _in_use: in_use,
             };
@@ -205,9 +208,14 @@ impl Disk {
         })
     }
 
+    /// For a copy that writes no more, so a sweep's failure is of no interest.
+    pub(super) fn is_sweeping(&self) -> bool {
+        self.folder.sweeps().is_running().unwrap_or(false)
+    }
+
+    /// No sweep may be running.
     pub(super) fn discard(&self) -> Result<()> {
         let mut current = self.current();
-        self.folder.await_sweep();
         current.database = None;
         self.folder.renew_lock()?;
         let removed = fs::remove_dir_all(&current.path);
@@ -227,7 +235,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        self.folder.await_sweep();
+        self.folder.sweeps().abandon(&self.folder.path);
     }
 }
 
@@ -265,7 +273,7 @@ struct Header {
 struct Saved {
     folder: Arc<Folder>,
     database: Database,
-    keyspace: Keyspace,
+    keyspace: Arc<Keyspace>,
     written_at: Time,
     _in_use: Arc<()>,
 }
@@ -278,25 +286,26 @@ impl Saved {
         timeout: Duration,
         write: impl FnOnce(&Keyspace) -> fjall::Result<()> + Send + 'static,
     ) -> Result<()> {
-        let ended = self.spawn(write)?;
+        let ended = self.spawn(&self.keyspace, write)?;
         self.folder.await_write(|| ended.recv_timeout(timeout).ok())
     }
 
-    /// Begins to merge the whole checkpoint if that is due, and no other is being merged so.
+    /// Begins to merge a whole checkpoint, this one or another, if that is due.
     fn sweep(&self) -> Result<()> {
-        self.folder.sweep_in_turn(|| {
-            let is_due = guarded(&self.folder.path, || sweep::is_due(&self.keyspace))?;
-            let begin = || self.spawn(Keyspace::major_compact);
+        self.folder.sweeps().ask(&self.keyspace, |keyspace| {
+            let is_due = guarded(&self.folder.path, || sweep::is_due(keyspace))?;
+            let begin = || self.spawn(keyspace, Keyspace::major_compact);
             is_due.then(begin).transpose()
         })
     }
 
     fn spawn(
         &self,
+        keyspace: &Keyspace,
         write: impl FnOnce(&Keyspace) -> fjall::Result<()> + Send + 'static,
     ) -> Result<Ending> {
         self.folder.require_lock()?;
-        let (folder, keyspace) = (Arc::clone(&self.folder), self.keyspace.clone());
+        let (folder, keyspace) = (Arc::clone(&self.folder), keyspace.clone());
         // Closing a stuck database could block too, so the writer keeps it open.
         let database = self.database.clone();
         let (report, ended) = mpsc::channel();
@@ -366,8 +375,8 @@ impl Checkpoint for Saved {
         self.folder.require_lock()?;
         let name = self.keyspace.name().clone();
         self.keyspace = guarded(&self.folder.path, || {
-            self.database.delete_keyspace(self.keyspace.clone())?;
-            self.database.keyspace(&name, options)
+            (self.database).delete_keyspace(Keyspace::clone(&self.keyspace))?;
+            self.database.keyspace(&name, options).map(Arc::new)
         })?;
         self.written_at = wall_clock();
         Ok(())

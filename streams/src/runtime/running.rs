@@ -136,8 +136,13 @@ async fn run_sessions(
         let ended = session::run(&instance, &deployment, &stores).await;
         instance.board().forget_tasks();
         let is_outdated = matches!(ended, Ok(End::Outdated));
+        let discard = || instance.stop.run_until_cancelled(stores.discard());
         match ended {
-            Ok(End::Stopped) => return Ok(()),
+            Ok(End::Stopped) => {
+                // A job that is shorter than a sweep would otherwise never finish one.
+                (instance.stop.run_until_cancelled(stores.await_sweep())).await;
+                return Ok(());
+            }
             Ok(End::TopicsChanged | End::Outdated) => {}
             Ok(End::Removed) => warn_of_removal(&instance),
             Err(Error::Client(error)) if is_removal(&error) => warn_of_removal(&instance),
@@ -146,11 +151,11 @@ async fn run_sessions(
                     "store",
                     format_args!("{error}. It is rebuilt from the state log"),
                 );
-                stores.discard().await?;
+                discard().await.transpose()?;
                 has_rebuilt = true;
             }
             Err(Error::Client(error)) if is_stale_checkpoint(&error, &deployment.plan) => {
-                stores.discard().await?;
+                discard().await.transpose()?;
             }
             Err(error) => tolerate(&instance, error)?,
         }

@@ -15,6 +15,7 @@ use crate::state::Store;
 
 /// The checkpoint of a task that has moved away stays for one to two of these, in case it returns.
 const IDLE_INTERVAL: Duration = Duration::from_mins(30);
+const SWEEP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Clone)]
 pub(super) struct Stores(Option<Arc<Disk>>);
@@ -54,8 +55,16 @@ impl Stores {
         }
     }
 
+    /// Waits until no checkpoint is being merged as a whole. No store may be open.
+    pub(super) async fn await_sweep(&self) {
+        while self.0.as_ref().is_some_and(|disk| disk.is_sweeping()) {
+            tokio::time::sleep(SWEEP_POLL_INTERVAL).await;
+        }
+    }
+
     /// Deletes all checkpoints. No store may be open.
     pub(super) async fn discard(&self) -> Result<()> {
+        self.await_sweep().await;
         self.blocking(Disk::discard).await
     }
 

@@ -4,36 +4,33 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, TryRecvError};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::WRITE_TIMEOUT;
+use super::sweep::{self, Sweeps};
 use crate::error::{Error, Result};
 
 const LOCK: &str = "highwater.lock";
 
-/// Gets the result of a write that runs on a thread of its own.
-pub(super) type Ending = Receiver<Result<()>>;
-
-/// It stays locked while the copy runs, and until an abandoned write ends.
+/// It stays locked while the copy runs, and until an abandoned write or sweep ends.
 pub(super) struct Folder {
     pub(super) path: PathBuf,
     /// Whether a write to the current database has timed out.
     pub(super) is_stuck: AtomicBool,
     ended_writes: AtomicU64,
-    /// The last merge of a whole checkpoint, until its result is taken.
-    sweep: Mutex<Option<Ending>>,
+    sweeps: Mutex<Sweeps>,
     lock: Mutex<File>,
 }
 
 impl Folder {
     /// `None` if another copy has it.
     pub(super) fn lock(path: &Path) -> Result<Option<Self>> {
+        sweep::await_abandoned(path);
         Ok(try_lock(path)?.map(|file| Self {
             path: path.to_owned(),
             is_stuck: AtomicBool::new(false),
             ended_writes: AtomicU64::new(0),
-            sweep: Mutex::default(),
+            sweeps: Mutex::default(),
             lock: Mutex::new(file),
         }))
     }
@@ -80,30 +77,13 @@ impl Folder {
         }
     }
 
-    fn sweep(&self) -> MutexGuard<'_, Option<Ending>> {
-        self.sweep.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Calls `begin` unless a sweep runs. Fails if the last one has failed.
-    pub(super) fn sweep_in_turn(
-        &self,
-        begin: impl FnOnce() -> Result<Option<Ending>>,
-    ) -> Result<()> {
-        let mut sweep = self.sweep();
-        match sweep.as_ref().map(Receiver::try_recv) {
-            Some(Err(TryRecvError::Empty)) => {}
-            Some(Ok(Err(error))) => return Err(error),
-            _ => *sweep = begin()?,
+    pub(super) fn sweeps(&self) -> MutexGuard<'_, Sweeps> {
+        let mut sweeps = self.sweeps.lock().unwrap_or_else(PoisonError::into_inner);
+        // Nobody may wait for one on a stuck disk.
+        if self.is_stuck.load(Ordering::Relaxed) {
+            *sweeps = Sweeps::default();
         }
-        Ok(())
-    }
-
-    /// Waits until no sweep has the database open. One on a stuck disk is abandoned.
-    pub(super) fn await_sweep(&self) {
-        let sweep = self.sweep().take();
-        if let Some(ending) = sweep.filter(|_| !self.is_stuck.load(Ordering::Relaxed)) {
-            drop(ending.recv());
-        }
+        sweeps
     }
 
     pub(super) fn stuck(&self) -> Error {

@@ -381,7 +381,9 @@ fn deleted_entries_with_ascending_keys_do_not_pile_up() {
             (key(newest).into(), Some([0; VALUE_BYTES].into())),
         ];
         saved.write(changes, 7, None).unwrap();
-        disk.folder.await_sweep();
+        while disk.is_sweeping() {
+            std::thread::yield_now();
+        }
         let (tree, now) = (&saved.keyspace.tree, saved.database.visible_seqno());
         tree.compact(small_levels.clone(), now).unwrap();
         let entries = saved.bytes() / VALUE_BYTES as u64;
@@ -392,13 +394,43 @@ fn deleted_entries_with_ascending_keys_do_not_pile_up() {
 }
 
 #[test]
-fn one_sweep_runs_at_a_time_and_its_failure_is_reported() {
-    let path = tempfile::tempdir().unwrap();
-    let folder = Folder::lock(path.path()).unwrap().unwrap();
-    let (report, ending) = mpsc::channel();
-    folder.sweep_in_turn(|| Ok(Some(ending))).unwrap();
-    folder.sweep_in_turn(|| panic!("one runs")).unwrap();
-    report.send(Err(folder.stuck())).unwrap();
-    let failed = folder.sweep_in_turn(|| Ok(None));
-    assert!(matches!(failed, Err(Error::Store { .. })));
+fn one_sweep_runs_at_a_time_in_turn_and_its_failure_is_reported() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = without_merges(folder.path());
+    let [busy, gone, other] = ["busy", "gone", "other"].map(|it| disk.checkpoint(it).unwrap().0);
+    let ask = |saved: &Saved| {
+        let mut begun = None;
+        let asked = disk.folder.sweeps().ask(&saved.keyspace, |keyspace| {
+            let (report, ending) = mpsc::channel();
+            begun = Some((keyspace.name().to_string(), report));
+            Ok(Some(ending))
+        });
+        asked.map(|()| begun)
+    };
+    let (_, report) = ask(&busy).unwrap().unwrap();
+    assert!([&gone, &other].iter().all(|it| ask(it).unwrap().is_none()));
+    drop(gone);
+    report.send(Ok(())).unwrap();
+    let (name, report) = ask(&busy).unwrap().unwrap();
+    assert_eq!(name, "other");
+    report.send(Err(disk.folder.stuck())).unwrap();
+    assert!(matches!(ask(&busy), Err(Error::Store { .. })));
+}
+
+#[test]
+fn a_stop_leaves_the_wait_for_a_sweep_to_the_next_copy_in_the_process() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = || Disk::new("app", Some(Backend::Disk(folder.path().to_owned())));
+    let disk = open().unwrap();
+    let (saved, ..) = disk.checkpoint("task").unwrap();
+    let (release, released) = mpsc::channel::<()>();
+    let mut sweep = Some(move |_: &Keyspace| Ok(released.recv().unwrap_or_default()));
+    let begin = |keyspace: &Keyspace| saved.spawn(keyspace, sweep.take().unwrap()).map(Some);
+    disk.folder.sweeps().ask(&saved.keyspace, begin).unwrap();
+    assert!(disk.is_sweeping());
+    drop((saved, disk));
+    std::thread::scope(|scope| {
+        scope.spawn(|| drop(release));
+        open().unwrap().checkpoint("task").unwrap();
+    });
 }
