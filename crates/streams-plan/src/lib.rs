@@ -305,8 +305,11 @@ pub struct Input {
     /// For a moved topic, the steps around it. `None` in a plan of 0.1.1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub way: Option<Way>,
-    /// Where each partition is read from until an offset is committed. The earliest if missing.
+    /// The offsets that the program has chosen to begin at, by partition. See [`Input::start`].
     pub starts: Vec<u64>,
+    /// The first of the partitions that were added after the app had committed offsets of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub added_from: Option<u32>,
     /// Whether it is read as a table.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_table: bool,

@@ -60,9 +60,17 @@ impl Plan {
 }
 
 impl Input {
-    /// Whether a partition is known to have been added after this was noted.
-    pub fn lacks(&self, partition: u32) -> bool {
-        (1..=partition).contains(&self.partitions)
+    /// Where a partition is read from until an offset is committed. `None` is its earliest record.
+    /// One that was added while the app read the topic is read whole, or it has a gap.
+    pub fn start(&self, partition: u32) -> Option<u64> {
+        let is_added = (1..=partition).contains(&self.first_added_partition());
+        let chosen = self.starts.get(partition as usize).copied();
+        chosen.or(is_added.then_some(0))
+    }
+
+    /// It need not exist yet. 0 if it is not known.
+    pub fn first_added_partition(&self) -> u32 {
+        self.added_from.unwrap_or(self.partitions)
     }
 }
 

@@ -86,6 +86,7 @@ impl Deployment {
         for input in stored.stages.iter_mut().flat_map(|stage| &mut stage.inputs) {
             let is_newcomer = is_newcomer(instance, &input.topic, &old);
             pin_input(&admin, &plan, input, &existing, is_newcomer).await?;
+            input.added_from = added_from(input, &old, &commits);
             if old.input(&input.topic).is_none() {
                 input.former_watermarks_ms = task_watermarks(&commits, &input.topic);
             }
@@ -168,6 +169,13 @@ fn update_past(
     };
     let unlisted = Vec::from_iter(inputs.into_iter().filter(is_unlisted).filter_map(as_read));
     old.former_inputs.extend(unlisted);
+}
+
+/// An app whose offsets were deleted begins anew, with the records that all partitions still have.
+fn added_from(input: &stored::Input, old: &stored::Plan, commits: &GroupCommits) -> Option<u32> {
+    let first = old.known_input(&input.topic)?.first_added_partition();
+    let is_read = commits.offsets.keys().any(|at| *at.topic == *input.topic);
+    (is_read && (1..input.partitions).contains(&first)).then_some(first)
 }
 
 /// By partition, the watermark of the task that has committed a topic last.

@@ -1,6 +1,5 @@
 //! Checks what earlier runs left on the brokers, so that a start loses and repeats nothing.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_client::{
@@ -54,7 +53,6 @@ pub(super) async fn check(
             ));
         }
     }
-    check_added_partitions(instance, [old, new], commits).await?;
     check_placement(instance, [old, new], existing).await?;
     check_moved_topics(
         instance,
@@ -65,35 +63,6 @@ pub(super) async fn check(
         commits,
     )
     .await
-}
-
-/// A partition that was added to an input is read from offset 0, but no commit says so.
-async fn check_added_partitions(
-    instance: &Instance,
-    [old, new]: [&stored::Plan; 2],
-    commits: &GroupCommits,
-) -> Result<()> {
-    for input in new.stages.iter().flat_map(|stage| &stage.inputs) {
-        let topic = &input.topic;
-        let read = commits.offsets.keys().filter(|at| *at.topic == **topic);
-        let read = BTreeSet::from_iter(read.map(|at| at.partition));
-        let Some(known) = old.known_input(topic).filter(|_| !read.is_empty()) else {
-            continue;
-        };
-        let unread = (0..input.partitions).filter(|it| known.lacks(*it) && !read.contains(it));
-        for partition in unread {
-            let admin = instance.client.admin();
-            let earliest = admin.find_offset(topic, partition, StartOffset::Earliest);
-            if let missing @ 1.. = earliest.await?.offset.0 {
-                return Err(Error::Gap {
-                    topic: topic.clone(),
-                    partition,
-                    missing,
-                });
-            }
-        }
-    }
-    Ok(())
 }
 
 /// The events in a moved topic must go on as the program that wrote them has planned.

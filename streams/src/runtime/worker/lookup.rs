@@ -64,7 +64,7 @@ pub(super) async fn handover(
             .offset
             .0;
         let stored = session.deployment.stored.input(&topic);
-        let start = stored.and_then(|stored| stored.starts.get(partition as usize).copied());
+        let start = stored.and_then(|stored| stored.start(partition));
         let commit = committed.iter().find(|commit| commit.partition == *input);
         let offset = commit
             .map(|commit| commit.offset.0)

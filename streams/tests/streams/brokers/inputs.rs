@@ -171,11 +171,34 @@ async fn records_that_an_added_partition_has_lost_are_not_skipped_without_a_word
     admin.trim_partition("in", 1, None).await.unwrap();
     send_at(&cluster, "a", 1).await;
 
-    cluster.assert_refused(program(), "of in/1").await;
+    for _before_and_after_the_grown_plan_is_stored in 0..2 {
+        cluster.assert_refused(program(), "of in/1").await;
+    }
     let skipped = [("in".into(), 1, Offset(1))];
     admin.set_group_offsets("app", &skipped).await.unwrap();
     cluster.run(program()).await;
     assert_eq!(cluster.shown("out").await, "a=2");
     let failures = attempt(&cluster, &saved.line("restore")).await.failures;
     assert!(format!("{failures:?}").contains("in/1 no longer has offset 0"));
+}
+
+#[tokio::test]
+async fn an_app_without_state_and_offsets_reads_what_an_added_partition_still_has() {
+    let program = || {
+        let app = App::new("app");
+        app.stream(&text("in")).to(&text("out"));
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    let admin = cluster.client.admin();
+    send_at(&cluster, "a", 0).await;
+    cluster.run(program()).await;
+    admin.add_partitions("in", 2).await.unwrap();
+    send_at(&cluster, "b", 1).await;
+    cluster.run(program()).await;
+    admin.trim_partition("in", 1, None).await.unwrap();
+    admin.delete_group("app").await.unwrap();
+    cluster.run(program()).await;
+    let copied = cluster.records("out").await;
+    assert_eq!(copied.len(), 3);
 }

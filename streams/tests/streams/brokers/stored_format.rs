@@ -159,6 +159,7 @@ async fn record() {
 fn what_a_plan_knows_of_earlier_inputs_is_read_as_it_was_stored() {
     let input = serde_json::json!({
         "topic": "rows", "id": "", "partitions": 4, "moved_format": null, "starts": [7],
+        "added_from": 3,
         "is_table": true, "has_grown": true, "joined_after": 2, "former_watermarks_ms": [5],
     });
     let stored = serde_json::json!({

@@ -218,11 +218,7 @@ async fn check_inputs(
             let (partition, held) = (position.partition, position.held);
             let mut saved = head.offsets.iter();
             let saved = saved.find(|it| it.topic == *name && it.partition == partition);
-            let unsaved = if input.lacks(partition) {
-                0
-            } else {
-                held.start
-            };
+            let unsaved = input.start(partition).unwrap_or(held.start);
             let offset = saved.map_or(unsaved, |saved| saved.offset);
             if !(held.start..=held.end).contains(&offset) {
                 let place = format!("{name}/{partition}");
