@@ -7,6 +7,7 @@ use std::time::Duration;
 use highwater_client::{Admin, GroupCommits, NewTopic, StartOffset, TopicDescription, TopicId};
 use highwater_streams_plan::{self as stored, topics};
 
+use super::expired_deletes::{FirstReads, note_first_reads};
 use super::plan_topic::Reading;
 use super::{Instance, MAX_WRITE_BYTES, leftovers, published, superseded};
 use crate::Start;
@@ -37,6 +38,7 @@ pub(super) struct Deployment {
     pub(super) topics: Catalog,
     /// Those of them that the program does not name, but has found.
     found: BTreeSet<String>,
+    pub(super) first_reads: FirstReads,
 }
 
 impl Deployment {
@@ -104,6 +106,7 @@ impl Deployment {
         }
         announce(instance, &plan, &existing).await;
         Ok(Some(Self {
+            first_reads: note_first_reads(instance, &stored, reading, &commits).await?,
             plan: Arc::new(plan),
             stored,
             topics,

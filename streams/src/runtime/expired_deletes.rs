@@ -8,6 +8,7 @@ use std::time::Duration;
 use highwater_client::{GroupCommits, Offset, PartitionDescription, TopicPartition};
 use highwater_streams_plan::{Plan, expired_deletes_warning, first_read_key};
 
+use super::deployment::Deployment;
 use super::plan_topic::{PlanWriter, Reading};
 use super::{Instance, leftovers, partition_of};
 use crate::error::Result;
@@ -17,28 +18,57 @@ const INTERVAL: Duration = Duration::from_mins(1);
 
 type Offsets = BTreeMap<TopicPartition, u64>;
 
+/// By topic and partition, how far each table was cleaned when the app had no row of it.
+pub(super) type FirstReads = BTreeMap<String, Vec<u64>>;
+
+/// Stores them, since a copy that starts during a long first read is not behind. `commits` are
+/// older than what `stored` has read.
+pub(super) async fn note_first_reads(
+    instance: &Instance,
+    plan: &Plan,
+    stored: Reading<'_>,
+    commits: &GroupCommits,
+) -> Result<FirstReads> {
+    let (read, mut all) = (committed_by_tasks(commits), FirstReads::new());
+    for input in plan.row_inputs() {
+        let key = first_read_key(&input.id);
+        let mut offsets: Vec<u64> = stored.value(&key)?.unwrap_or_default();
+        let name = Arc::from(input.topic.as_str());
+        let has_rows = |partition| read.contains_key(&partition_of(&name, partition));
+        if !(0..input.partitions).all(has_rows) {
+            let first_read = |of: &PartitionDescription| match has_rows(of.partition) {
+                true => offsets.get(of.partition as usize).copied().unwrap_or(0),
+                false => clean_offset(of),
+            };
+            let topic = instance.client.admin().topic(&input.topic).await?;
+            let new = Vec::from_iter(topic.partitions.iter().map(first_read));
+            if new != offsets && new.iter().any(|offset| *offset > 0) {
+                PlanWriter::new(instance)?.write(&key, &new).await?;
+            }
+            offsets = new;
+        }
+        all.insert(input.topic.clone(), offsets);
+    }
+    Ok(all)
+}
+
 pub(super) struct DeleteWatch<'a> {
     instance: &'a Instance,
-    plan: &'a Plan,
-    /// By topic and partition, how far each table was cleaned when the app had no row of it.
-    first_reads: BTreeMap<&'a str, Vec<u64>>,
+    deployment: &'a Deployment,
     /// The offsets at the last check. The next one covers all that is read from there on.
     earlier: Offsets,
 }
 
 impl<'a> DeleteWatch<'a> {
     /// Makes the first check. No task of this copy may be running.
-    pub(super) async fn start(instance: &'a Instance, plan: &'a Plan) -> Result<Self> {
+    pub(super) async fn start(instance: &'a Instance, deployment: &'a Deployment) -> Result<Self> {
         let mut watch = Self {
             instance,
-            plan,
-            first_reads: BTreeMap::new(),
+            deployment,
             earlier: Offsets::new(),
         };
-        if plan.row_inputs().next().is_some() {
-            let committed = watch.note_first_reads().await?;
-            watch.check_everywhere().await?;
-            watch.check_inputs(committed).await?;
+        if !deployment.first_reads.is_empty() {
+            watch.check().await?;
         }
         Ok(watch)
     }
@@ -53,35 +83,9 @@ impl<'a> DeleteWatch<'a> {
         }
     }
 
-    /// Stores them, since a copy that starts during a long first read is not behind. Returns where
-    /// the tasks are.
-    async fn note_first_reads(&mut self) -> Result<Offsets> {
-        let instance = self.instance;
-        let mut stored = Reading::new(instance);
-        stored.read_on().await?;
-        let read = committed_by_tasks(&leftovers::fetch_commits(instance).await?);
-        for input in self.plan.row_inputs() {
-            let key = first_read_key(&input.id);
-            let old: Vec<u64> = stored.value(&key)?.unwrap_or_default();
-            let name = Arc::from(input.topic.as_str());
-            let has_rows = |partition| read.contains_key(&partition_of(&name, partition));
-            let first_read = |of: &PartitionDescription| match has_rows(of.partition) {
-                true => old.get(of.partition as usize).copied().unwrap_or(0),
-                false => clean_offset(of),
-            };
-            let topic = instance.client.admin().topic(&input.topic).await?;
-            let new = Vec::from_iter(topic.partitions.iter().map(first_read));
-            if new != old && new.iter().any(|offset| *offset > 0) {
-                PlanWriter::new(instance)?.write(&key, &new).await?;
-            }
-            self.first_reads.insert(&input.topic, new);
-        }
-        Ok(read)
-    }
-
     async fn check(&mut self) -> Result<()> {
         self.check_everywhere().await?;
-        if self.first_reads.is_empty() {
+        if self.deployment.first_reads.is_empty() {
             return Ok(());
         }
         let commits = leftovers::fetch_commits(self.instance).await?;
@@ -91,7 +95,7 @@ impl<'a> DeleteWatch<'a> {
     async fn check_everywhere(&self) -> Result<()> {
         let instance = self.instance;
         let held = instance.board().everywhere.clone();
-        for topic in &self.plan.everywhere {
+        for topic in &self.deployment.stored.everywhere {
             let offset = |of: &TopicPartition| held.get(of).copied();
             if let Some(partition) = self.find_overtaken(topic, offset).await? {
                 let warning = format!(
@@ -106,7 +110,7 @@ impl<'a> DeleteWatch<'a> {
     }
 
     async fn check_inputs(&mut self, now: Offsets) -> Result<()> {
-        for (topic, first_reads) in &self.first_reads {
+        for (topic, first_reads) in &self.deployment.first_reads {
             let offset = |of: &TopicPartition| {
                 let read = self.earlier.get(of).or_else(|| now.get(of))?;
                 Some(*read.max(first_reads.get(of.partition as usize).unwrap_or(&0)))
@@ -159,7 +163,6 @@ mod tests {
     use highwater_streams_plan::progress::Metadata;
 
     use super::*;
-    use crate::runtime::deployment::Deployment;
     use crate::runtime::{Settings, Until};
     use crate::{App, Topic};
 
@@ -167,7 +170,7 @@ mod tests {
     struct Rig {
         _broker: Broker,
         instance: Arc<Instance>,
-        plan: Plan,
+        deployment: Deployment,
     }
 
     impl Rig {
@@ -188,16 +191,20 @@ mod tests {
             program(&app, &Topic::text("rows"));
             let (settings, graph) = (Settings::new("app"), app.take_graph());
             let instance = Instance::new(&client, settings, graph, Until::Stopped);
-            let plan = Deployment::new(&instance, None).await.unwrap().stored;
+            let deployment = Deployment::new(&instance, None).await.unwrap();
             Self {
                 _broker: broker,
                 instance,
-                plan,
+                deployment,
             }
         }
 
+        async fn restart(&mut self) {
+            self.deployment = Deployment::new(&self.instance, None).await.unwrap();
+        }
+
         async fn watch(&self) -> DeleteWatch<'_> {
-            DeleteWatch::start(&self.instance, &self.plan)
+            DeleteWatch::start(&self.instance, &self.deployment)
                 .await
                 .unwrap()
         }
@@ -265,10 +272,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_first_read_warns_only_of_deletes_that_expire_meanwhile() {
-        let rig = Rig::new(table).await;
+        let mut rig = Rig::new(table).await;
         rig.write_and_delete().await;
-        rig.watch().await;
+        rig.restart().await;
         rig.commit(1).await;
+        rig.restart().await;
         let mut restarted = rig.watch().await;
         assert!(!rig.has_warned("deletes of rows"));
 

@@ -50,7 +50,7 @@ impl<'a> Reading<'a> {
 
     /// Stores `new` if the stored plan is still the one that was read. False if another copy has
     /// stored a third one.
-    pub(super) async fn replace(mut self, new: &Plan) -> Result<bool> {
+    pub(super) async fn replace(&mut self, new: &Plan) -> Result<bool> {
         let (instance, old) = (self.instance, self.plan.clone());
         let raw = RawClient::new(&instance.client);
         let to = protocol::TopicPartition {
@@ -183,7 +183,7 @@ mod tests {
             reading.read_on().await.unwrap();
             reading
         };
-        let (first, other, same) = (reading().await, reading().await, reading().await);
+        let (mut first, mut other, mut same) = (reading().await, reading().await, reading().await);
 
         let report = TaskReport {
             status: Default::default(),

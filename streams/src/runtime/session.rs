@@ -93,7 +93,7 @@ pub(super) async fn run(
 ) -> Result<End> {
     let loading = async {
         let everywhere = EverywhereReader::load(instance, deployment).await?;
-        let deletes = DeleteWatch::start(instance, &deployment.stored).await;
+        let deletes = DeleteWatch::start(instance, deployment).await;
         deletes.map(|deletes| (everywhere, deletes))
     };
     let Some(loaded) = instance.stop.run_until_cancelled(loading).await else {
