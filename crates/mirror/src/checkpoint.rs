@@ -19,7 +19,6 @@ use highwater_proto::batch::{BatchHeader, ProducerStamp};
 use highwater_proto::{ProducerEpoch, ProducerId, Sequence, TopicId};
 use uuid::Uuid;
 
-use crate::Producer;
 use crate::offset_map::{Anchor, OffsetMap};
 
 const VERSION: u8 = 1;
@@ -31,6 +30,15 @@ const FLAG_KEEPS_OFFSETS: u8 = 1;
 const FLAG_FINAL: u8 = 2;
 /// Sequence numbers wrap around here.
 const SEQUENCES: u64 = 1 << 31;
+
+/// The identity of an idempotent producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Producer {
+    /// Its id.
+    pub id: ProducerId,
+    /// Its epoch.
+    pub epoch: ProducerEpoch,
+}
 
 /// Describes the target's records from the first anchor on, until the next checkpoint takes over.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use highwater_proto::batch::BatchHeader;
-use highwater_proto::{ProducerEpoch, ProducerId, TopicId, TopicPartition};
+use highwater_proto::{TopicId, TopicPartition};
 
 use crate::repack::find_record_in;
-use crate::{Access, Error, ErrorKind, Result};
+use crate::{Access, Error, ErrorKind, Producer, Result};
 
 /// A cluster to copy from or to. Callers repeat what fails with a
 /// [transient](crate::ErrorKind::Transient) error.
@@ -252,15 +252,6 @@ impl Fetched {
     pub(crate) fn is_withheld(&self, offset: u64) -> bool {
         self.next_offset <= offset && offset < self.stable_end
     }
-}
-
-/// The identity of an idempotent producer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Producer {
-    /// Its id.
-    pub id: ProducerId,
-    /// Its epoch.
-    pub epoch: ProducerEpoch,
 }
 
 /// A committed offset.

@@ -48,9 +48,8 @@ mod topic;
 mod way_back;
 
 pub use access::{Access, AccessCopy};
-pub use cluster::{
-    Bounds, Cluster, Commit, Commits, Config, Fetched, NewTopic, Partition, Producer, Topic,
-};
+pub use checkpoint::Producer;
+pub use cluster::{Bounds, Cluster, Commit, Commits, Config, Fetched, NewTopic, Partition, Topic};
 pub use error::{Error, ErrorKind, Result};
 pub use finish::{Ending, Finish};
 pub use highwater::HighwaterCluster;

@@ -17,14 +17,13 @@ mod storage;
 mod streams;
 
 // These two files of `highwater-mirror` name each other from the root of their crate.
-#[allow(dead_code, reason = "only what is read is fuzzed")]
+#[allow(dead_code, unreachable_pub, reason = "only what is read is fuzzed")]
 #[path = "../../../crates/mirror/src/checkpoint.rs"]
 mod checkpoint;
 #[allow(dead_code, reason = "only what is read is fuzzed")]
 #[path = "../../../crates/mirror/src/offset_map.rs"]
 mod offset_map;
 
-use mirror::Producer;
 pub use streams::is_refusal;
 
 /// A parser with its promises.

@@ -1,16 +1,7 @@
 //! The checkpoints of `import`, from which a copy goes on and translates the offsets of groups.
 
-use highwater_proto::{ProducerEpoch, ProducerId};
-
 use crate::checkpoint::Checkpoint;
 use crate::offset_map::OffsetMap;
-
-/// That of `highwater-mirror`, which needs the clients of both protocols.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Producer {
-    pub(crate) id: ProducerId,
-    pub(crate) epoch: ProducerEpoch,
-}
 
 /// The input is the value of a checkpoint's record.
 pub(crate) fn import_checkpoint(input: &[u8]) -> bool {
