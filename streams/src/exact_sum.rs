@@ -1,7 +1,7 @@
 //! Sums of floats that a term can leave without a trace.
 //!
 //! Subtracting does not undo an addition: a NaN stays, and `1.0 + 1e30 - 1e30` is 0. So `regroup`
-//! keeps the terms as integers beside the state of its aggregate, and rounds only the result.
+//! keeps the terms as integers beside the state of its aggregate, and rounds only for a result.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -54,6 +54,9 @@ pub(crate) fn as_float(number: &mut dyn Any) -> Option<&mut dyn Float> {
 /// Gets a sum in the state of an aggregate, and the function that gives the term of a value.
 pub(crate) type VisitSum<'a, V> = dyn FnMut(&mut dyn Float, &dyn Fn(&V) -> f64) + 'a;
 
+/// One for each sum of floats in a state, unless its terms are lost. See [`find`].
+pub(crate) type ExactSums = Vec<Option<ExactSum>>;
+
 pub(crate) fn has_sums<V>(aggregate: &impl Retract<V>) -> bool {
     let mut is_found = false;
     aggregate.visit_float_sums(&mut aggregate.start(), &mut |_, _| is_found = true);
@@ -63,28 +66,29 @@ pub(crate) fn has_sums<V>(aggregate: &impl Retract<V>) -> bool {
 /// Follows `change`, which removes `old` from a state and inserts `new`, and corrects its sums.
 pub(crate) fn correct<V, A: Retract<V>>(
     aggregate: &A,
-    (state, sums): (&mut A::State, &mut Vec<ExactSum>),
+    (state, sums): (&mut A::State, &mut ExactSums),
     (old, new): (Option<&V>, Option<&V>),
     change: impl FnOnce(&mut A::State),
 ) {
-    let (mut stored, mut next) = (std::mem::take(sums).into_iter(), Vec::new());
+    let stored = std::mem::take(sums);
     aggregate.visit_float_sums(state, &mut |sum, term| {
-        next.push(stored.next().unwrap_or_default().fit(sum).map(|mut exact| {
+        sums.push(find(&stored, sums.len(), sum).map(|mut exact| {
             old.inspect(|old| exact.add(term(old), -1));
             new.inspect(|new| exact.add(term(new), 1));
             exact
         }));
     });
     change(state);
-    let mut next = next.into_iter();
+    let mut sums = sums.iter();
     aggregate.visit_float_sums(state, &mut |sum, _| {
-        let exact = next.next().flatten().inspect(|it| sum.set(it.total()));
-        sums.push(exact.unwrap_or_default());
+        if let Some(Some(exact)) = sums.next() {
+            sum.set(exact.total());
+        }
     });
 }
 
 /// By bin, the sum of its terms in the bin's unit. In a state log it is in postcard.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct ExactSum(BTreeMap<u8, i128>);
 
 impl ExactSum {
@@ -107,19 +111,31 @@ impl ExactSum {
         self.0.iter().map(value).fold(0.0, |sum, it| sum + it)
     }
 
-    /// A sum that 0.1.1 or `state_from` has written becomes the only term. If it is not finite, the
-    /// other terms are lost in it, and there is no exact sum until the group is empty.
-    fn fit(self, sum: &mut dyn Float) -> Option<Self> {
+    fn rounds_to(&self, sum: &mut dyn Float) -> bool {
         let written = sum.get();
         sum.set(self.total());
-        if sum.get() == written || (sum.get().is_nan() && written.is_nan()) {
-            return Some(self);
-        }
+        let rounded = sum.get();
         sum.set(written);
-        let mut begun = Self::default();
-        begun.add(written, 1);
-        written.is_finite().then_some(begun)
+        rounded == written || (rounded.is_nan() && written.is_nan())
     }
+}
+
+/// The terms of the sum at `place`, which `state_from` may have moved there.
+///
+/// A sum that it has changed, or that 0.1.1 has written, becomes the only term. If that is not
+/// finite, the other terms are lost in it, and there is no exact sum until the group is empty.
+fn find(stored: &[Option<ExactSum>], place: usize, sum: &mut dyn Float) -> Option<ExactSum> {
+    // One NaN is like another, so a sum without terms would take those of its neighbour.
+    let others = stored.iter().filter(|_| stored.iter().all(Option::is_some));
+    let mut candidates = stored.get(place).into_iter().chain(others).flatten();
+    candidates
+        .find(|it| it.rounds_to(sum))
+        .cloned()
+        .or_else(|| {
+            let mut begun = ExactSum::default();
+            begun.add(sum.get(), 1);
+            sum.get().is_finite().then_some(begun)
+        })
 }
 
 /// A term's bin, and how many of its units the term has.
@@ -181,10 +197,23 @@ mod tests {
 
     #[test]
     fn a_sum_that_was_written_without_its_terms_goes_on() {
-        let fit = |mut written: f64| Some(of(&[1.0]).fit(&mut written)?.total());
+        let fit = |mut written: f64| Some(find(&[Some(of(&[1.0]))], 0, &mut written)?.total());
         assert_eq!([fit(1.0), fit(2.5), fit(0.0)], [1.0, 2.5, 0.0].map(Some));
         assert_eq!([fit(f64::NAN), fit(f64::INFINITY)], [None, None]);
-        assert_eq!(of(&[0.1]).fit(&mut 0.1_f32).unwrap().total(), 0.1);
+        let single = find(&[Some(of(&[0.1]))], 0, &mut 0.1_f32);
+        assert_eq!(single.unwrap().total(), 0.1);
+        let (beside_nan, mut lost) = ([None, Some(of(&[f64::NAN]))], f64::NAN);
+        assert!(find(&beside_nan, 0, &mut lost).is_none());
+    }
+
+    #[test]
+    fn a_sum_keeps_its_terms_at_its_place_and_at_another() {
+        let stored = [of(&[7.0, 1e30]), of(&[3.0, 1e30]), of(&[4.0, f64::NAN])].map(Some);
+        for (place, mut leaving, left) in [(0, 1e30, 7.0), (1, 1e30, 3.0), (3, f64::NAN, 4.0)] {
+            let mut found = find(&stored, place, &mut leaving).unwrap();
+            found.add(leaving, -1);
+            assert_eq!(found.total(), left);
+        }
     }
 
     #[test]

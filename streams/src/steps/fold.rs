@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::RESULTS;
 use crate::error::Result;
-use crate::exact_sum::ExactSum;
+use crate::exact_sum::ExactSums;
 use crate::state::{Cache, Persist, Store};
 use crate::task::{Event, Pass, Step};
 use crate::time::{Expiry, Timers};
@@ -13,7 +13,7 @@ use crate::topology::{Edge, FillRole, Node, Rows};
 use crate::{Aggregate, Key, Time, Value};
 
 /// A key's state, and the exact form of its sums of floats if the step `has_sums`.
-pub(crate) type Group<'a, S> = (&'a mut S, &'a mut Vec<ExactSum>);
+pub(crate) type Group<'a, S> = (&'a mut S, &'a mut ExactSums);
 
 /// `apply` changes the state by an event, and returns by how much the number of values changed.
 pub(crate) fn node<K: Key, E: Value, V: Value, A: Aggregate<V>>(
@@ -43,12 +43,16 @@ pub(crate) fn node<K: Key, E: Value, V: Value, A: Aggregate<V>>(
     node.keyed().with_rows(Rows::Aggregates)
 }
 
+/// Those of one key, after the time and the number of values of the state that they belong to. A
+/// copy of 0.1.1 changes only that state.
+type Sums = (Option<(Time, i64)>, ExactSums);
+
 struct Fold<K, E, V, A: Aggregate<V>, F> {
     aggregate: Arc<A>,
     apply: F,
     /// With the time of the key's newest event, and the number of its values.
     states: Cache<K, (Time, i64), A::State>,
-    sums: Option<Cache<K, Vec<ExactSum>, ()>>,
+    sums: Option<Cache<K, Sums, ()>>,
     /// The time of the newest event of any key, which deletes get.
     newest: Time,
     expiry: Option<Expiry<K>>,
@@ -82,11 +86,11 @@ impl<K: Key, E, V, A: Aggregate<V>, F> Fold<K, E, V, A, F> {
         Ok(())
     }
 
-    fn swap_sums(&mut self, store: &Store, key: &K, new: Vec<ExactSum>) -> Result<Vec<ExactSum>> {
+    fn swap_sums(&mut self, store: &Store, key: &K, new: Sums) -> Result<Sums> {
         let Some(sums) = &mut self.sums else {
-            return Ok(Vec::new());
+            return Ok(Sums::default());
         };
-        let old = sums.replace(store, key, (!new.is_empty()).then_some((new, ())))?;
+        let old = sums.replace(store, key, new.0.is_some().then_some((new, ())))?;
         Ok(old.unwrap_or_default().0)
     }
 
@@ -100,7 +104,7 @@ impl<K: Key, E, V, A: Aggregate<V>, F> Fold<K, E, V, A, F> {
                 Some(((time, _), _)) if !expiry.has_expired(*time, due) => expiry.watch(key, *time),
                 _ => {
                     self.states.replace(pass.store, &key, None)?;
-                    self.swap_sums(pass.store, &key, Vec::new())?;
+                    self.swap_sums(pass.store, &key, Sums::default())?;
                     self.newest = self.newest.max(due);
                     expired.push((key, due));
                 }
@@ -126,7 +130,7 @@ where
         let mut out = Vec::new();
         for mut event in pass.take::<K, E>(0) {
             pass.begin(event.origin);
-            let mut sums = self.swap_sums(pass.store, &event.key, Vec::new())?;
+            let (mut of, mut sums) = self.swap_sums(pass.store, &event.key, Sums::default())?;
             let result = self.states.update(pass.store, &event.key, |entry| {
                 match (&mut self.expiry, &*entry) {
                     (Some(expiry), None) => expiry.watch(event.key.clone(), event.time),
@@ -137,10 +141,11 @@ where
                     }
                     _ => {}
                 }
-                let ((time, values), state) = entry.get_or_insert_with(|| {
+                if of != entry.as_ref().map(|it| it.0) {
                     sums.clear();
-                    ((event.time, 0), aggregate.start())
-                });
+                }
+                let ((time, values), state) =
+                    entry.get_or_insert_with(|| ((event.time, 0), aggregate.start()));
                 *time = event.time.max(*time);
                 *values += (self.apply)(aggregate, (state, &mut sums), &event.value, event.time);
                 // As at a commit, a row has the time of its newest event.
@@ -148,11 +153,11 @@ where
                 self.newest = self.newest.max(*time);
                 if *values <= 0 {
                     *entry = None;
-                    sums.clear();
                 }
+                of = entry.as_ref().map(|it| it.0);
                 is_eager.then(|| entry.as_ref().map(|(_, state)| aggregate.finish(state)))
             })?;
-            self.swap_sums(pass.store, &event.key, sums)?;
+            self.swap_sums(pass.store, &event.key, (of, sums))?;
             out.extend(result.map(|result| event.with(result)));
         }
         let expired = self.expire(pass)?.into_iter().filter(|_| is_eager);

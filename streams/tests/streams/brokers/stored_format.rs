@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use highwater_client::{NewTopic, Offset, Record};
-use highwater_streams::{App, Pattern, Session, Topic, Tumbling, Within, at};
+use highwater_streams::aggregate::sum;
+use highwater_streams::{
+    Aggregate, App, Pattern, Retract, Session, Time, Topic, Tumbling, Within, at,
+};
 use highwater_streams_plan::{PLAN_KEY, Plan};
 
 use super::{Cluster, app, until};
@@ -124,6 +127,61 @@ async fn the_replaced_rows_of_a_lookup_are_read_from_one_entry() {
     cluster.send_to("in", "any", "k", at("10:00")).await;
     cluster.run(looking_up()).await;
     assert_eq!(cluster.shown("out").await, "k=old");
+}
+
+/// A sum of floats as 0.1.1 keeps it, without its terms.
+struct PlainSum;
+
+impl Aggregate<f64> for PlainSum {
+    type State = f64;
+    type Output = f64;
+
+    fn start(&self) -> f64 {
+        0.0
+    }
+    fn add(&self, state: &mut f64, value: &f64, _: Time) {
+        *state += value;
+    }
+    fn merge(&self, state: &mut f64, later: f64) {
+        *state += later;
+    }
+    fn finish(&self, state: &f64) -> f64 {
+        *state
+    }
+}
+
+impl Retract<f64> for PlainSum {
+    fn remove(&self, state: &mut f64, value: &f64) {
+        *state -= value;
+    }
+}
+
+#[tokio::test]
+async fn a_sum_of_floats_goes_on_with_and_without_its_terms() {
+    let cluster = Cluster::new(1).await;
+    for (has_terms, row, number, expected) in [
+        (false, "a", "1.5", "all=1.5"),
+        (true, "b", "1e3", "all=1001.5"),
+        (false, "b", "2", "all=3.5"),
+        (true, "b", "NaN", "all=NaN"),
+        (true, "b", "0.25", "all=1.75"),
+        (true, "b", "NaN", "all=NaN"),
+        (false, "c", "10", "all=NaN"),
+        // The terms lack `c`, and must not pass for the sum.
+        (true, "b", "0.25", "all=NaN"),
+    ] {
+        let app = app();
+        let rows = app.table(&text("in"));
+        let groups = rows.regroup(|_, row| ("all".to_owned(), row.parse::<f64>().unwrap()));
+        let sums = match has_terms {
+            true => groups.aggregate(sum(f64::clone)),
+            false => groups.aggregate(PlainSum),
+        };
+        sums.map(|_, sum| sum.to_string()).to(&text("out"));
+        cluster.send_to("in", row, number, at("10:00")).await;
+        cluster.run(app).await;
+        assert_eq!(cluster.shown("out").await, expected);
+    }
 }
 
 #[tokio::test]
