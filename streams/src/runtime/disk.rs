@@ -50,8 +50,9 @@ const HEADER_KEY: &[u8] = &[0xff];
 type Ending = mpsc::Receiver<Result<()>>;
 
 pub(crate) struct Disk {
-    folder: Arc<Folder>,
     current: Mutex<Current>,
+    /// Dropped last, so that the next copy finds the database closed.
+    folder: Arc<Folder>,
 }
 
 struct Current {
@@ -208,9 +209,23 @@ impl Disk {
         })
     }
 
-    /// For a copy that writes no more, so a sweep's failure is of no interest.
+    /// The names of the checkpoints that tasks have had.
+    pub(super) fn opened(&self) -> Vec<String> {
+        self.current().opened.keys().cloned().collect()
+    }
+
+    /// Begins to merge a checkpoint as a whole, if that is due and no other is being merged so.
+    pub(super) fn sweep(&self, name: &str) -> Result<()> {
+        self.checkpoint(name)?.0.sweep()
+    }
+
     pub(super) fn is_sweeping(&self) -> bool {
-        self.folder.sweeps().is_running().unwrap_or(false)
+        self.folder.is_sweeping()
+    }
+
+    /// The copy has ended. A sweep goes on, since the end of the process does it no harm.
+    pub(super) fn leave(&self) {
+        self.folder.leave();
     }
 
     /// No sweep may be running.
@@ -230,12 +245,6 @@ impl Disk {
             }
             _ => Ok(()),
         }
-    }
-}
-
-impl Drop for Disk {
-    fn drop(&mut self) {
-        self.folder.sweeps().abandon(&self.folder.path);
     }
 }
 
@@ -271,11 +280,12 @@ struct Header {
 }
 
 struct Saved {
-    folder: Arc<Folder>,
     database: Database,
     keyspace: Arc<Keyspace>,
     written_at: Time,
     _in_use: Arc<()>,
+    /// Dropped last, as in [`Disk`].
+    folder: Arc<Folder>,
 }
 
 impl Saved {

@@ -114,13 +114,15 @@ pub(crate) fn start(
             }
             deployed => deployed,
         };
-        let sessions = run_sessions(Arc::clone(&instance), Arc::new(deployment?), stores);
+        let sessions = run_sessions(Arc::clone(&instance), Arc::new(deployment?), stores.clone());
         Ok(Running {
             instance,
             http_address: server.as_ref().map(|server| server.address),
             task: Some(tokio::spawn(async move {
                 let _server = server;
-                sessions.await
+                let ended = sessions.await;
+                stores.leave();
+                ended
             })),
         })
     })
@@ -136,11 +138,11 @@ async fn run_sessions(
         let ended = session::run(&instance, &deployment, &stores).await;
         instance.board().forget_tasks();
         let is_outdated = matches!(ended, Ok(End::Outdated));
-        let discard = || instance.stop.run_until_cancelled(stores.discard());
         match ended {
             Ok(End::Stopped) => {
-                // A job that is shorter than a sweep would otherwise never finish one.
-                (instance.stop.run_until_cancelled(stores.await_sweep())).await;
+                if let Err(error) = stores.finish_sweeps(&instance.stop).await {
+                    instance.warn("store", error);
+                }
                 return Ok(());
             }
             Ok(End::TopicsChanged | End::Outdated) => {}
@@ -151,11 +153,11 @@ async fn run_sessions(
                     "store",
                     format_args!("{error}. It is rebuilt from the state log"),
                 );
-                discard().await.transpose()?;
+                stores.discard(&instance.stop).await?;
                 has_rebuilt = true;
             }
             Err(Error::Client(error)) if is_stale_checkpoint(&error, &deployment.plan) => {
-                discard().await.transpose()?;
+                stores.discard(&instance.stop).await?;
             }
             Err(error) => tolerate(&instance, error)?,
         }

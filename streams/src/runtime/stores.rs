@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use highwater_client::TopicId;
 use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
 
 use super::deployment::Deployment;
 use super::disk::Disk;
@@ -55,17 +56,41 @@ impl Stores {
         }
     }
 
-    /// Waits until no checkpoint is being merged as a whole. No store may be open.
-    pub(super) async fn await_sweep(&self) {
-        while self.0.as_ref().is_some_and(|disk| disk.is_sweeping()) {
+    /// Waits until no checkpoint is being merged as a whole, or the copy is to stop. No store may
+    /// be open.
+    async fn await_sweep(&self, stop: &CancellationToken) {
+        while !stop.is_cancelled() && self.0.as_ref().is_some_and(|disk| disk.is_sweeping()) {
             tokio::time::sleep(SWEEP_POLL_INTERVAL).await;
         }
     }
 
-    /// Deletes all checkpoints. No store may be open.
-    pub(super) async fn discard(&self) -> Result<()> {
-        self.await_sweep().await;
-        self.blocking(Disk::discard).await
+    /// Makes the sweeps that are due, unless the copy is to stop. A job that is shorter than they
+    /// are would otherwise never finish them. No store may be open.
+    pub(super) async fn finish_sweeps(&self, stop: &CancellationToken) -> Result<()> {
+        self.await_sweep(stop).await;
+        for name in Vec::from_iter(self.0.iter().flat_map(|disk| disk.opened())) {
+            if stop.is_cancelled() {
+                break;
+            }
+            self.blocking(move |disk| disk.sweep(&name)).await?;
+            self.await_sweep(stop).await;
+        }
+        Ok(())
+    }
+
+    /// The copy has ended, though a worker or a sweep may still hold the folder.
+    pub(super) fn leave(&self) {
+        self.0.iter().for_each(|disk| disk.leave());
+    }
+
+    /// Deletes all checkpoints, unless the copy stops amid a sweep. No store may be open.
+    pub(super) async fn discard(&self, stop: &CancellationToken) -> Result<()> {
+        self.await_sweep(stop).await;
+        let discard = |disk: &Disk| match disk.is_sweeping() {
+            true => Ok(()),
+            false => disk.discard(),
+        };
+        self.blocking(discard).await
     }
 
     async fn blocking(

@@ -4,15 +4,22 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
 
 use super::WRITE_TIMEOUT;
-use super::sweep::{self, Sweeps};
+use super::sweep::Sweeps;
 use crate::error::{Error, Result};
 
 const LOCK: &str = "highwater.lock";
+/// How long a start waits for a call or a read of a copy that has ended.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// It stays locked while the copy runs, and until an abandoned write or sweep ends.
+/// The folders of copies in this process that have ended, until they are unlocked.
+static ENDED: Mutex<Vec<(PathBuf, Weak<Folder>)>> = Mutex::new(Vec::new());
+
+/// It stays locked while the copy runs, and until an abandoned worker, write or sweep ends.
 pub(super) struct Folder {
     pub(super) path: PathBuf,
     /// Whether a write to the current database has timed out.
@@ -25,7 +32,7 @@ pub(super) struct Folder {
 impl Folder {
     /// `None` if another copy has it.
     pub(super) fn lock(path: &Path) -> Result<Option<Self>> {
-        sweep::await_abandoned(path);
+        await_release(path, || std::thread::sleep(RELEASE_POLL_INTERVAL));
         Ok(try_lock(path)?.map(|file| Self {
             path: path.to_owned(),
             is_stuck: AtomicBool::new(false),
@@ -33,6 +40,11 @@ impl Folder {
             sweeps: Mutex::default(),
             lock: Mutex::new(file),
         }))
+    }
+
+    /// The copy has ended, so the next one waits for the folder instead of being refused.
+    pub(super) fn leave(self: &Arc<Self>) {
+        ended().push((self.path.clone(), Arc::downgrade(self)));
     }
 
     fn held(&self) -> MutexGuard<'_, File> {
@@ -86,6 +98,11 @@ impl Folder {
         sweeps
     }
 
+    /// For a copy that writes no more, so a sweep's failure is of no interest.
+    pub(super) fn is_sweeping(&self) -> bool {
+        self.sweeps().is_running().unwrap_or(false)
+    }
+
     pub(super) fn stuck(&self) -> Error {
         self.damaged(format!("a write did not end within {WRITE_TIMEOUT:?}"))
     }
@@ -96,6 +113,32 @@ impl Folder {
             problem,
             is_damaged: true,
         }
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        drop(self.held().unlock());
+        ended().retain(|(_, folder)| !std::ptr::eq(folder.as_ptr(), self));
+    }
+}
+
+fn ended() -> MutexGuard<'static, Vec<(PathBuf, Weak<Folder>)>> {
+    ENDED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Pauses while a copy that has ended in this process still holds the folder. Its sweep cannot be
+/// cancelled, and may take minutes.
+pub(super) fn await_release(path: &Path, mut pause: impl FnMut()) {
+    let holder = || Some(ended().iter().find(|it| it.0 == path)?.1.clone());
+    let mut since = Instant::now();
+    while let Some(holder) = holder().filter(|_| since.elapsed() < RELEASE_TIMEOUT) {
+        match holder.upgrade() {
+            Some(folder) if folder.is_stuck.load(Ordering::Relaxed) => return,
+            Some(folder) if folder.is_sweeping() => since = Instant::now(),
+            _ => {}
+        }
+        pause();
     }
 }
 

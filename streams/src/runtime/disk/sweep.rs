@@ -2,23 +2,20 @@
 //!
 //! fjall passes a table down to the next level where that is cheapest. The keys of windows, timers
 //! and buffered events ascend, so new tables overlap nothing and go down unmerged, while the one
-//! with the deletes spans all that are older, and stays. Nothing would free those entries.
+//! with the deletes spans all that are older, and stays. Nothing would free those entries, nor
+//! large values that small ones have replaced.
 
 use std::collections::VecDeque;
-use std::path::{Path, PathBuf};
 use std::sync::mpsc::TryRecvError;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
-use fjall::{AbstractTree, Keyspace};
+use fjall::{AbstractTree, Keyspace, SeqNo};
 
-use super::Ending;
+use super::{Ending, HEADER_KEY};
 use crate::error::Result;
 
 /// Each takes one read.
 const SAMPLED_TABLES: usize = 32;
-
-/// The sweeps of stopped copies. Each keeps its folder locked until it or the process ends.
-static ABANDONED: Mutex<Vec<(PathBuf, Ending)>> = Mutex::new(Vec::new());
 
 /// Those of one state folder. Each needs room for a further copy, so one runs at a time.
 #[derive(Default)]
@@ -61,44 +58,31 @@ impl Sweeps {
             }
         }
     }
-
-    /// It can take minutes and cannot be cancelled, but the end of the process does it no harm.
-    pub(super) fn abandon(&mut self, folder: &Path) {
-        let mut all = abandoned();
-        all.retain(|(_, ending)| matches!(ending.try_recv(), Err(TryRecvError::Empty)));
-        all.extend((self.running.take()).map(|ending| (folder.to_owned(), ending)));
-    }
 }
 
-fn abandoned() -> MutexGuard<'static, Vec<(PathBuf, Ending)>> {
-    ABANDONED.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Waits until no sweep of a stopped copy in this process holds the folder.
-pub(super) fn await_abandoned(folder: &Path) {
-    let found = abandoned().extract_if(.., |it| it.0 == folder).next();
-    drop(found.map(|(_, ending)| ending.recv()));
-}
-
-/// Whether most of the bytes belong to deleted keys. A table's last key stands for all of its keys.
+/// Whether most of the bytes are deleted or replaced. A table's last entry stands for all of them.
 ///
 /// The merge writes only the others, so it costs less than the writes that have made it due.
 pub(super) fn is_due(keyspace: &Keyspace) -> fjall::Result<bool> {
     let version = keyspace.tree.current_version();
     let merged = version.iter_levels().skip(1);
     let levels = Vec::from_iter(merged.filter(|level| !level.is_empty()));
-    // Each merge into the last level frees what it deletes.
-    if levels.len() < 2 || keyspace.tree.tombstone_count() == 0 {
+    // Each merge into the last level frees what it deletes or replaces.
+    if levels.len() < 2 {
         return Ok(false);
     }
     let runs = levels.iter().flat_map(|level| level.iter());
     let tables = Vec::from_iter(runs.flat_map(|run| run.iter()));
-    let (mut kept_bytes, mut deleted_bytes) = (0, 0);
+    let (mut kept_bytes, mut dead_bytes) = (0, 0);
     for table in tables.iter().step_by(tables.len().div_ceil(SAMPLED_TABLES)) {
-        match keyspace.contains_key(table.metadata.key_range.max())? {
+        let last = table.metadata.key_range.max();
+        let newest = keyspace.tree.get_internal_entry(last, SeqNo::MAX)?;
+        let is_kept = newest.is_some_and(|it| it.key.seqno <= table.get_highest_seqno());
+        // Each write replaces the header, whatever becomes of the entries before it.
+        match is_kept || **last == *HEADER_KEY {
             true => kept_bytes += table.metadata.file_size,
-            false => deleted_bytes += table.metadata.file_size,
+            false => dead_bytes += table.metadata.file_size,
         }
     }
-    Ok(deleted_bytes > kept_bytes)
+    Ok(dead_bytes > kept_bytes)
 }

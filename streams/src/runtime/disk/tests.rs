@@ -364,9 +364,18 @@ fn a_database_is_made_anew_once_all_its_checkpoints_are_too_old() {
     assert_eq!(stays, [true, false]);
 }
 
-/// As the entries of windows and joins do, these come and go in the order of their keys.
 #[test]
 fn deleted_entries_with_ascending_keys_do_not_pile_up() {
+    assert_large_values_go(None);
+}
+
+#[test]
+fn large_values_that_small_ones_have_replaced_do_not_pile_up() {
+    assert_large_values_go(Some(b"done"));
+}
+
+/// As the entries of windows and joins do, these come and go in the order of their keys.
+fn assert_large_values_go(ending: Option<&[u8]>) {
     const VALUE_BYTES: usize = 20 << 10;
     const KEPT: u64 = 10;
     let folder = tempfile::tempdir().unwrap();
@@ -377,7 +386,7 @@ fn deleted_entries_with_ascending_keys_do_not_pile_up() {
     for newest in 100..180 {
         let changes = vec![
             (b"/watermark"[..].into(), Some([0].into())),
-            (key(newest - KEPT).into(), None),
+            (key(newest - KEPT).into(), ending.map(Box::from)),
             (key(newest).into(), Some([0; VALUE_BYTES].into())),
         ];
         saved.write(changes, 7, None).unwrap();
@@ -389,7 +398,7 @@ fn deleted_entries_with_ascending_keys_do_not_pile_up() {
         let entries = saved.bytes() / VALUE_BYTES as u64;
         assert!(entries <= 4 * KEPT, "{entries} at {newest}");
     }
-    let kept = (0..180).filter(|number| saved.get(&key(*number)).unwrap().is_some());
+    let kept = (90..180).filter(|number| saved.get(&key(*number)).unwrap().as_deref() != ending);
     assert_eq!(Vec::from_iter(kept), Vec::from_iter(170..180));
 }
 
@@ -418,19 +427,24 @@ fn one_sweep_runs_at_a_time_in_turn_and_its_failure_is_reported() {
 }
 
 #[test]
-fn a_stop_leaves_the_wait_for_a_sweep_to_the_next_copy_in_the_process() {
+fn the_next_copy_in_a_process_waits_for_the_workers_and_the_sweep_of_one_that_has_ended() {
     let folder = tempfile::tempdir().unwrap();
-    let open = || Disk::new("app", Some(Backend::Disk(folder.path().to_owned())));
-    let disk = open().unwrap();
+    let disk = Disk::lock(folder.path()).unwrap().unwrap();
     let (saved, ..) = disk.checkpoint("task").unwrap();
     let (release, released) = mpsc::channel::<()>();
-    let mut sweep = Some(move |_: &Keyspace| Ok(released.recv().unwrap_or_default()));
+    let mut sweep = Some(move |_: &Keyspace| {
+        released.recv().unwrap_err();
+        Ok(())
+    });
     let begin = |keyspace: &Keyspace| saved.spawn(keyspace, sweep.take().unwrap()).map(Some);
     disk.folder.sweeps().ask(&saved.keyspace, begin).unwrap();
-    assert!(disk.is_sweeping());
-    drop((saved, disk));
-    std::thread::scope(|scope| {
-        scope.spawn(|| drop(release));
-        open().unwrap().checkpoint("task").unwrap();
-    });
+    folder::await_release(folder.path(), || panic!("the copy runs"));
+    disk.leave();
+    drop(disk);
+
+    let mut holders: Vec<Box<dyn Send>> = vec![Box::new(saved), Box::new(release)];
+    folder::await_release(folder.path(), || drop(holders.pop()));
+    assert!(holders.is_empty());
+    let next = Disk::lock(folder.path()).unwrap().unwrap();
+    next.checkpoint("task").unwrap();
 }
