@@ -54,7 +54,7 @@ pub(crate) fn as_float(number: &mut dyn Any) -> Option<&mut dyn Float> {
 /// Gets a sum in the state of an aggregate, and the function that gives the term of a value.
 pub(crate) type VisitSum<'a, V> = dyn FnMut(&mut dyn Float, &dyn Fn(&V) -> f64) + 'a;
 
-/// One for each sum of floats in a state, unless its terms are lost. See [`find`].
+/// One for each sum of floats in a state, unless its terms are lost. See [`terms_of`].
 pub(crate) type ExactSums = Vec<Option<ExactSum>>;
 
 pub(crate) fn has_sums<V>(aggregate: &impl Retract<V>) -> bool {
@@ -70,9 +70,9 @@ pub(crate) fn correct<V, A: Retract<V>>(
     (old, new): (Option<&V>, Option<&V>),
     change: impl FnOnce(&mut A::State),
 ) {
-    let stored = std::mem::take(sums);
+    let mut stored = std::mem::take(sums).into_iter();
     aggregate.visit_float_sums(state, &mut |sum, term| {
-        sums.push(find(&stored, sums.len(), sum).map(|mut exact| {
+        sums.push(terms_of(sum, stored.next().flatten()).map(|mut exact| {
             old.inspect(|old| exact.add(term(old), -1));
             new.inspect(|new| exact.add(term(new), 1));
             exact
@@ -88,7 +88,7 @@ pub(crate) fn correct<V, A: Retract<V>>(
 }
 
 /// By bin, the sum of its terms in the bin's unit. In a state log it is in postcard.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub(crate) struct ExactSum(BTreeMap<u8, i128>);
 
 impl ExactSum {
@@ -120,22 +120,14 @@ impl ExactSum {
     }
 }
 
-/// The terms of the sum at `place`, which `state_from` may have moved there.
-///
-/// A sum that it has changed, or that 0.1.1 has written, becomes the only term. If that is not
-/// finite, the other terms are lost in it, and there is no exact sum until the group is empty.
-fn find(stored: &[Option<ExactSum>], place: usize, sum: &mut dyn Float) -> Option<ExactSum> {
-    // One NaN is like another, so a sum without terms would take those of its neighbour.
-    let others = stored.iter().filter(|_| stored.iter().all(Option::is_some));
-    let mut candidates = stored.get(place).into_iter().chain(others).flatten();
-    candidates
-        .find(|it| it.rounds_to(sum))
-        .cloned()
-        .or_else(|| {
-            let mut begun = ExactSum::default();
-            begun.add(sum.get(), 1);
-            sum.get().is_finite().then_some(begun)
-        })
+/// The terms of a sum. Without `stored` ones that fit, the sum itself becomes the only term. If it
+/// is not finite, the others are lost in it, and there is no exact sum until the group is empty.
+fn terms_of(sum: &mut dyn Float, stored: Option<ExactSum>) -> Option<ExactSum> {
+    stored.filter(|it| it.rounds_to(sum)).or_else(|| {
+        let mut begun = ExactSum::default();
+        begun.add(sum.get(), 1);
+        sum.get().is_finite().then_some(begun)
+    })
 }
 
 /// A term's bin, and how many of its units the term has.
@@ -197,23 +189,11 @@ mod tests {
 
     #[test]
     fn a_sum_that_was_written_without_its_terms_goes_on() {
-        let fit = |mut written: f64| Some(find(&[Some(of(&[1.0]))], 0, &mut written)?.total());
+        let fit = |mut written: f64| Some(terms_of(&mut written, Some(of(&[1.0])))?.total());
         assert_eq!([fit(1.0), fit(2.5), fit(0.0)], [1.0, 2.5, 0.0].map(Some));
         assert_eq!([fit(f64::NAN), fit(f64::INFINITY)], [None, None]);
-        let single = find(&[Some(of(&[0.1]))], 0, &mut 0.1_f32);
+        let single = terms_of(&mut 0.1_f32, Some(of(&[0.1])));
         assert_eq!(single.unwrap().total(), 0.1);
-        let (beside_nan, mut lost) = ([None, Some(of(&[f64::NAN]))], f64::NAN);
-        assert!(find(&beside_nan, 0, &mut lost).is_none());
-    }
-
-    #[test]
-    fn a_sum_keeps_its_terms_at_its_place_and_at_another() {
-        let stored = [of(&[7.0, 1e30]), of(&[3.0, 1e30]), of(&[4.0, f64::NAN])].map(Some);
-        for (place, mut leaving, left) in [(0, 1e30, 7.0), (1, 1e30, 3.0), (3, f64::NAN, 4.0)] {
-            let mut found = find(&stored, place, &mut leaving).unwrap();
-            found.add(leaving, -1);
-            assert_eq!(found.total(), left);
-        }
     }
 
     #[test]

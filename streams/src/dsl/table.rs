@@ -257,7 +257,7 @@ impl<J: Key, W: Value + Stored> Regrouped<J, W> {
     ///
     /// A value leaves a `sum` of `f32` or `f64`, or a `mean`, without a trace, even if it is a NaN.
     /// From a `sum` of any other type it is subtracted. So is a value that was in its group when
-    /// `state_from` gave the sum another value, or when version 0.1.1 wrote it: its rounding error,
+    /// the aggregate's state changed its type, or when version 0.1.1 wrote it: its rounding error,
     /// NaN or infinity stays until the group is empty.
     pub fn aggregate<A: Retract<W>>(self, aggregate: A) -> Table<J, A::Output> {
         let node = regroup::groups::<J, W, A>(self.0.movable(true), aggregate);

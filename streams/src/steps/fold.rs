@@ -43,9 +43,9 @@ pub(crate) fn node<K: Key, E: Value, V: Value, A: Aggregate<V>>(
     node.keyed().with_rows(Rows::Aggregates)
 }
 
-/// Those of one key, after the time and the number of values of the state that they belong to. A
-/// copy of 0.1.1 changes only that state.
-type Sums = (Option<(Time, i64)>, ExactSums);
+/// Those of one key, after the format, the time and the number of values of the state that they
+/// belong to. `state_from` and a copy of 0.1.1 change only that state.
+type Sums = (Option<(u32, (Time, i64))>, ExactSums);
 
 struct Fold<K, E, V, A: Aggregate<V>, F> {
     aggregate: Arc<A>,
@@ -126,7 +126,7 @@ where
             Arc::clone(&self.aggregate),
             pass.step().node.needs_every_change,
         );
-        let aggregate = &*aggregate;
+        let (aggregate, format) = (&*aggregate, self.states.format());
         let mut out = Vec::new();
         for mut event in pass.take::<K, E>(0) {
             pass.begin(event.origin);
@@ -141,7 +141,7 @@ where
                     }
                     _ => {}
                 }
-                if of != entry.as_ref().map(|it| it.0) {
+                if of != entry.as_ref().map(|it| (format, it.0)) {
                     sums.clear();
                 }
                 let ((time, values), state) =
@@ -154,7 +154,7 @@ where
                 if *values <= 0 {
                     *entry = None;
                 }
-                of = entry.as_ref().map(|it| it.0);
+                of = entry.as_ref().map(|it| (format, it.0));
                 is_eager.then(|| entry.as_ref().map(|(_, state)| aggregate.finish(state)))
             })?;
             self.swap_sums(pass.store, &event.key, (of, sums))?;

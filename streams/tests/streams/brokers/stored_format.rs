@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_client::{NewTopic, Offset, Record};
-use highwater_streams::aggregate::sum;
+use highwater_streams::aggregate::{count, sum};
 use highwater_streams::{
     Aggregate, App, Pattern, Retract, Session, Time, Topic, Tumbling, Within, at,
 };
@@ -182,6 +182,29 @@ async fn a_sum_of_floats_goes_on_with_and_without_its_terms() {
         cluster.run(app).await;
         assert_eq!(cluster.shown("out").await, expected);
     }
+}
+
+#[tokio::test]
+async fn sums_that_an_upgrade_swaps_do_not_take_the_terms_of_each_other() {
+    let cluster = Cluster::new(1).await;
+    let groups = |app: &App| {
+        let rows = app.table(&text("in"));
+        rows.regroup(|_, row| ("all".to_owned(), row.parse::<f64>().unwrap()))
+    };
+    let (once, twice) = (|number: &f64| *number, |number: &f64| 2.0 * number);
+    let old = app();
+    let sums = groups(&old).aggregate((sum(once), sum(twice)));
+    sums.map(|_, sums| format!("{sums:?}")).to(&text("out"));
+    cluster.send(&["1", "NaN"]).await;
+    cluster.run(old).await;
+
+    let new = app();
+    let sums = groups(&new).aggregate((sum(twice), sum(once), count()));
+    let sums = sums.state_from(|(once, twice): (f64, f64)| (twice, once, 2_u64));
+    sums.map(|_, sums| format!("{sums:?}")).to(&text("out"));
+    cluster.send_to("in", "NaN", "0", at("10:00")).await;
+    cluster.run(new).await;
+    assert_eq!(cluster.shown("out").await, "all=(NaN, NaN, 2)");
 }
 
 #[tokio::test]
