@@ -429,7 +429,7 @@ fn guarded<T>(folder: &Path, call: impl FnOnce() -> fjall::Result<T>) -> Result<
             return Err(unusable(folder, &error));
         }
         Ok(Err(fjall::Error::Poisoned)) => {
-            "its files could not be merged. Check the disk, and that it has room for six times \
+            "its files could not be merged. Check the disk, and that it has room for eight times \
              the state"
                 .to_owned()
         }
