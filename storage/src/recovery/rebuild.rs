@@ -218,6 +218,9 @@ impl Rebuilder<'_> {
             }
         }
         for chain in chains {
+            if build.refuses_repeat(chain.first_index) {
+                continue;
+            }
             if self.reach(build, chain.first_index, chain.base_offset) == Reach::Cut {
                 return Ok(Reach::Cut);
             }
@@ -386,6 +389,9 @@ impl Rebuilder<'_> {
                     base_offset: chain.base_offset,
                     ..spec
                 });
+            }
+            if head.frames().is_empty() && build.refuses_repeat(chain.first_index) {
+                continue;
             }
             if head.frames().is_empty()
                 && self.reach(build, chain.first_index, chain.base_offset) == Reach::Cut
