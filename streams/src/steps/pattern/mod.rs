@@ -10,7 +10,7 @@ pub use self::definition::{Match, Pattern};
 use self::search::{Attempt, Search};
 use super::reorder::Reorder;
 use super::{LATE, RESULTS};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::state::{Cache, Persist};
 use crate::task::{Event, Origin, Pass, Step};
 use crate::time::Timers;
@@ -52,7 +52,19 @@ struct Finder<K, V> {
 }
 
 impl<K: Key, V: Value + Stored> Finder<K, V> {
+    fn check_stored(&mut self, pass: &Pass<'_>, key: &K) -> Result<()> {
+        let entry = self.searches.get(pass.store, key)?;
+        if entry.is_none_or(|(attempts, events)| self.pattern.admits(attempts, events)) {
+            return Ok(());
+        }
+        Err(Error::Incompatible(format!(
+            "an entry of step `{}` names a part of the pattern or an event that does not exist",
+            pass.step().node.name
+        )))
+    }
+
     fn look_at(&mut self, pass: &mut Pass<'_>, event: Event<K, V>) -> Result<()> {
+        self.check_stored(pass, &event.key)?;
         let (attempts, events) = match self.searches.get(pass.store, &event.key)? {
             Some((attempts, events)) => (&attempts[..], &events[..]),
             None => (&[][..], &[][..]),
@@ -127,6 +139,7 @@ impl<K: Key, V: Value + Stored> Step for Finder<K, V> {
             if let Some(event) = self.waiting.pop(pass, until)? {
                 self.look_at(pass, event)?;
             } else if let Some((end, _, (key, start))) = pass.fire(&mut self.deadlines, watermark) {
+                self.check_stored(pass, &key)?;
                 self.search(pass, &key, |search| search.expire(start, end))?;
             } else {
                 return Ok(());

@@ -34,6 +34,17 @@ impl Attempt {
 }
 
 impl<V: Clone> Pattern<V> {
+    /// Whether stored attempts name only elements and events that exist.
+    pub(super) fn admits(&self, attempts: &[Attempt], events: &[V]) -> bool {
+        let elements = self.elements.len();
+        let exists = |taken: &(usize, usize)| taken.0 < elements && taken.1 < events.len();
+        attempts.iter().all(|attempt| {
+            attempt.awaits <= elements
+                && !attempt.taken.is_empty()
+                && attempt.taken.iter().all(exists)
+        })
+    }
+
     /// The attempts after one more event. It calls the user's conditions and changes nothing.
     pub(super) fn advance(
         &self,
