@@ -398,8 +398,15 @@ fn assert_large_values_go(ending: Option<&[u8]>) {
         let entries = saved.bytes() / VALUE_BYTES as u64;
         assert!(entries <= 4 * KEPT, "{entries} at {newest}");
     }
-    let kept = (90..180).filter(|number| saved.get(&key(*number)).unwrap().as_deref() != ending);
-    assert_eq!(Vec::from_iter(kept), Vec::from_iter(170..180));
+    for number in 0..180 {
+        let expected = match number {
+            ..90 => None,
+            90..170 => ending,
+            170.. => Some(&[0; VALUE_BYTES][..]),
+        };
+        let found = saved.get(&key(number)).unwrap();
+        assert!(found.as_deref() == expected, "{number}");
+    }
 }
 
 #[test]
