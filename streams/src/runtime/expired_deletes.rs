@@ -85,11 +85,7 @@ impl<'a> DeleteWatch<'a> {
 
     async fn check(&mut self) -> Result<()> {
         self.check_everywhere().await?;
-        if self.deployment.first_reads.is_empty() {
-            return Ok(());
-        }
-        let commits = leftovers::fetch_commits(self.instance).await?;
-        self.check_inputs(committed_by_tasks(&commits)).await
+        self.check_inputs().await
     }
 
     async fn check_everywhere(&self) -> Result<()> {
@@ -109,7 +105,11 @@ impl<'a> DeleteWatch<'a> {
         Ok(())
     }
 
-    async fn check_inputs(&mut self, now: Offsets) -> Result<()> {
+    async fn check_inputs(&mut self) -> Result<()> {
+        if self.deployment.first_reads.is_empty() {
+            return Ok(());
+        }
+        let now = committed_by_tasks(&leftovers::fetch_commits(self.instance).await?);
         for (topic, first_reads) in &self.deployment.first_reads {
             let offset = |of: &TopicPartition| {
                 let read = self.earlier.get(of).or_else(|| now.get(of))?;

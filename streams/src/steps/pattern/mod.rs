@@ -51,24 +51,26 @@ struct Finder<K, V> {
     deadlines: Timers<(K, Time)>,
 }
 
-impl<K: Key, V: Value + Stored> Finder<K, V> {
-    fn check_stored(&mut self, pass: &Pass<'_>, key: &K) -> Result<()> {
-        let entry = self.searches.get(pass.store, key)?;
-        if entry.is_none_or(|(attempts, events)| self.pattern.admits(attempts, events)) {
-            return Ok(());
-        }
-        Err(Error::Incompatible(format!(
+/// The attempts of a key and their events. Fails if they do not fit the pattern.
+fn stored<'a, K: Key, V: Value + Stored>(
+    searches: &'a mut Cache<K, Vec<Attempt>, Vec<V>>,
+    pattern: &Pattern<V>,
+    pass: &Pass<'_>,
+    key: &K,
+) -> Result<(&'a [Attempt], &'a [V])> {
+    match searches.get(pass.store, key)? {
+        None => Ok((&[], &[])),
+        Some((attempts, events)) if pattern.admits(attempts, events) => Ok((attempts, events)),
+        Some(_) => Err(Error::Incompatible(format!(
             "an entry of step `{}` names a part of the pattern or an event that does not exist",
             pass.step().node.name
-        )))
+        ))),
     }
+}
 
+impl<K: Key, V: Value + Stored> Finder<K, V> {
     fn look_at(&mut self, pass: &mut Pass<'_>, event: Event<K, V>) -> Result<()> {
-        self.check_stored(pass, &event.key)?;
-        let (attempts, events) = match self.searches.get(pass.store, &event.key)? {
-            Some((attempts, events)) => (&attempts[..], &events[..]),
-            None => (&[][..], &[][..]),
-        };
+        let (attempts, events) = stored(&mut self.searches, &self.pattern, pass, &event.key)?;
         let advance = || {
             Ok(self
                 .pattern
@@ -139,7 +141,7 @@ impl<K: Key, V: Value + Stored> Step for Finder<K, V> {
             if let Some(event) = self.waiting.pop(pass, until)? {
                 self.look_at(pass, event)?;
             } else if let Some((end, _, (key, start))) = pass.fire(&mut self.deadlines, watermark) {
-                self.check_stored(pass, &key)?;
+                stored(&mut self.searches, &self.pattern, pass, &key)?;
                 self.search(pass, &key, |search| search.expire(start, end))?;
             } else {
                 return Ok(());

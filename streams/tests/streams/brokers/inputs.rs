@@ -185,7 +185,7 @@ async fn records_that_an_added_partition_has_lost_are_not_skipped_without_a_word
 #[tokio::test]
 async fn an_app_without_state_and_offsets_reads_what_an_added_partition_still_has() {
     let program = || {
-        let app = App::new("app");
+        let app = app();
         app.stream(&text("in")).to(&text("out"));
         app
     };
