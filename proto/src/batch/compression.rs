@@ -96,6 +96,8 @@ const XERIAL_MAGIC_BYTES: usize = 8;
 const XERIAL_BLOCK_BYTES: usize = 32 * 1024;
 /// A snappy copy element makes at most 64 bytes of 3, so a block that claims more lies.
 const SNAPPY_MAX_RATIO: usize = 22;
+/// The first bytes of an lz4 frame, and of one in the legacy format.
+const LZ4_MAGICS: [&[u8]; 2] = [b"\x04\x22\x4d\x18", b"\x02\x21\x4c\x18"];
 /// The window every zstd decoder should support (RFC 8878, 3.1.1.1.2), as a power of two.
 const ZSTD_MIN_WINDOW_LOG: u32 = 23;
 const ZSTD_MAX_WINDOW_LOG: u32 = 27;
@@ -350,10 +352,13 @@ impl Read for OneLz4Frame<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.0.read(buffer)?;
         while read == 0 && !buffer.is_empty() && !self.0.get_ref().is_empty() {
-            if self.0.read(buffer)? > 0 {
+            // The decoder must not see a second frame: it expects the block size of the first.
+            let rest = self.0.get_ref();
+            let is_frame = LZ4_MAGICS.iter().any(|magic| rest.starts_with(magic));
+            if is_frame || self.0.read(buffer)? > 0 {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
-                    "records follow the end of the first lz4 frame, or an empty block",
+                    "the first lz4 frame is followed by another, or an empty block by records",
                 ));
             }
         }
