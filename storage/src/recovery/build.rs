@@ -166,17 +166,6 @@ impl Build {
         }
     }
 
-    /// Whether frames of the journal that begin at `index` repeat some that the log has. It cannot
-    /// be told which are right, so the log is damaged then.
-    pub(super) fn refuses_repeat(&mut self, index: RaftIndex) -> bool {
-        let has_frames = !self.sealed.is_empty() || !self.heads.is_empty();
-        let is_repeat = has_frames && index < self.next_index;
-        if is_repeat && self.misfit.is_none() {
-            self.misfit = Some(format!("the journal has entry {index} at a second place"));
-        }
-        is_repeat
-    }
-
     /// Applied entries are exempt: a repair may have guessed at lost ones among them.
     fn note_misfit(&mut self, index: RaftIndex, how: &str) {
         if index > self.applied && self.misfit.is_none() {

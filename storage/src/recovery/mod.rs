@@ -17,6 +17,7 @@
 
 mod bounds;
 mod build;
+mod evidence;
 mod finish;
 mod orphans;
 mod rebuild;
@@ -28,8 +29,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use self::evidence::Evidence;
 pub(crate) use self::orphans::{OWN_DIRECTORIES, is_marked, remove_remains};
-use self::rebuild::{Evidence, Rebuilder, Rebuilt};
+use self::rebuild::{Rebuilder, Rebuilt};
 use self::replay::LogReplay;
 use crate::LogId;
 use crate::checkpoint::{self, Applied, Contents, LogEntry, Progress, Snapshot};

@@ -3,17 +3,13 @@
 //! The segments are taken in the order of their first indexes. What the journal has beyond a
 //! segment's durable end is written again and synced; then the segment is closed, whatever its
 //! state: the next append opens another, so that no position is ever written twice.
-//!
-//! If frames are missing, the state of the journal decides. If the missing groups had never been
-//! synced, their contents were never acknowledged: the log is **cut** there. So is a cached log
-//! whose frames went with the page cache; it gets a [`LostTail`]. Otherwise it is **damage**: the
-//! frames after the hole are kept, in a segment of their own.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::build::Build;
+use super::evidence::{Evidence, Reach};
 use super::replay::{Chain, LogReplay, SegmentReplay};
 use crate::cursor::Cursor;
 use crate::error::{Error, Result};
@@ -22,22 +18,10 @@ use crate::fs::Fs;
 use crate::journal::{FrameSource, Location};
 use crate::log::{Damage, Head, LostTail, take_frame};
 use crate::parallel;
-use crate::run_mark::LastRun;
 use crate::segment::{
     self, ActiveSegment, SealedSegment, Segment, SegmentEnd, SegmentFiles, SegmentSpec, path_of,
 };
 use crate::{Offset, RaftIndex, Term};
-
-/// What the journal as a whole says about missing frames.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Evidence {
-    /// The last group that was synced once and is gone: records of any log may have been in it.
-    pub(crate) damaged_group: Option<u64>,
-    /// Whether groups are gone that had not been synced.
-    pub(crate) is_torn: bool,
-    /// What remains of frames that bypassed the journal.
-    pub(crate) last_run: LastRun,
-}
 
 /// A log put together.
 #[derive(Debug)]
@@ -78,15 +62,6 @@ struct Bypassed<'a> {
     is_cached: bool,
 }
 
-/// Whether there is more to come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reach {
-    /// The next frames belong to the log.
-    Joined,
-    /// The log ends before them.
-    Cut,
-}
-
 impl Rebuilder<'_> {
     /// Puts a log together.
     ///
@@ -115,13 +90,13 @@ impl Rebuilder<'_> {
         build.close_last_hole();
         replay.next_generation = build.next_generation;
         let earlier = LostTail::take_from(&mut replay.damage);
-        let lost_now = self.lost_tail(&build, &reserved);
+        let lost_now = self.evidence.lost_tail(&build, &reserved);
         if lost_now.is_some() {
             // Segments are synced in any order, so the commit index may be beyond a lost frame.
             replay.hard_state.commit = replay.hard_state.commit.min(build.next_index.previous());
         }
         replay.hard_state.commit = replay.hard_state.commit.max(replay.applied.index);
-        let damage = self.damage(&replay, &build);
+        let damage = self.evidence.damage(&replay, &build);
         Ok(Rebuilt {
             replay,
             sealed: build.sealed,
@@ -131,22 +106,6 @@ impl Rebuilder<'_> {
             next_offset: build.next_offset,
             damage,
             lost_tail: earlier.into_iter().chain(lost_now).reduce(LostTail::and),
-        })
-    }
-
-    fn has_lost_cache(&self, build: &Build) -> bool {
-        build.was_cached && self.evidence.last_run == LastRun::CacheLost
-    }
-
-    /// What the segments that may reach beyond the log's end had reserved.
-    fn lost_tail(&self, build: &Build, reserved: &[(RaftIndex, Offset)]) -> Option<LostTail> {
-        let beyond = reserved
-            .iter()
-            .filter(|(limit, _)| self.has_lost_cache(build) && *limit > build.next_index);
-        let until = beyond.map(|(_, until)| *until).max()?;
-        Some(LostTail {
-            from_offset: build.next_offset,
-            to_offset: until.max(build.next_offset),
         })
     }
 
@@ -184,7 +143,11 @@ impl Rebuilder<'_> {
             .is_some_and(|chain| chain.position == durable.position);
         let is_scanned = build.was_cached || !synced.is_empty();
         if has_durable || continues || is_scanned {
-            if self.reach(build, spec.first_index, spec.base_offset) == Reach::Cut {
+            if self
+                .evidence
+                .reach(build, spec.first_index, spec.base_offset)
+                == Reach::Cut
+            {
                 return Ok(Reach::Cut);
             }
             let mut own: Vec<Chain> = vec![];
@@ -218,13 +181,11 @@ impl Rebuilder<'_> {
             }
         }
         for chain in chains {
-            if build.refuses_repeat(chain.first_index) {
-                continue;
+            match self.evidence.reach_chain(build, &chain) {
+                Reach::Joined => self.move_chain(build, spec, chain, limit)?,
+                Reach::Repeated => {}
+                Reach::Cut => return Ok(Reach::Cut),
             }
-            if self.reach(build, chain.first_index, chain.base_offset) == Reach::Cut {
-                return Ok(Reach::Cut);
-            }
-            self.move_chain(build, spec, chain, limit)?;
         }
         Ok(Reach::Joined)
     }
@@ -375,7 +336,10 @@ impl Rebuilder<'_> {
         } = segment;
         let mut head = head.unwrap_or_else(|| Head::new(spec));
         if durable.next_index > spec.first_index
-            && self.reach(build, spec.first_index, spec.base_offset) == Reach::Cut
+            && self
+                .evidence
+                .reach(build, spec.first_index, spec.base_offset)
+                == Reach::Cut
         {
             return Ok(Reach::Cut);
         }
@@ -390,13 +354,12 @@ impl Rebuilder<'_> {
                     ..spec
                 });
             }
-            if head.frames().is_empty() && build.refuses_repeat(chain.first_index) {
-                continue;
-            }
-            if head.frames().is_empty()
-                && self.reach(build, chain.first_index, chain.base_offset) == Reach::Cut
-            {
-                return Ok(Reach::Cut);
+            if head.frames().is_empty() {
+                match self.evidence.reach_chain(build, &chain) {
+                    Reach::Joined => {}
+                    Reach::Repeated => continue,
+                    Reach::Cut => return Ok(Reach::Cut),
+                }
             }
             for piece in &chain.pieces {
                 let mut cursor = Cursor::new(self.source.read(*piece)?.into());
@@ -411,75 +374,6 @@ impl Rebuilder<'_> {
         }
         build.add_head(head, limit);
         Ok(Reach::Joined)
-    }
-
-    /// Whether frames that begin at `index` belong to the log as rebuilt so far.
-    fn reach(&self, build: &mut Build, index: RaftIndex, offset: Offset) -> Reach {
-        if index <= build.next_index {
-            build.join(index, offset);
-            return Reach::Joined;
-        }
-        build.recall_hole();
-        let is_lost = build
-            .lost_until
-            .is_some_and(|(until, _)| until > build.next_index);
-        // What a checkpoint has applied was synced.
-        let was_cached = self.has_lost_cache(build) && build.next_index > build.applied;
-        let was_unsynced = self.evidence.is_torn || was_cached;
-        if !is_lost && was_unsynced && self.evidence.damaged_group.is_none() {
-            return Reach::Cut;
-        }
-        build.miss_until(index, offset);
-        Reach::Joined
-    }
-
-    /// What could not be given back.
-    fn damage(&self, replay: &LogReplay, build: &Build) -> Option<Damage> {
-        let mut damage = replay.damage.clone().unwrap_or(Damage {
-            missing: vec![],
-            unknown_tail: false,
-            hard_state_in_doubt: false,
-            reason: String::new(),
-        });
-        let mut reasons = build.reasons.clone();
-        damage.missing.retain(|hole| {
-            hole.to > replay.start.index && !build.missing.iter().any(|new| new.from == hole.from)
-        });
-        damage.missing.extend_from_slice(&build.missing);
-        damage.missing.sort_by_key(|hole| hole.from);
-        if let Some(group) = self.evidence.damaged_group {
-            damage.unknown_tail |=
-                build.was_cached || replay.has_strays || replay.last_frames_group < group;
-            damage.hard_state_in_doubt |= replay.last_hard_state_group < group;
-            if damage.unknown_tail || damage.hard_state_in_doubt {
-                reasons.push(format!("group {group} of the journal is damaged"));
-            }
-        }
-        if replay.has_strays && !self.evidence.is_torn {
-            damage.unknown_tail = true;
-            reasons.push("the journal has frames of a segment that was never opened".to_owned());
-        }
-        if let Some(reason) = replay.misfit.as_ref().or(build.misfit.as_ref()) {
-            damage.unknown_tail = true;
-            reasons.push(reason.clone());
-        }
-        let last = build.next_index.previous();
-        if replay.hard_state.commit > last {
-            damage.unknown_tail = true;
-            reasons.push(format!(
-                "the log ends at {last}, and {} was committed",
-                replay.hard_state.commit
-            ));
-        }
-        if !build.missing.is_empty() && reasons.is_empty() {
-            reasons.push("frames are missing".to_owned());
-        }
-        if damage.reason.is_empty() {
-            damage.reason = reasons.join("; ");
-        }
-        let is_damaged =
-            !damage.missing.is_empty() || damage.unknown_tail || damage.hard_state_in_doubt;
-        is_damaged.then_some(damage)
     }
 }
 
