@@ -64,12 +64,12 @@ pub(crate) fn has_sums<V>(aggregate: &impl Retract<V>) -> bool {
 }
 
 /// Follows `change`, which removes `old` from a state and inserts `new`, and corrects its sums.
-pub(crate) fn correct<V, A: Retract<V>>(
+pub(crate) fn correct<V, A: Retract<V>, T>(
     aggregate: &A,
     (state, sums): (&mut A::State, &mut ExactSums),
     (old, new): (Option<&V>, Option<&V>),
-    change: impl FnOnce(&mut A::State),
-) {
+    change: impl FnOnce(&mut A::State) -> T,
+) -> T {
     let mut stored = std::mem::take(sums).into_iter();
     aggregate.visit_float_sums(state, &mut |sum, term| {
         sums.push(terms_of(sum, stored.next().flatten()).map(|mut exact| {
@@ -78,13 +78,14 @@ pub(crate) fn correct<V, A: Retract<V>>(
             exact
         }));
     });
-    change(state);
+    let changed = change(state);
     let mut sums = sums.iter();
     aggregate.visit_float_sums(state, &mut |sum, _| {
         if let Some(Some(exact)) = sums.next() {
             sum.set(exact.total());
         }
     });
+    changed
 }
 
 /// By bin, the sum of its terms in the bin's unit. In a state log it is in postcard.

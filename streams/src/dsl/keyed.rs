@@ -103,17 +103,9 @@ impl<K: Key, V: Value + Stored> Stream<K, V> {
 
     /// An aggregate of all values of each key.
     pub fn aggregate<A: Aggregate<V>>(&self, aggregate: A) -> Table<K, A::Output> {
-        let add = |aggregate: &A, (state, _): fold::Group<'_, A::State>, value: &V, time| {
-            aggregate.add(state, value, time);
-            1
-        };
-        Table::new(self.add(fold::node::<K, V, V, A>(
-            "aggregate",
-            self.movable(false),
-            aggregate,
-            false,
-            add,
-        )))
+        let input = self.movable(false);
+        let node = fold::node::<K, V, V, A, _>("aggregate", input, aggregate, |_, _| fold::Add);
+        Table::new(self.add(node))
     }
 
     /// Groups the events of each key by time.

@@ -5,31 +5,80 @@ use std::sync::Arc;
 
 use super::RESULTS;
 use crate::error::Result;
-use crate::exact_sum::ExactSums;
 use crate::state::{Cache, Persist, Store};
-use crate::task::{Event, Pass, Step};
+use crate::task::{Event, Pass, Setup, Step};
 use crate::time::{Expiry, Timers};
 use crate::topology::{Edge, FillRole, Node, Rows};
 use crate::{Aggregate, Key, Time, Value};
 
-/// A key's state, and the exact form of its sums of floats if the step `has_sums`.
-pub(crate) type Group<'a, S> = (&'a mut S, &'a mut ExactSums);
+/// The time of a key's newest event, and the number of its values.
+pub(crate) type Tally = (Time, i64);
 
-/// `apply` changes the state by an event, and returns by how much the number of values changed.
-pub(crate) fn node<K: Key, E: Value, V: Value, A: Aggregate<V>>(
+/// What an event does to the entry of its key.
+pub(crate) trait Apply<K, E, A, S>: Send + 'static {
+    /// Changes `entry` by way of [`change`].
+    fn apply(
+        &mut self,
+        store: &Store,
+        aggregate: &A,
+        entry: &mut Option<(Tally, S)>,
+        event: &Event<K, E>,
+    ) -> Result<()>;
+
+    /// The entry of `key` has expired.
+    fn forget(&mut self, _store: &Store, _key: &K) -> Result<()> {
+        Ok(())
+    }
+
+    /// What it keeps beside the entries.
+    fn cache(&mut self) -> Option<&mut dyn Persist> {
+        None
+    }
+}
+
+/// Each event is a further value.
+pub(crate) struct Add;
+
+impl<K, V, A: Aggregate<V>> Apply<K, V, A, A::State> for Add {
+    fn apply(
+        &mut self,
+        _: &Store,
+        aggregate: &A,
+        entry: &mut Option<(Tally, A::State)>,
+        event: &Event<K, V>,
+    ) -> Result<()> {
+        change(aggregate, entry, event.time, |state| {
+            aggregate.add(state, &event.value, event.time);
+            1
+        });
+        Ok(())
+    }
+}
+
+/// `change` returns by how much it has changed the number of values.
+pub(crate) fn change<V, A: Aggregate<V>>(
+    aggregate: &A,
+    entry: &mut Option<(Tally, A::State)>,
+    time: Time,
+    change: impl FnOnce(&mut A::State) -> i64,
+) {
+    let ((newest, values), state) = entry.get_or_insert_with(|| ((time, 0), aggregate.start()));
+    *newest = time.max(*newest);
+    *values += change(state);
+}
+
+pub(crate) fn node<K: Key, E: Value, V: Value, A: Aggregate<V>, F: Apply<K, E, A, A::State>>(
     kind: &str,
     input: Edge,
     aggregate: A,
-    has_sums: bool,
-    apply: impl Fn(&A, Group<'_, A::State>, &E, Time) -> i64 + Value,
+    open: fn(&Setup<'_>, &A) -> F,
 ) -> Node {
     let aggregate = Arc::new(aggregate);
     let node = Node::step(kind, vec![input], move |setup| {
-        let mut step = Fold::<K, E, V, A, _> {
+        let mut step = Fold::<K, E, V, A, F> {
             aggregate: Arc::clone(&aggregate),
-            apply: apply.clone(),
+            apply: open(setup, &aggregate),
             states: Cache::new(setup, 0),
-            sums: has_sums.then(|| Cache::new(setup, 1)),
             expiry: setup.time_to_live.map(Expiry::new),
             newest: Time::MIN,
             to_give: None,
@@ -43,16 +92,10 @@ pub(crate) fn node<K: Key, E: Value, V: Value, A: Aggregate<V>>(
     node.keyed().with_rows(Rows::Aggregates)
 }
 
-/// Those of one key, after the format, the time and the number of values of the state that they
-/// belong to. `state_from` and a copy of 0.1.1 change only that state.
-type Sums = (Option<(u32, (Time, i64))>, ExactSums);
-
 struct Fold<K, E, V, A: Aggregate<V>, F> {
     aggregate: Arc<A>,
     apply: F,
-    /// With the time of the key's newest event, and the number of its values.
-    states: Cache<K, (Time, i64), A::State>,
-    sums: Option<Cache<K, Sums, ()>>,
+    states: Cache<K, Tally, A::State>,
     /// The time of the newest event of any key, which deletes get.
     newest: Time,
     expiry: Option<Expiry<K>>,
@@ -61,7 +104,7 @@ struct Fold<K, E, V, A: Aggregate<V>, F> {
     events: PhantomData<E>,
 }
 
-impl<K: Key, E, V, A: Aggregate<V>, F> Fold<K, E, V, A, F> {
+impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A, F> {
     /// Gives each row once, with its time.
     fn give_rows(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let keys = match &mut self.to_give {
@@ -86,14 +129,6 @@ impl<K: Key, E, V, A: Aggregate<V>, F> Fold<K, E, V, A, F> {
         Ok(())
     }
 
-    fn swap_sums(&mut self, store: &Store, key: &K, new: Sums) -> Result<Sums> {
-        let Some(sums) = &mut self.sums else {
-            return Ok(Sums::default());
-        };
-        let old = sums.replace(store, key, new.0.is_some().then_some((new, ())))?;
-        Ok(old.unwrap_or_default().0)
-    }
-
     /// Deletes the keys that have expired, and returns them with the times of that.
     fn expire(&mut self, pass: &mut Pass<'_>) -> Result<Vec<(K, Time)>> {
         let mut expired = Vec::new();
@@ -104,7 +139,7 @@ impl<K: Key, E, V, A: Aggregate<V>, F> Fold<K, E, V, A, F> {
                 Some(((time, _), _)) if !expiry.has_expired(*time, due) => expiry.watch(key, *time),
                 _ => {
                     self.states.replace(pass.store, &key, None)?;
-                    self.swap_sums(pass.store, &key, Sums::default())?;
+                    self.apply.forget(pass.store, &key)?;
                     self.newest = self.newest.max(due);
                     expired.push((key, due));
                 }
@@ -116,7 +151,7 @@ impl<K: Key, E, V, A: Aggregate<V>, F> Fold<K, E, V, A, F> {
 
 impl<K: Key, E: Value, V: Value, A: Aggregate<V>, F> Step for Fold<K, E, V, A, F>
 where
-    F: Fn(&A, Group<'_, A::State>, &E, Time) -> i64 + Value,
+    F: Apply<K, E, A, A::State>,
 {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         if pass.fill == Some(FillRole::GiveRows) {
@@ -126,12 +161,11 @@ where
             Arc::clone(&self.aggregate),
             pass.step().node.needs_every_change,
         );
-        let (aggregate, format) = (&*aggregate, self.states.format());
+        let aggregate = &*aggregate;
         let mut out = Vec::new();
-        for mut event in pass.take::<K, E>(0) {
+        for event in pass.take::<K, E>(0) {
             pass.begin(event.origin);
-            let (mut of, mut sums) = self.swap_sums(pass.store, &event.key, Sums::default())?;
-            let result = self.states.update(pass.store, &event.key, |entry| {
+            let (time, result) = self.states.update(pass.store, &event.key, |entry| {
                 match (&mut self.expiry, &*entry) {
                     (Some(expiry), None) => expiry.watch(event.key.clone(), event.time),
                     (Some(expiry), Some(((time, _), _)))
@@ -141,24 +175,15 @@ where
                     }
                     _ => {}
                 }
-                if of != entry.as_ref().map(|it| (format, it.0)) {
-                    sums.clear();
-                }
-                let ((time, values), state) =
-                    entry.get_or_insert_with(|| ((event.time, 0), aggregate.start()));
-                *time = event.time.max(*time);
-                *values += (self.apply)(aggregate, (state, &mut sums), &event.value, event.time);
+                self.apply.apply(pass.store, aggregate, entry, &event)?;
                 // As at a commit, a row has the time of its newest event.
-                event.time = *time;
-                self.newest = self.newest.max(*time);
-                if *values <= 0 {
-                    *entry = None;
-                }
-                of = entry.as_ref().map(|it| (format, it.0));
-                is_eager.then(|| entry.as_ref().map(|(_, state)| aggregate.finish(state)))
-            })?;
-            self.swap_sums(pass.store, &event.key, (of, sums))?;
-            out.extend(result.map(|result| event.with(result)));
+                let time = entry.as_ref().map_or(event.time, |((time, _), _)| *time);
+                entry.take_if(|((_, values), _)| *values <= 0);
+                let finish = || entry.as_ref().map(|(_, state)| aggregate.finish(state));
+                Result::<_>::Ok((time, is_eager.then(finish)))
+            })??;
+            self.newest = self.newest.max(time);
+            out.extend(result.map(|result| Event { time, ..event }.with(result)));
         }
         let expired = self.expire(pass)?.into_iter().filter(|_| is_eager);
         out.extend(expired.map(|(key, time)| Event::computed(key, None, time)));
@@ -183,7 +208,7 @@ where
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         let mut caches: Vec<&mut dyn Persist> = vec![&mut self.states];
-        caches.extend(self.sums.as_mut().map(|sums| sums as &mut dyn Persist));
+        caches.extend(self.apply.cache());
         caches
     }
 }

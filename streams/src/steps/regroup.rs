@@ -3,13 +3,14 @@
 use std::marker::PhantomData;
 
 use super::RESULTS;
-use super::fold::{self, Group};
+use super::fold::{self, Apply, Tally};
 use crate::error::{Error, Result};
-use crate::state::{Cache, Persist};
+use crate::exact_sum::{self, ExactSums};
+use crate::state::{Cache, Format, Persist, Store};
 use crate::task::{Event, Pass, Step};
 use crate::topic::key_bytes;
 use crate::topology::{Edge, Node, Rows};
-use crate::{Key, Retract, Stored, Value, exact_sum};
+use crate::{Key, Retract, Stored, Value};
 
 /// The value that leaves a group, and the one that enters it.
 pub(crate) type Exchange<W> = (Option<W>, Option<W>);
@@ -37,20 +38,60 @@ pub(crate) fn node<K: Key, J: Key, W: Value + Stored>(input: Edge) -> Node {
 
 /// The input has the `Exchange`s of each group.
 pub(crate) fn groups<J: Key, W: Value, A: Retract<W>>(input: Edge, aggregate: A) -> Node {
-    let exchange = |aggregate: &A, group: Group<'_, A::State>, (old, new): &Exchange<W>, time| {
-        let (old, new) = (old.as_ref(), new.as_ref());
-        exact_sum::correct(aggregate, group, (old, new), |state| {
-            if let Some(old) = old {
-                aggregate.remove(state, old);
-            }
-            if let Some(new) = new {
-                aggregate.insert(state, new, time);
-            }
-        });
-        i64::from(new.is_some()) - i64::from(old.is_some())
-    };
-    let has_sums = exact_sum::has_sums(&aggregate);
-    fold::node::<J, _, W, A>("regroup", input, aggregate, has_sums, exchange)
+    fold::node::<J, _, W, A, _>("regroup", input, aggregate, |setup, aggregate| Exchanges {
+        sums: exact_sum::has_sums(aggregate).then(|| Cache::new(setup, 1)),
+        format: Format::<A::State>::new(&[]).id,
+    })
+}
+
+/// Those of one group, after the format and the tally of the state that they belong to.
+/// `state_from` and a copy of 0.1.1 change only that state.
+type Sums = (Option<(u32, Tally)>, ExactSums);
+
+/// Applies the exchanges of each group, and keeps the terms of its sums of floats if it has any.
+struct Exchanges<J> {
+    sums: Option<Cache<J, Sums, ()>>,
+    format: u32,
+}
+
+impl<J: Key, W, A: Retract<W>> Apply<J, Exchange<W>, A, A::State> for Exchanges<J> {
+    fn apply(
+        &mut self,
+        store: &Store,
+        aggregate: &A,
+        entry: &mut Option<(Tally, A::State)>,
+        event: &Event<J, Exchange<W>>,
+    ) -> Result<()> {
+        let (old, new) = (event.value.0.as_ref(), event.value.1.as_ref());
+        let exchange = |state: &mut A::State| {
+            old.inspect(|old| aggregate.remove(state, old));
+            new.inspect(|new| aggregate.insert(state, new, event.time));
+            i64::from(new.is_some()) - i64::from(old.is_some())
+        };
+        let Some(cache) = &mut self.sums else {
+            fold::change(aggregate, entry, event.time, exchange);
+            return Ok(());
+        };
+        let owner = |entry: &Option<(Tally, A::State)>| Some((self.format, entry.as_ref()?.0));
+        cache.update(store, &event.key, |stored| {
+            let own = stored.take().filter(|((of, _), ())| *of == owner(entry));
+            let mut sums = own.map(|((_, sums), ())| sums).unwrap_or_default();
+            fold::change(aggregate, entry, event.time, |state| {
+                exact_sum::correct(aggregate, (state, &mut sums), (old, new), exchange)
+            });
+            let of = owner(entry).filter(|(_, (_, values))| *values > 0);
+            *stored = of.is_some().then_some(((of, sums), ()));
+        })
+    }
+
+    fn forget(&mut self, store: &Store, key: &J) -> Result<()> {
+        let mut caches = self.sums.iter_mut();
+        caches.try_for_each(|sums| sums.update(store, key, |stored| *stored = None))
+    }
+
+    fn cache(&mut self) -> Option<&mut dyn Persist> {
+        Some(self.sums.as_mut()?)
+    }
 }
 
 struct Regroup<K, J, W> {
