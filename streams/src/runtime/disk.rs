@@ -43,6 +43,7 @@ const MAX_UNMERGED_TABLES: usize = 32;
 const MAX_HURRIED_TABLES: usize = 192;
 /// An older checkpoint could lack a delete that its log has dropped.
 const MAX_AGE: Duration = Duration::from_secs(DELETE_RETENTION.as_secs() / 2);
+const RENEWAL_INTERVAL: Duration = Duration::from_hours(1);
 /// Sorts after the keys of entries, which begin with ASCII.
 const HEADER_KEY: &[u8] = &[0xff];
 
@@ -144,7 +145,8 @@ impl Disk {
             let mut keyspace = database.keyspace(name, options)?;
             let header = keyspace.get(HEADER_KEY)?.and_then(|bytes| {
                 let (header, rest) = postcard::take_from_bytes::<Header>(&bytes).ok()?;
-                is_recent(header.written_at).then(|| (header, postcard::from_bytes(rest).ok()))
+                (age(header.complete_at) < MAX_AGE)
+                    .then(|| (header, postcard::from_bytes(rest).ok()))
             });
             if header.is_none() && !keyspace.is_empty()? {
                 database.delete_keyspace(keyspace)?;
@@ -152,14 +154,23 @@ impl Disk {
             }
             let empty = Header {
                 offset: 0,
-                written_at: wall_clock(),
+                complete_at: wall_clock(),
             };
-            let (Header { offset, written_at }, last) = header.unwrap_or((empty, None));
+            let (
+                Header {
+                    offset,
+                    complete_at,
+                },
+                last,
+            ) = header.unwrap_or((empty, None));
             let saved = Saved {
                 folder: Arc::clone(&self.folder),
                 database: database.clone(),
                 keyspace: Arc::new(keyspace),
-                written_at,
+                complete_at,
+                stored_complete_at: complete_at,
+                told_at: wall_clock(),
+                doubts_until: Time::MIN,
                 _in_use: in_use,
             };
             Ok((saved, offset, last))
@@ -256,8 +267,9 @@ fn options() -> KeyspaceCreateOptions {
         .index_block_partitioning_policy(PartitioningPolicy::all(true))
 }
 
-fn is_recent(written_at: Time) -> bool {
-    written_at > wall_clock() - MAX_AGE
+fn age(time: Time) -> Duration {
+    let millis = wall_clock().as_millis().saturating_sub(time.as_millis());
+    Duration::from_millis(millis.try_into().unwrap_or(0))
 }
 
 /// Puts the replacement that an earlier copy made, if any, in place of the database.
@@ -276,13 +288,20 @@ fn adopt_replacement(folder: &Path) -> io::Result<()> {
 #[derive(Serialize, Deserialize)]
 struct Header {
     offset: u64,
-    written_at: Time,
+    /// It has all records that the log had at this time.
+    complete_at: Time,
 }
 
 struct Saved {
     database: Database,
     keyspace: Arc<Keyspace>,
-    written_at: Time,
+    /// For the next header, and in the last one.
+    complete_at: Time,
+    stored_complete_at: Time,
+    /// When its store has last told it the lag.
+    told_at: Time,
+    /// A task that stood still or was cut off believes for a while that it still owns the log.
+    doubts_until: Time,
     _in_use: Arc<()>,
     /// Dropped last, as in [`Disk`].
     folder: Arc<Folder>,
@@ -355,13 +374,10 @@ impl Checkpoint for Saved {
     }
 
     fn write(&mut self, changes: Vec<Change>, offset: u64, last: Option<Landmark>) -> Result<()> {
-        // A process that stood still for that long has not followed the log.
-        if is_recent(self.written_at) {
-            self.written_at = wall_clock();
-        }
+        self.stored_complete_at = self.complete_at;
         let header = Header {
             offset,
-            written_at: self.written_at,
+            complete_at: self.complete_at,
         };
         self.write_within(WRITE_TIMEOUT, move |keyspace| {
             let mut ingestion = keyspace.start_ingestion()?;
@@ -388,7 +404,7 @@ impl Checkpoint for Saved {
             (self.database).delete_keyspace(Keyspace::clone(&self.keyspace))?;
             self.database.keyspace(&name, options).map(Arc::new)
         })?;
-        self.written_at = wall_clock();
+        [self.complete_at, self.stored_complete_at] = [wall_clock(); 2];
         Ok(())
     }
 
@@ -405,9 +421,23 @@ impl Checkpoint for Saved {
     }
 
     fn needs_renewal(&self) -> bool {
-        let is_due = wall_clock() > self.written_at + DELETE_RETENTION / 24;
+        let is_due = self.complete_at > self.stored_complete_at + RENEWAL_INTERVAL;
         // Only a write starts a merge, or finds that merging has failed.
-        (is_due && is_recent(self.written_at)) || self.is_congested()
+        is_due || self.is_congested()
+    }
+
+    fn lag(&self) -> Duration {
+        age(self.complete_at)
+    }
+
+    fn set_lag(&mut self, lag: Duration) {
+        let now = wall_clock();
+        if std::mem::replace(&mut self.told_at, now) + RENEWAL_INTERVAL < now {
+            self.doubts_until = now + RENEWAL_INTERVAL;
+        }
+        if self.doubts_until <= now {
+            self.complete_at = now - lag;
+        }
     }
 
     fn bytes(&self) -> u64 {

@@ -19,7 +19,7 @@ const IDLE_INTERVAL: Duration = Duration::from_mins(30);
 const SWEEP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Clone)]
-pub(super) struct Stores(Option<Arc<Disk>>);
+pub(super) struct Stores(pub(super) Option<Arc<Disk>>);
 
 impl Stores {
     pub(super) async fn open(instance: &Instance) -> Result<Self> {

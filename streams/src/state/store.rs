@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::cell::Cell;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,9 @@ pub(crate) trait Checkpoint: Send {
     fn is_stalled(&self) -> bool;
     /// Whether it must be written even without changes, to show that it is still current.
     fn needs_renewal(&self) -> bool;
+    /// How far its store is behind the log. It begins with the age of what was written.
+    fn lag(&self) -> Duration;
+    fn set_lag(&mut self, lag: Duration);
     fn bytes(&self) -> u64;
 }
 
@@ -82,6 +86,16 @@ impl Store {
     /// Whether it has what the log holds below `end`.
     pub(crate) fn has_reached(&self, end: u64) -> bool {
         self.sought.is_none() && self.offset >= end
+    }
+
+    /// For how long the oldest record that it lacks may have been in the log.
+    pub(crate) fn lag(&self) -> Duration {
+        (self.checkpoint.as_ref()).map_or(Duration::ZERO, |saved| saved.lag())
+    }
+
+    /// The next writes of the checkpoint count as that much older.
+    pub(crate) fn set_lag(&mut self, lag: Duration) {
+        (self.checkpoint.iter_mut()).for_each(|saved| saved.set_lag(lag));
     }
 
     /// Whether the log was read past the checkpoint's landmark and lacks it. Only

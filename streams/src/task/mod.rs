@@ -250,7 +250,9 @@ impl Task {
         }
     }
 
-    pub(crate) fn take_quarantine(&mut self) -> Quarantine {
+    /// Frees the steps, so that their memory is not needed twice while a successor opens.
+    pub(crate) fn retire(&mut self) -> Quarantine {
+        self.steps.clear();
         std::mem::take(&mut self.effects.quarantine)
     }
 

@@ -111,7 +111,7 @@ impl SimulatedTask {
             host: &self.host,
             now,
         };
-        self.task = Task::open(opening, self.task.take_quarantine())?;
+        self.task = Task::open(opening, self.task.retire())?;
         Ok(())
     }
 

@@ -1,8 +1,10 @@
 use fjall::AbstractTree;
 use fjall::compaction::Leveled;
+use tokio_util::sync::CancellationToken;
 
 use super::opening::{MAX_KEYSPACES_AT_OPEN, drop_surplus};
 use super::*;
+use crate::runtime::stores::Stores;
 
 #[test]
 fn a_stuck_write_is_abandoned_and_cannot_reach_the_new_database() {
@@ -164,11 +166,35 @@ fn a_write_after_a_long_standstill_does_not_make_a_checkpoint_recent() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::lock(folder.path()).unwrap().unwrap();
     let (mut saved, ..) = disk.checkpoint("task").unwrap();
-    saved.written_at = wall_clock() - DELETE_RETENTION;
+    [saved.complete_at, saved.told_at] = [wall_clock() - MAX_AGE; 2];
+    for _ in 0..2 {
+        saved.set_lag(Duration::ZERO);
+    }
     put(&mut saved, "key").unwrap();
     drop(saved);
     let (saved, offset, _) = disk.checkpoint("task").unwrap();
     assert_eq!((offset, saved.get(b"key").unwrap()), (0, None));
+}
+
+#[test]
+fn a_checkpoint_is_as_old_as_its_store_is_behind() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::lock(folder.path()).unwrap().unwrap();
+    let open = || disk.checkpoint("task").unwrap().0;
+    let mut saved = open();
+    saved.set_lag(MAX_AGE / 2);
+    put(&mut saved, "key").unwrap();
+    drop(saved);
+    // A short run that does not catch up.
+    put(&mut open(), "other").unwrap();
+    let mut saved = open();
+    assert!(saved.lag() >= MAX_AGE / 2 && !saved.needs_renewal());
+    saved.set_lag(Duration::ZERO);
+    assert!(saved.needs_renewal());
+    saved.set_lag(MAX_AGE);
+    put(&mut saved, "last").unwrap();
+    drop(saved);
+    assert_eq!(open().get(b"key").unwrap(), None);
 }
 
 #[test]
@@ -208,7 +234,7 @@ fn the_header_keeps_its_bytes_with_and_without_a_landmark() {
     for (last, end) in [(None, &[][..]), (Some(landmark), &[6, 0x80, 1][..])] {
         let (mut saved, ..) = disk.checkpoint("task").unwrap();
         saved.write(Vec::new(), 7, last).unwrap();
-        let time = postcard::to_stdvec(&saved.written_at).unwrap();
+        let time = postcard::to_stdvec(&saved.complete_at).unwrap();
         let header = saved.keyspace.get(HEADER_KEY).unwrap().unwrap();
         assert_eq!(*header, *[&[7][..], &time, end].concat());
         let as_released: Header = postcard::from_bytes(&header).unwrap();
@@ -374,27 +400,67 @@ fn large_values_that_small_ones_have_replaced_do_not_pile_up() {
     assert_large_values_go(Some(b"done"));
 }
 
+const VALUE_BYTES: usize = 20 << 10;
+const KEPT: u64 = 10;
+
+fn key(number: u64) -> Vec<u8> {
+    format!("window/0/{number:03}").into_bytes()
+}
+
 /// As the entries of windows and joins do, these come and go in the order of their keys.
+fn slide(saved: &mut Saved, newest: u64, ending: Option<&[u8]>) {
+    let changes = vec![
+        (b"/watermark"[..].into(), Some([0].into())),
+        (key(newest - KEPT).into(), ending.map(Box::from)),
+        (key(newest).into(), Some([0; VALUE_BYTES].into())),
+    ];
+    saved.write(changes, 7, None).unwrap();
+}
+
+fn merge_once(saved: &Saved) {
+    let small_levels = Arc::new(Leveled::default().with_table_target_size(32 << 10));
+    let (tree, now) = (&saved.keyspace.tree, saved.database.visible_seqno());
+    tree.compact(small_levels, now).unwrap();
+}
+
+#[tokio::test]
+async fn the_end_of_a_bounded_run_makes_the_sweeps_that_had_to_wait() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Arc::new(without_merges(folder.path()));
+    let (mut saved, ..) = disk.checkpoint("task").unwrap();
+    let (report, ending) = mpsc::channel();
+    let mut endless = Some(ending);
+    let asked = disk
+        .folder
+        .sweeps()
+        .ask(&saved.keyspace, |_| Ok(endless.take()));
+    asked.unwrap();
+    for newest in 100..180 {
+        slide(&mut saved, newest, None);
+        merge_once(&saved);
+    }
+    drop((saved, report));
+    let stores = Stores(Some(Arc::clone(&disk)));
+    let entries_after = async |stop| {
+        stores.finish_sweeps(&stop).await.unwrap();
+        disk.checkpoint("task").unwrap().0.bytes() / VALUE_BYTES as u64
+    };
+    let stopped = CancellationToken::new();
+    stopped.cancel();
+    assert!(entries_after(stopped).await > 4 * KEPT);
+    assert_eq!(entries_after(CancellationToken::new()).await, KEPT);
+}
+
 fn assert_large_values_go(ending: Option<&[u8]>) {
-    const VALUE_BYTES: usize = 20 << 10;
-    const KEPT: u64 = 10;
     let folder = tempfile::tempdir().unwrap();
     let disk = without_merges(folder.path());
     let (mut saved, ..) = disk.checkpoint("task").unwrap();
-    let small_levels = Arc::new(Leveled::default().with_table_target_size(32 << 10));
-    let key = |number: u64| format!("window/0/{number:03}").into_bytes();
     for newest in 100..180 {
-        let changes = vec![
-            (b"/watermark"[..].into(), Some([0].into())),
-            (key(newest - KEPT).into(), ending.map(Box::from)),
-            (key(newest).into(), Some([0; VALUE_BYTES].into())),
-        ];
-        saved.write(changes, 7, None).unwrap();
+        slide(&mut saved, newest, ending);
         while disk.is_sweeping() {
             std::thread::yield_now();
         }
-        let (tree, now) = (&saved.keyspace.tree, saved.database.visible_seqno());
-        tree.compact(small_levels.clone(), now).unwrap();
+        merge_once(&saved);
         let entries = saved.bytes() / VALUE_BYTES as u64;
         assert!(entries <= 4 * KEPT, "{entries} at {newest}");
     }

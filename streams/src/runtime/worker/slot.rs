@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use highwater_client::{Assignment, BatchConsumer, BatchEvent, StartOffset};
 use highwater_streams_plan::{TaskReport, TaskStatus};
 
-use super::following::Following;
+use super::following::{Following, MAX_LAG};
 use super::lookup::{self, Ends, Handover, Lookup};
 use super::notes::Notes;
 use super::pacing::Pacing;
@@ -84,7 +84,7 @@ impl Slot {
             session: Arc::clone(session),
             id,
             state_topic,
-            following: Following::new(store.offset, now),
+            following: Following::new(store.lag(), now),
             store,
             is_congested: false,
             is_wanted_as_standby: false,
@@ -159,7 +159,7 @@ impl Slot {
     pub(super) async fn open(&mut self, consumer: &mut BatchConsumer) -> Result<()> {
         let quarantine = self
             .running()
-            .map_or_else(Quarantine::default, |(task, _)| task.take_quarantine());
+            .map_or_else(Quarantine::default, |(task, _)| task.retire());
         let opening = Opening {
             plan: self.session.plan(),
             id: self.id,
@@ -169,6 +169,7 @@ impl Slot {
             now: self.session.instance.now(),
         };
         let task = Task::open(opening, quarantine)?;
+        self.store.set_lag(Duration::ZERO);
         let positions = Vec::from_iter(task.inputs.iter().map(|input| input.position));
         self.enter(Phase::Running(Box::new(task)), consumer);
         self.read_board();
@@ -252,14 +253,15 @@ impl Slot {
             if self.store.is_stale() {
                 let cause = "ends in a record that is no longer there, as after compaction or the \
                              restore of a backup";
-                self.rebuild(cause, consumer)?;
+                self.rebuild(cause, consumer, now)?;
             }
         }
         Ok(())
     }
 
     /// Empties the store of a task that does not run, and reads its state log from the start.
-    fn rebuild(&mut self, cause: &str, consumer: &mut BatchConsumer) -> Result<()> {
+    fn rebuild(&mut self, cause: &str, consumer: &mut BatchConsumer, now: Now) -> Result<()> {
+        self.following = Following::new(Duration::ZERO, now.elapsed);
         let (Some(topic), partition) = (&self.state_topic, self.id.partition) else {
             return Ok(());
         };
@@ -277,8 +279,8 @@ impl Slot {
     pub(super) async fn tick(&mut self, consumer: &mut BatchConsumer, now: Now) -> Result<()> {
         if self.running().is_some() {
             self.following.was_complete(now.elapsed);
-        } else if self.following.is_lost(self.store.offset, now.elapsed) {
-            self.rebuild("has not followed its log for hours", consumer)?;
+        } else if self.following.lag(now.elapsed) > MAX_LAG {
+            self.rebuild("is many hours behind that log", consumer, now)?;
         }
         if let Phase::Locating(lookup, _) = &mut self.phase
             && let Some(handover) = lookup.answer()
@@ -311,6 +313,10 @@ impl Slot {
         }
         self.read_board();
         self.probe(now);
+        if self.running().is_none() {
+            self.following.advance(|end| self.store.has_reached(end));
+            self.store.set_lag(self.following.lag(now.elapsed));
+        }
         self.report(now);
         Ok(())
     }
@@ -348,10 +354,11 @@ impl Slot {
             self.probe = None;
             if let (Phase::Running(_), Ok(ends)) = (&self.phase, &answer) {
                 self.input_ends.clone_from(&ends.high_watermarks);
-            } else if let Ok(ends) = &answer
-                && (ends.high_watermarks.iter()).all(|end| self.store.has_reached(*end))
-            {
-                self.following.was_complete(ends.asked.elapsed);
+                // A copy that is cut off cannot know that another has taken the task.
+                self.store.set_lag(Duration::ZERO);
+            } else if let Ok(ends) = &answer {
+                let end = ends.high_watermarks.first().copied().unwrap_or(0);
+                self.following.aim_at(end, ends.asked.elapsed);
             }
             match answer {
                 Ok(ends) if moves_time => self.confirm(ends),

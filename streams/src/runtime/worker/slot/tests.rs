@@ -4,13 +4,12 @@ use highwater_kit::in_time;
 
 use super::*;
 use crate::runtime::deployment::Deployment;
-use crate::runtime::worker::following::MAX_SILENCE;
 use crate::runtime::{Backend, Instance, Settings, session};
 use crate::{App, Topic};
 
 const LOG: &str = "app-count-state";
-/// The first time at which a store is lost that was last in touch at zero.
-const TOO_LATE: Duration = MAX_SILENCE.saturating_add(Duration::from_nanos(1));
+/// The first time at which a store is lost that was last complete at zero.
+const TOO_LATE: Duration = MAX_LAG.saturating_add(Duration::from_nanos(1));
 
 /// A standby whose test decides what it reads and when it ticks.
 struct Standby {
@@ -46,6 +45,7 @@ impl Standby {
             consumer,
             _keeps: (member, broker),
         };
+        standby.slot.following = Following::new(Duration::ZERO, Duration::ZERO);
         standby.write("a").await;
         standby.read("a").await;
         standby.tick(Duration::ZERO).await;
@@ -97,7 +97,7 @@ async fn a_standby_that_stays_behind_its_log_is_emptied_and_reads_it_from_the_st
     let mut standby = Standby::new().await;
     standby.write("b").await;
     standby.probe().await;
-    standby.tick(MAX_SILENCE).await;
+    standby.tick(MAX_LAG).await;
     assert!(standby.has("a"));
     standby.tick(TOO_LATE).await;
     assert!(!standby.has("a"));

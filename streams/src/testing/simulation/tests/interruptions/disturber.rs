@@ -124,7 +124,7 @@ impl Disturber {
         now: Now,
     ) -> Result<()> {
         self.in_flight.remove(&it.id);
-        it.task.take_quarantine();
+        it.task.retire();
         if self.chance.random_ratio(1, 10) {
             it.store = self.restore(plan, it.id, topics)?;
         }
