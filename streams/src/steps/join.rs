@@ -126,17 +126,19 @@ impl<K: Key, V: Value + Stored> Buffer<K, V> {
     /// Keeps an event, and reports it with each partner in `other`.
     fn add<P: Value + Stored>(
         &mut self,
-        store: &Store,
+        pass: &Pass<'_>,
         event: Event<K, V>,
         other: &mut Buffer<K, P>,
         mut found: impl FnMut(Event<K, V>, P),
     ) -> Result<()> {
-        let mut has_partner = false;
+        let (store, mut has_partner) = (pass.store, false);
         let mut id = (0, event.key.clone());
         if let Some(candidates) = other.by_key.get(&event.key) {
             let first = candidates.partition_point(|(time, _)| *time < event.time - other.reach);
             let end = candidates.partition_point(|(time, _)| *time <= event.time + self.reach);
             for &(time, sequence) in candidates.range(first..end) {
+                // A busy key may have to be read from the disk for minutes.
+                pass.host.beat();
                 id.0 = sequence;
                 if let Some(partner) = Buffer::pair(&mut other.events, store, &id)? {
                     found(
@@ -223,10 +225,10 @@ impl<K: Key, L: Value + Stored, R: Value + Stored> Step for StreamJoin<K, L, R> 
                 Side::Right(event) if event.time < oldest => {
                     pass.late(LATE_RIGHT, event, LateReason::JoinClosed)?
                 }
-                Side::Left(event) => left.add(pass.store, event, right, |event, right| {
+                Side::Left(event) => left.add(pass, event, right, |event, right| {
                     out.push(event.map(|_, left| (Some(left), Some(right))));
                 })?,
-                Side::Right(event) => right.add(pass.store, event, left, |event, left| {
+                Side::Right(event) => right.add(pass, event, left, |event, left| {
                     out.push(event.map(|_, right| (Some(left), Some(right))));
                 })?,
             }
