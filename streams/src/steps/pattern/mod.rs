@@ -1,11 +1,13 @@
 //! Finds sequences of events.
 
+mod deadlines;
 mod definition;
 mod search;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::deadlines::Deadlines;
 pub use self::definition::{Match, Pattern};
 use self::search::{Attempt, Search};
 use super::reorder::Reorder;
@@ -13,9 +15,8 @@ use super::{LATE, RESULTS};
 use crate::error::{Error, Result};
 use crate::state::{Cache, Persist};
 use crate::task::{Event, Origin, Pass, Step};
-use crate::time::Timers;
 use crate::topology::{Edge, Node};
-use crate::{Key, LateReason, Stored, Time, Value};
+use crate::{Key, LateReason, Stored, Value};
 
 pub(crate) const TIMED_OUT: usize = 2;
 
@@ -26,14 +27,11 @@ pub(crate) fn node<K: Key, V: Value + Stored>(input: Edge, pattern: Pattern<V>) 
             pattern: Arc::clone(&pattern),
             waiting: Reorder::open(setup, 0, 2)?,
             searches: Cache::new(setup, 1),
-            deadlines: Timers::new(),
+            deadlines: Deadlines::new(pattern.within),
         };
-        if let Some(span) = pattern.within {
-            step.searches.scan(setup.store, |key, attempts| {
-                for Attempt { start, .. } in attempts {
-                    step.deadlines.add(start + span, (key.clone(), start));
-                }
-            })?;
+        if pattern.within.is_some() {
+            let watch = |key, attempts: Vec<Attempt>| step.deadlines.follow(&key, &attempts);
+            step.searches.scan(setup.store, watch)?;
         }
         Ok(step)
     });
@@ -47,8 +45,7 @@ struct Finder<K, V> {
     pattern: Arc<Pattern<V>>,
     waiting: Reorder<K, V>,
     searches: Cache<K, Vec<Attempt>, Vec<V>>,
-    /// With the start of the attempt, which may have ended since.
-    deadlines: Timers<(K, Time)>,
+    deadlines: Deadlines<K>,
 }
 
 /// The attempts of a key and their events. Fails if they do not fit the pattern.
@@ -83,20 +80,16 @@ impl<K: Key, V: Value + Stored> Finder<K, V> {
         let Event {
             key, value, time, ..
         } = event;
-        let has_begun = self.search(pass, &key, |search| search.accept(next, value, time))?;
-        if has_begun && let Some(span) = self.pattern.within {
-            self.deadlines.add(time + span, (key, time));
-        }
-        Ok(())
+        self.search(pass, &key, |search| search.accept(next, value, time))
     }
 
     /// Changes the attempts of a key, and emits what ends.
-    fn search<T>(
+    fn search(
         &mut self,
         pass: &mut Pass<'_>,
         key: &K,
-        change: impl FnOnce(&mut Search<'_, V>) -> T,
-    ) -> Result<T> {
+        change: impl FnOnce(&mut Search<'_, V>),
+    ) -> Result<()> {
         self.searches.update(pass.store, key, |entry| {
             let (attempts, events) = entry.get_or_insert_default();
             let mut search = Search {
@@ -106,15 +99,15 @@ impl<K: Key, V: Value + Stored> Finder<K, V> {
                 matches: Vec::new(),
                 timed_out: Vec::new(),
             };
-            let result = change(&mut search);
+            change(&mut search);
             search.drop_unused_events();
             let ended = search.matches.iter().chain(&search.timed_out);
             pass.count_copies(ended.flat_map(Match::events).count());
             let event = |found: Match<V>| Event::computed(key.clone(), (), found.end).with(found);
             pass.put(RESULTS, search.matches.into_iter().map(event).collect());
             pass.put(TIMED_OUT, search.timed_out.into_iter().map(event).collect());
+            self.deadlines.follow(key, attempts);
             entry.take_if(|(attempts, _)| attempts.is_empty());
-            result
         })
     }
 }
@@ -134,13 +127,13 @@ impl<K: Key, V: Value + Stored> Step for Finder<K, V> {
         // Events and deadlines take turns in the order of their times.
         let watermark = pass.watermark;
         loop {
-            let until = self
-                .deadlines
+            let timers = &mut self.deadlines.timers;
+            let until = timers
                 .next_due()
                 .map_or(watermark, |due| due.min(watermark));
             if let Some(event) = self.waiting.pop(pass, until)? {
                 self.look_at(pass, event)?;
-            } else if let Some((end, _, (key, start))) = pass.fire(&mut self.deadlines, watermark) {
+            } else if let Some((end, _, (key, start))) = pass.fire(timers, watermark) {
                 stored(&mut self.searches, &self.pattern, pass, &key)?;
                 self.search(pass, &key, |search| search.expire(start, end))?;
             } else {

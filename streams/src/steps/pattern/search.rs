@@ -180,9 +180,9 @@ pub(super) struct Search<'a, V> {
 }
 
 impl<V: Clone> Search<'_, V> {
-    /// Takes over the result of `Pattern::advance`. Returns whether an attempt began and is open.
-    pub(super) fn accept(&mut self, next: Vec<Attempt>, value: V, time: Time) -> bool {
-        let (pattern, index) = (self.pattern, self.events.len());
+    /// Takes over the result of `Pattern::advance`.
+    pub(super) fn accept(&mut self, next: Vec<Attempt>, value: V, time: Time) {
+        let pattern = self.pattern;
         *self.attempts = next;
         self.events.push(value);
         self.complete(time, |attempt| {
@@ -190,23 +190,17 @@ impl<V: Clone> Search<'_, V> {
         });
         while self.attempts.len() > MAX_ATTEMPTS {
             if !self.drop_contained() {
-                self.give_up_oldest(time);
+                self.give_up(0, time);
             }
         }
-        self.attempts
-            .last()
-            .is_some_and(|attempt| attempt.first_event() == index)
     }
 
     /// Ends the attempts that began at or before `start`, because their span ends at `end`.
     pub(super) fn expire(&mut self, start: Time, end: Time) {
         self.complete(end, |attempt| attempt.start <= start);
-        while self
-            .attempts
-            .first()
-            .is_some_and(|attempt| attempt.start <= start)
-        {
-            self.give_up_oldest(end);
+        // The starts ascend, unless a command has set time back.
+        while let Some(place) = self.attempts.iter().position(|it| it.start <= start) {
+            self.give_up(place, end);
         }
     }
 
@@ -239,14 +233,14 @@ impl<V: Clone> Search<'_, V> {
         place.map(|place| self.attempts.remove(place)).is_some()
     }
 
-    /// Drops all branches from the oldest first event, and reports the longest.
-    fn give_up_oldest(&mut self, end: Time) {
-        let oldest = self.attempts.remove(0);
+    /// Drops all branches from one first event, and reports the longest, which is at `place`.
+    fn give_up(&mut self, place: usize, end: Time) {
+        let longest = self.attempts.remove(place);
         self.attempts
-            .retain(|attempt| attempt.first_event() != oldest.first_event());
-        if !oldest.is_spare {
+            .retain(|attempt| attempt.first_event() != longest.first_event());
+        if !longest.is_spare {
             self.timed_out
-                .push(self.pattern.to_match(&oldest, self.events, end));
+                .push(self.pattern.to_match(&longest, self.events, end));
         }
     }
 
@@ -269,5 +263,36 @@ impl<V: Clone> Search<'_, V> {
         {
             *event = new_indexes[*event];
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_attempt_times_out_behind_one_that_began_before_time_was_set_back() {
+        let pattern = Pattern::first("one", |_: &()| true).then("two", |_| false);
+        let mut search = Search {
+            pattern: &pattern,
+            attempts: &mut Vec::new(),
+            events: &mut Vec::new(),
+            matches: Vec::new(),
+            timed_out: Vec::new(),
+        };
+        let [early, late, end] = [2, 5, 12].map(Time::from_millis);
+        for time in [late, early] {
+            let next = pattern.advance(search.attempts, search.events, &(), time);
+            search.accept(next, (), time);
+        }
+        search.expire(early, end);
+        assert_eq!(
+            Vec::from_iter(search.timed_out.iter().map(|it| it.start)),
+            [early]
+        );
+        assert_eq!(
+            Vec::from_iter(search.attempts.iter().map(|it| it.start)),
+            [late]
+        );
     }
 }
