@@ -18,6 +18,7 @@ use super::stored::{StoredApp, or_no_group};
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
+use crate::interrupts::Interrupts;
 
 /// Options of `highwater app savepoint`.
 #[derive(Debug, Args)]
@@ -30,6 +31,22 @@ pub(crate) struct Options {
 }
 
 pub(super) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
+    if context.embedded.is_some() {
+        return save(options, context).await;
+    }
+    let mut interrupts = Interrupts::listen()?;
+    // What is dropped here deletes the unfinished file.
+    tokio::select! {
+        saved = save(options, context) => saved,
+        status = interrupts.next() => {
+            context.end_with(status);
+            context.note("interrupted: nothing was saved");
+            Ok(())
+        }
+    }
+}
+
+async fn save(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let (what, path) = (
         format!("cannot save app \"{}\"", options.app),
         &options.file,

@@ -20,6 +20,8 @@ use tempfile::NamedTempFile;
 use super::saved_dead::SavedDead;
 
 pub(super) const VERSION: u32 = 1;
+/// Begins the name of a file that is being written. A command that is killed leaves it.
+const UNFINISHED: &str = "unfinished-savepoint-";
 /// Above the largest record of an app in base64.
 const MAX_LINE_BYTES: u64 = 32 << 20;
 
@@ -95,7 +97,7 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn beside(path: &Path) -> io::Result<Self> {
         Ok(Self {
-            file: BufWriter::new(NamedTempFile::new_in(folder_of(path))?),
+            file: BufWriter::new(NamedTempFile::with_prefix_in(UNFINISHED, folder_of(path))?),
             checksum: crc32fast::Hasher::new(),
         })
     }
@@ -130,7 +132,7 @@ pub(super) struct Reader {
 impl Reader {
     pub(super) fn open(path: &Path) -> io::Result<(Head, Self)> {
         if !path.metadata()?.is_file() {
-            let why = "it must be a regular file, because it is read twice";
+            let why = "it must be a regular file, because it is read more than once";
             return Err(io::Error::other(why));
         }
         let mut reader = Self {
