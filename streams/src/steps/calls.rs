@@ -131,8 +131,9 @@ impl<K: Key, V: Value + Stored, W: Value> Step for Calling<K, V, W> {
                 }));
             }
         }
-        if let Some((_, oldest)) = self.open.first_key_value() {
-            pass.hold_at(oldest.watermark);
+        // The first call need not have the lowest, if they are from several tasks of a savepoint.
+        if let Some(lowest) = self.open.values().map(|call| call.watermark).min() {
+            pass.hold_at(lowest);
             let is_full = self.open.len() >= self.most;
             pass.jobs = if is_full { Jobs::Enough } else { Jobs::Some };
         }

@@ -17,6 +17,7 @@ mod network;
 mod past;
 mod processes;
 mod replays;
+mod rescaling;
 mod routes;
 mod savepoints;
 mod stored_format;

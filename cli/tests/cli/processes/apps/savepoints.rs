@@ -48,16 +48,21 @@ struct Scene {
 }
 
 impl Scene {
+    /// With the first ten rounds.
     async fn new() -> Self {
+        let scene = Self::empty().await;
+        scene.send(0..10).await;
+        scene
+    }
+
+    async fn empty() -> Self {
         let broker = DevBroker::ephemeral();
         run(broker.address(), &["topic", "create", "in", "-p", "2"]);
-        let scene = Self {
+        Self {
             client: Client::connect(broker.address()).await.unwrap(),
             folder: tempfile::tempdir().unwrap(),
             broker,
-        };
-        scene.send(0..10).await;
-        scene
+        }
     }
 
     async fn send(&self, rounds: Range<u64>) {
@@ -139,6 +144,39 @@ async fn a_savepoint_undoes_a_bad_release_and_changes_the_number_of_tasks() {
     }
     run(address, &["app", "delete", "sums"]);
     run(address, &["app", "restore", "sums", &file]);
+    scene.assert_twenty_rounds().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_that_one_task_had_not_read_are_not_late_for_other_tasks() {
+    let scene = Scene::empty().await;
+    let (address, file) = (scene.broker.address(), scene.file("saved"));
+    app(1).run_to_end_on(&scene.client).await.unwrap();
+    // The second task of the join can read nothing while this transaction is open.
+    let other = scene.client.producer().override_owner();
+    let other = other.transaction_timeout(Duration::from_mins(10));
+    let other = other.transactional("other").await.unwrap();
+    let open = other.transaction().await.unwrap();
+    let record = Record::to("sums-window-moved").partition(1).value("");
+    open.send(record).await.unwrap().await.unwrap();
+    let copy = app(1).start(&scene.client).await.unwrap();
+    // The first one stores a watermark with the state of the second half.
+    for rounds in [0..5, 5..10] {
+        let watermark = at("10:00") + Duration::from_secs(rounds.end - 2);
+        scene.send(rounds).await;
+        let has_reached = async || {
+            let mut tasks = copy.status().tasks.into_iter();
+            tasks.any(|it| it.stage == "window" && it.watermark_ms == Some(watermark.as_millis()))
+        };
+        until("the first task has read its events", has_reached).await;
+    }
+    let has_read = async || copy.status().summary.records == 10 * KEYS;
+    until("the app reads its input", has_read).await;
+    copy.stop().await.unwrap();
+    open.abort().await.unwrap();
+    run(address, &["app", "savepoint", "sums", &file]);
+    scene.send(10..20).await;
+    run(address, &["app", "restore", "sums", &file, "--tasks", "5"]);
     scene.assert_twenty_rounds().await;
 }
 

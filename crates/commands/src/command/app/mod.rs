@@ -19,6 +19,7 @@ mod savepoint;
 mod savepoint_file;
 mod set_aside;
 mod skip;
+mod stage_time;
 mod stored;
 mod target;
 mod warnings;

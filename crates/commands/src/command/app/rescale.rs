@@ -1,31 +1,41 @@
 //! Spreads the state of a savepoint over another number of tasks.
 //!
 //! Each key goes to the partition that murmur2 gives for it. What tasks have stored about each
-//! other is dropped, and each begins at the lowest watermark that a task of its stage had.
+//! other is dropped, and [`StageTime`] says at which time they begin.
+//!
+//! Two tasks may have an entry for one key, as if its input grew before the app first read it. That
+//! of the task which got the key's new events must win, so the misplaced ones are written first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_client::partition_of_key;
 use highwater_streams_plan::state_log::{self, HOLDS_KEY, Owner, WATERMARK_KEY};
-use highwater_streams_plan::{Plan, moved_format, topics};
+use highwater_streams_plan::{Plan, Stage, moved_format, topics};
 
 use super::savepoint_file::{Binary, Head, SavedRecord};
+use super::stage_time::StageTime;
 
 pub(super) struct Rescaling {
+    /// As it was saved.
+    old: Plan,
     plan: Plan,
     tasks: u32,
     /// The topics that get another number of partitions.
     resized: BTreeSet<String>,
-    /// By state log and old partition.
-    watermarks: BTreeMap<String, BTreeMap<u32, i64>>,
-    /// By state log, the old number of tasks if each had a time of its own. Behind moved topics
-    /// they share one.
-    timed_apart: BTreeMap<String, u32>,
+    /// By state log.
+    times: BTreeMap<String, StageTime>,
 }
 
 impl Rescaling {
     /// Changes the head to what the app has afterwards.
     pub(super) fn new(head: &mut Head, tasks: u32) -> Result<Self, String> {
+        let old = head.plan.clone();
+        if (old.stages.iter()).any(|it| would_read_directly(&old, it, tasks)) {
+            return Err(format!(
+                "the savepoint was made right after `restore --tasks`, so with {tasks} tasks the \
+                 events would not be moved to their state"
+            ));
+        }
         let Head { plan, app, .. } = head;
         let mut steps = plan.state.iter();
         if let Some((step, _)) = steps.find(|(_, it)| it.is_used && it.paired_stores.is_none()) {
@@ -35,17 +45,16 @@ impl Rescaling {
             ));
         }
         plan.state.retain(|_, step| step.paired_stores.is_some());
-        let mut resized = BTreeSet::new();
+        let (mut resized, mut times) = (BTreeSet::new(), BTreeMap::new());
         for step in plan.state.values_mut().filter(|it| it.partitions != tasks) {
+            let log = topics::state(app, &step.stage);
+            let time = StageTime::new(&old, &step.stage, &head.offsets);
+            times.insert(log.clone(), time);
             step.partitions = tasks;
-            resized.insert(topics::state(app, &step.stage));
+            resized.insert(log);
         }
-        let mut timed_apart = BTreeMap::new();
         for stage in &mut plan.stages {
-            if let Some(log) = stage.state_topic.clone().filter(|it| resized.contains(it)) {
-                if stage.inputs.iter().any(|it| it.moved_format.is_none()) {
-                    timed_apart.insert(log, stage.tasks);
-                }
+            if (stage.state_topic.as_ref()).is_some_and(|it| resized.contains(it)) {
                 stage.tasks = tasks;
                 for input in stage
                     .inputs
@@ -66,12 +75,24 @@ impl Rescaling {
             topic.partitions = tasks;
         }
         Ok(Self {
+            old,
             plan: head.plan.clone(),
             tasks,
             resized,
-            watermarks: BTreeMap::new(),
-            timed_apart,
+            times,
         })
+    }
+
+    /// Whether it is an entry that changes its task, and was not where murmur2 puts its key.
+    pub(super) fn is_misplaced(&self, record: &SavedRecord) -> bool {
+        let is_log = self.times.contains_key(&record.topic);
+        let key = record.key.as_ref().filter(|_| is_log);
+        match key.and_then(|key| state_log::entry(&self.old, &key.0)) {
+            Some((step, Some(key))) => {
+                partition_of_key(&key, step.partitions.max(1)) != record.partition
+            }
+            _ => false,
+        }
     }
 
     /// The record in its new partition, unless it is dropped.
@@ -81,13 +102,12 @@ impl Rescaling {
         let owner = if self.plan.input(&record.topic).is_some() {
             moved_format(value?)?;
             key.map(Vec::from)
-        } else if matches!(key, Some(WATERMARK_KEY | HOLDS_KEY)) && !is_resized {
+        } else if let Some(key @ (WATERMARK_KEY | HOLDS_KEY)) = key {
+            if let Some(time) = self.times.get_mut(&record.topic) {
+                time.read(record.partition, key, value);
+                return None;
+            }
             None
-        } else if key == Some(WATERMARK_KEY) {
-            let watermark = str::from_utf8(value?).ok()?.parse().ok()?;
-            let of_log = self.watermarks.entry(record.topic).or_default();
-            of_log.insert(record.partition, watermark);
-            return None;
         } else {
             match state_log::owner(&self.plan, key?)? {
                 Owner::Key(key) => key,
@@ -100,81 +120,35 @@ impl Rescaling {
         Some(record)
     }
 
-    /// The records that follow those of the savepoint.
-    pub(super) fn finish(self) -> Vec<SavedRecord> {
+    /// Whether some tasks go back in time, once all records are placed.
+    pub(super) fn sets_time_back(&self) -> bool {
+        self.times.values().any(StageTime::is_uneven)
+    }
+
+    /// Corrects the offsets, and returns the records that follow those of the savepoint.
+    pub(super) fn finish(self, head: &mut Head) -> Vec<SavedRecord> {
         let mut records = Vec::new();
-        for (topic, watermarks) in self.watermarks {
-            // A task without one may still get events of any time.
-            let is_missing = |tasks: &u32| watermarks.len() < *tasks as usize;
-            if self.timed_apart.get(&topic).is_some_and(is_missing) {
-                continue;
+        for (topic, time) in self.times {
+            time.set_back(&mut head.offsets);
+            for (key, value) in time.entries() {
+                records.extend((0..self.tasks).map(|partition| SavedRecord {
+                    topic: topic.clone(),
+                    partition,
+                    key: Some(Binary(key.into())),
+                    value: Some(Binary(value.clone())),
+                    headers: Vec::new(),
+                }));
             }
-            let lowest = watermarks.into_values().min().unwrap_or(i64::MIN);
-            records.extend((0..self.tasks).map(|partition| SavedRecord {
-                topic: topic.clone(),
-                partition,
-                key: Some(Binary(WATERMARK_KEY.into())),
-                value: Some(Binary(lowest.to_string().into())),
-                headers: Vec::new(),
-            }));
         }
         records
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use highwater_streams_plan::{Input, Stage, StepState};
-
-    use super::*;
-
-    /// The watermarks of three tasks, after two have stored these.
-    fn rescaled(moved_format: Option<u32>, stored: &[&str]) -> Vec<Vec<u8>> {
-        let log = topics::state("app", "stage");
-        let stage = Stage {
-            tasks: 2,
-            inputs: vec![Input {
-                moved_format,
-                ..Input::default()
-            }],
-            state_topic: Some(log.clone()),
-            ..Stage::default()
-        };
-        let step = StepState {
-            stage: "stage".to_owned(),
-            partitions: 2,
-            paired_stores: Some(BTreeSet::new()),
-            ..StepState::default()
-        };
-        let mut head = Head {
-            savepoint: 1,
-            app: "app".to_owned(),
-            plan: Plan {
-                stages: vec![stage],
-                state: [("step".to_owned(), step)].into(),
-                ..Plan::default()
-            },
-            offsets: Vec::new(),
-            topics: Vec::new(),
-            dead: None,
-        };
-        let mut rescaling = Rescaling::new(&mut head, 3).unwrap();
-        for (partition, watermark) in (0..).zip(stored) {
-            rescaling.place(SavedRecord {
-                topic: log.clone(),
-                partition,
-                key: Some(Binary(WATERMARK_KEY.into())),
-                value: Some(Binary(watermark.as_bytes().into())),
-                headers: Vec::new(),
-            });
-        }
-        Vec::from_iter(rescaling.finish().into_iter().map(|it| it.value.unwrap().0))
-    }
-
-    #[test]
-    fn no_task_begins_later_than_an_old_one_stood() {
-        assert_eq!(rescaled(None, &["70", "50"]), [b"50"; 3]);
-        assert_eq!(rescaled(None, &["70"]).len(), 0);
-        assert_eq!(rescaled(Some(1), &["70"]), [b"70"; 3]);
-    }
+/// Whether a stage has yet to get the moved topic that an earlier restore calls for, and would not
+/// with this many tasks.
+fn would_read_directly(plan: &Plan, stage: &Stage, tasks: u32) -> bool {
+    let direct = || stage.inputs.iter().filter(|it| it.moved_format.is_none());
+    let fits = |partitions| stage.inputs.iter().any(|it| it.partitions == partitions);
+    let mut steps = (plan.state.values()).filter(|it| it.is_used && it.stage == stage.name);
+    direct().any(|it| it.partitions == tasks) && steps.any(|it| !fits(it.partitions))
 }

@@ -26,6 +26,14 @@ use crate::failure::Failure;
 use crate::offset_spec::OffsetSpec;
 use crate::positions;
 
+const MISPLACED: &str = "warning: some keys were in other tasks than murmur2 gives for them. Where \
+                         two tasks had state of one key, only that of murmur2's task is kept. \
+                         `highwater app reset` computes all state anew";
+
+const TIME_SET_BACK: &str = "note: the tasks had different watermarks, and all go on from the \
+                             lowest. A late event for a window that only some had closed gives a \
+                             second result";
+
 /// Options of `highwater app restore`.
 #[derive(Debug, Args)]
 #[command(
@@ -55,11 +63,6 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let unreadable = |error| Failure::new(&what, format!("{}: {error}", path.display()));
     // Nothing is changed before the whole file has been read once.
     let (mut head, mut file) = Reader::open(path).map_err(unreadable)?;
-    let mut written = BTreeSet::new();
-    while let Some(record) = file.record().map_err(unreadable)? {
-        written.insert(record.topic);
-    }
-    check_names(&head, written, &options.app).map_err(|why| Failure::new(&what, why))?;
     if options.tasks.is_some() && is_filling(&head) {
         let why = "a new step had yet to get old records when the savepoint was made";
         return Err(Failure::new(&what, why).remedy(
@@ -68,10 +71,20 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
     let rescaling = options.tasks.map(|tasks| Rescaling::new(&mut head, tasks));
     let mut rescaling = rescaling.transpose().map_err(|why| {
-        Failure::new(&what, why).remedy("start the rebuilt app once, and make a new savepoint")
+        Failure::new(&what, why)
+            .remedy("start the app once with this version, and make a new savepoint")
     })?;
+    let (mut written, mut has_misplaced) = (BTreeSet::new(), false);
+    while let Some(record) = file.record().map_err(unreadable)? {
+        has_misplaced |= rescaling.iter().any(|it| it.is_misplaced(&record));
+        written.insert(record.topic);
+    }
+    check_names(&head, written, &options.app).map_err(|why| Failure::new(&what, why))?;
     let client = context.connect(&what).await?;
     let mut warnings = Warnings::new(context);
+    if has_misplaced {
+        warnings.note(MISPLACED);
+    }
     let mut found = look_up(context, &client, &mut head, &mut warnings, &what).await?;
     let deed = format!("replace the state of app {}", head.app);
     options.consent.ask_of_cluster(context, &what, &deed)?;
@@ -89,16 +102,24 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     cleared.map_err(failure)?;
     // A replay may have committed until the restore began.
     warn_of_dead_records(&client.admin(), app.as_ref(), &head, &mut warnings).await;
-    let (_, mut file) = Reader::open(path).map_err(unreadable)?;
-    while let Some(record) = file.record().map_err(unreadable)? {
-        let record = match &mut rescaling {
-            Some(rescaling) => rescaling.place(record),
-            None => Some(record),
-        };
-        send(&producer, record).await.map_err(failure)?;
+    for misplaced in [true, false].into_iter().skip(usize::from(!has_misplaced)) {
+        let (_, mut file) = Reader::open(path).map_err(unreadable)?;
+        while let Some(record) = file.record().map_err(unreadable)? {
+            let record = match &mut rescaling {
+                Some(rescaling) if rescaling.is_misplaced(&record) != misplaced => None,
+                Some(rescaling) => rescaling.place(record),
+                None => Some(record),
+            };
+            send(&producer, record).await.map_err(failure)?;
+        }
     }
-    let last = rescaling.map(Rescaling::finish).unwrap_or_default();
-    send(&producer, last).await.map_err(failure)?;
+    if let Some(rescaling) = rescaling {
+        if rescaling.sets_time_back() {
+            warnings.note(TIME_SET_BACK);
+        }
+        let last = rescaling.finish(&mut head);
+        send(&producer, last).await.map_err(failure)?;
+    }
     finish(&client, &producer, &head).await.map_err(failure)?;
     context.answer(
         || format!("restored app {}\n", head.app),
