@@ -1,9 +1,12 @@
 //! Reads the rows of a table from outside its tasks.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use highwater_client::{BatchConsumer, BatchEvent, Client, StartOffset, partition_of_key};
+use highwater_client::{
+    BatchConsumer, BatchEvent, Client, Reason, StartOffset, TopicId, partition_of_key,
+};
 use tokio::sync::Mutex;
 
 use crate::error::{Error, Result};
@@ -20,11 +23,28 @@ const STALE_AFTER: Duration = Duration::from_hours(1);
 ///
 /// An answer has every change that readers of committed records could see when it was asked for.
 /// The first question about a partition reads all of it into memory, and later ones read what is
-/// new.
+/// new. A topic that is created anew or gets more partitions is read again.
 pub struct TableReader<K, V> {
     client: Client,
     topic: Topic<K, V>,
-    partitions: Vec<Mutex<Option<Rows>>>,
+    known: Mutex<Arc<Partitions>>,
+}
+
+/// What was read of one topic with one number of partitions.
+struct Partitions {
+    id: TopicId,
+    rows: Vec<Mutex<Option<Rows>>>,
+}
+
+impl Partitions {
+    fn new(id: TopicId, count: usize) -> Arc<Self> {
+        let rows = (0..count).map(|_| Mutex::default()).collect();
+        Arc::new(Self { id, rows })
+    }
+
+    fn count(&self) -> u32 {
+        u32::try_from(self.rows.len()).unwrap_or(u32::MAX)
+    }
 }
 
 struct Rows {
@@ -37,21 +57,24 @@ struct Rows {
 impl<K: Key, V: Value> TableReader<K, V> {
     /// The topic must exist, as it does once the app has started.
     pub async fn open(client: &Client, topic: &Topic<K, V>) -> Result<Self, Error> {
-        let partitions = client.admin().topic(topic.name()).await?.partitions;
+        let found = client.admin().topic(topic.name()).await?;
         Ok(Self {
             client: client.clone(),
             topic: topic.clone(),
-            partitions: partitions.iter().map(|_| Mutex::default()).collect(),
+            known: Mutex::new(Partitions::new(found.id, found.partitions.len())),
         })
     }
 
     /// The row of a key. A null key is looked for in each partition.
     pub async fn get(&self, key: &K) -> Result<Option<V>, Error> {
         let key = key_bytes(key, &mut Vec::new()).map(Bytes::copy_from_slice);
-        let count = u32::try_from(self.partitions.len()).unwrap_or(u32::MAX);
+        let partitions = self.partitions().await?;
+        let count = partitions.count();
         let home = key.as_deref().map(|key| partition_of_key(key, count));
         for partition in home.map_or(0..count, |home| home..home + 1) {
-            let found = self.read(partition, |rows| rows.values.get(&key).cloned());
+            let found = self.read(&partitions, partition, |rows| {
+                rows.values.get(&key).cloned()
+            });
             if let Some((offset, value)) = found.await? {
                 return self.decode(partition, offset, &value).await.map(Some);
             }
@@ -61,12 +84,21 @@ impl<K: Key, V: Value> TableReader<K, V> {
 
     /// All rows, in any order. Partitions are read one after the other.
     pub async fn rows(&self) -> Result<Vec<(K, V)>, Error> {
-        let mut all = Vec::new();
-        for partition in (0..).take(self.partitions.len()) {
-            for (key, (offset, value)) in self.read(partition, |it| it.values.clone()).await? {
+        let (partitions, mut read, mut all) = (self.partitions().await?, Vec::new(), Vec::new());
+        for partition in 0..partitions.count() {
+            read.push((self.read(&partitions, partition, |it| it.values.clone())).await?);
+        }
+        for (partition, values) in (0..).zip(&read) {
+            for (key, (offset, value)) in values {
+                // A key that added partitions have moved leaves its old row behind.
+                let home = |key: &[u8]| partition_of_key(key, partitions.count());
+                let home = key.as_deref().map_or(partition, home);
+                if home != partition && read[home as usize].contains_key(key) {
+                    continue;
+                }
                 let key = K::read(key.as_deref());
-                let key = key.map_err(|error| self.unreadable(partition, offset, &error))?;
-                all.push((key, self.decode(partition, offset, &value).await?));
+                let key = key.map_err(|error| self.unreadable(partition, *offset, &error))?;
+                all.push((key, self.decode(partition, *offset, value).await?));
             }
         }
         Ok(all)
@@ -90,13 +122,44 @@ impl<K: Key, V: Value> TableReader<K, V> {
         ))
     }
 
-    async fn read<T>(&self, partition: u32, look: impl FnOnce(&Rows) -> T) -> Result<T> {
+    /// Forgets all rows if the topic is another one now, or has grown.
+    async fn partitions(&self) -> Result<Arc<Partitions>> {
+        let names = [self.topic.name().to_owned()];
+        let topology = self.client.admin().topology(&names).await?;
+        let mut known = self.known.lock().await;
+        if let Some(topic) = topology.topics.first()
+            && (topic.id != known.id || topic.partitions.len() > known.rows.len())
+        {
+            *known = Partitions::new(topic.id, topic.partitions.len());
+        }
+        Ok(Arc::clone(&known))
+    }
+
+    async fn end(&self, partition: u32) -> Result<u64> {
         let (topic, admin) = (self.topic.name(), self.client.admin());
-        let end = admin.find_offset(topic, partition, StartOffset::Latest);
-        let end = end.await?.offset.0;
-        let mut place = self.partitions[partition as usize].lock().await;
+        let find = || admin.find_offset(topic, partition, StartOffset::Latest);
+        let found = match find().await {
+            // The client had the id of a topic that has been created anew, and has dropped it.
+            Err(error) if error.reason() == Reason::UnknownTopicId => find().await,
+            found => found,
+        };
+        Ok(found?.offset.0)
+    }
+
+    async fn read<T>(
+        &self,
+        partitions: &Partitions,
+        partition: u32,
+        look: impl FnOnce(&Rows) -> T,
+    ) -> Result<T> {
+        let (topic, mut end) = (self.topic.name(), self.end(partition).await?);
+        let mut place = partitions.rows[partition as usize].lock().await;
+        // Another question may have read on meanwhile. Otherwise the log is from a backup.
+        if place.as_ref().is_some_and(|rows| rows.position > end) {
+            end = self.end(partition).await?;
+        }
         let rows = match &mut *place {
-            Some(rows) if rows.read_at.elapsed() < STALE_AFTER => rows,
+            Some(rows) if rows.position <= end && rows.read_at.elapsed() < STALE_AFTER => rows,
             place => {
                 let consumer = self.client.consumer();
                 let consumer = consumer.assign(topic, partition, StartOffset::Earliest);

@@ -1,6 +1,6 @@
 //! Topics that are not as an app expects them, or that come while it runs.
 
-use highwater_client::{Offset, Record, partition_of_key};
+use highwater_client::{NewTopic, Offset, Record, partition_of_key};
 use highwater_streams::{App, Compression, TableReader, Topic, at};
 
 use super::past::attempt;
@@ -201,4 +201,37 @@ async fn an_app_without_state_and_offsets_reads_what_an_added_partition_still_ha
     cluster.run(program()).await;
     let copied = cluster.records("out").await;
     assert_eq!(copied.len(), 3);
+}
+
+#[tokio::test]
+async fn a_table_reader_follows_a_topic_that_is_created_anew_or_grows() {
+    let cluster = Cluster::new(1).await;
+    let admin = cluster.client.admin();
+    let create = async || {
+        let topic = NewTopic::new("rows").partitions(1);
+        admin.create_topic(topic).await.unwrap();
+    };
+    let key = super::rescaling::key(1);
+    let write = async |partition, value: &str| {
+        let producer = cluster.client.producer().build().unwrap();
+        let record = Record::to("rows").partition(partition).key(&key);
+        let sent = producer.send(record.value(value)).await;
+        sent.unwrap().await.unwrap();
+    };
+    create().await;
+    write(0, "old").await;
+    let reader = TableReader::open(&cluster.client, &text("rows")).await;
+    let reader = reader.unwrap();
+    let row = async || reader.get(&key).await.unwrap().unwrap();
+    assert_eq!(row().await, "old");
+
+    admin.delete_topic("rows", None).await.unwrap();
+    create().await;
+    write(0, "new").await;
+    assert_eq!(row().await, "new");
+
+    admin.add_partitions("rows", 2).await.unwrap();
+    write(1, "moved").await;
+    assert_eq!(row().await, "moved");
+    assert_eq!(reader.rows().await.unwrap(), [(key, "moved".to_owned())]);
 }
