@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use highwater_client::{
-    BatchConsumer, BatchEvent, Client, Reason, StartOffset, TopicId, partition_of_key,
+    BatchEvent, Client, Offset, OffsetReset, Reason, StartOffset, TopicId, partition_of_key,
 };
+use highwater_proto::batch::Record;
 use tokio::sync::Mutex;
 
 use crate::error::{Error, Result};
-use crate::state::HashMap;
+use crate::state::{HashMap, Landmark};
 use crate::task::read_records;
 use crate::topic::key_bytes;
 use crate::{Key, Topic, Value};
@@ -23,7 +24,7 @@ const STALE_AFTER: Duration = Duration::from_hours(1);
 ///
 /// An answer has every change that readers of committed records could see when it was asked for.
 /// The first question about a partition reads all of it into memory, and later ones read what is
-/// new. A topic that is created anew or gets more partitions is read again.
+/// new. A topic that is created anew, grows or comes back from a backup is read again.
 pub struct TableReader<K, V> {
     client: Client,
     topic: Topic<K, V>,
@@ -48,9 +49,9 @@ impl Partitions {
 }
 
 struct Rows {
-    consumer: BatchConsumer,
     values: HashMap<Option<Bytes>, (u64, Bytes)>,
     position: u64,
+    last: Option<Landmark>,
     read_at: Instant,
 }
 
@@ -146,54 +147,123 @@ impl<K: Key, V: Value> TableReader<K, V> {
         Ok(found?.offset.0)
     }
 
+    /// A log from a backup has other records at the offsets that were read.
+    async fn has(&self, partition: u32, record: Option<Landmark>) -> Result<bool> {
+        let (Some(record), admin) = (record, self.client.admin()) else {
+            return Ok(true);
+        };
+        let offset = Offset(record.offset);
+        let found = admin
+            .record_at(self.topic.name(), partition, offset)
+            .await?;
+        let is_same_time = |timestamp_ms| timestamp_ms == record.timestamp_ms;
+        Ok(found.is_some_and(|it| it.offset == offset && it.timestamp_ms.is_none_or(is_same_time)))
+    }
+
     async fn read<T>(
         &self,
         partitions: &Partitions,
         partition: u32,
         look: impl FnOnce(&Rows) -> T,
     ) -> Result<T> {
-        let (topic, mut end) = (self.topic.name(), self.end(partition).await?);
-        let mut place = partitions.rows[partition as usize].lock().await;
-        // Another question may have read on meanwhile. Otherwise the log is from a backup.
-        if place.as_ref().is_some_and(|rows| rows.position > end) {
-            end = self.end(partition).await?;
-        }
+        let place = &partitions.rows[partition as usize];
+        let known = place.lock().await.as_ref().map(|it| (it.position, it.last));
+        let (position, last) = known.unwrap_or_default();
+        let (end, has_last) = tokio::try_join!(self.end(partition), self.has(partition, last))?;
+        let is_same_log = has_last && position <= end;
+        let mut place = place.lock().await;
         let rows = match &mut *place {
-            Some(rows) if rows.position <= end && rows.read_at.elapsed() < STALE_AFTER => rows,
-            place => {
-                let consumer = self.client.consumer();
-                let consumer = consumer.assign(topic, partition, StartOffset::Earliest);
-                place.insert(Rows {
-                    consumer: consumer.build_batches().await?,
-                    values: HashMap::default(),
-                    position: 0,
-                    read_at: Instant::now(),
-                })
-            }
+            Some(rows) if is_same_log && rows.read_at.elapsed() < STALE_AFTER => rows,
+            place => place.insert(Rows {
+                values: HashMap::default(),
+                position: 0,
+                last: None,
+                read_at: Instant::now(),
+            }),
         };
-        let answer = rows.read_until(end).await.map(|()| look(rows));
-        answer.inspect_err(|_| *place = None)
+        if rows.position < end
+            && let Err(error) = self.read_until(rows, partition, end).await
+        {
+            *place = None;
+            return Err(error);
+        }
+        rows.read_at = Instant::now();
+        Ok(look(rows))
     }
-}
 
-impl Rows {
-    async fn read_until(&mut self, end: u64) -> Result<()> {
-        while self.position < end {
-            self.position = match self.consumer.recv_batch().await? {
+    /// A consumer that stayed would fetch ahead: without a limit in all, and past the next check.
+    async fn read_until(&self, rows: &mut Rows, partition: u32, end: u64) -> Result<()> {
+        let start = match rows.last {
+            None => StartOffset::Earliest,
+            Some(_) => StartOffset::at(rows.position),
+        };
+        let consumer = self.client.consumer().offset_reset(OffsetReset::Fail);
+        let consumer = consumer.assign(self.topic.name(), partition, start);
+        let mut consumer = consumer.build_batches().await?;
+        while rows.position < end {
+            rows.position = match consumer.recv_batch().await? {
                 BatchEvent::AtEnd { offset, .. } => offset.0,
                 BatchEvent::Batch { topic, bytes, .. } => read_records(&topic, bytes, |record| {
-                    // Copies, because a slice would keep its whole batch in memory.
-                    let [key, value] = [record.key, record.value]
-                        .map(|bytes| bytes.as_deref().map(Bytes::copy_from_slice));
-                    match value {
-                        Some(value) => self.values.insert(key, (record.offset.0, value)),
-                        None => self.values.remove(&key),
-                    };
+                    rows.apply(record);
                     Ok(())
                 })?,
             };
         }
-        self.read_at = Instant::now();
         Ok(())
+    }
+}
+
+impl Rows {
+    fn apply(&mut self, record: Record) {
+        self.last = Some(Landmark {
+            offset: record.offset.0,
+            timestamp_ms: record.timestamp_ms,
+        });
+        // Copies, because a slice would keep its whole batch in memory.
+        let [key, value] =
+            [record.key, record.value].map(|bytes| bytes.as_deref().map(Bytes::copy_from_slice));
+        match value {
+            Some(value) => self.values.insert(key, (record.offset.0, value)),
+            None => self.values.remove(&key),
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_broker::Broker;
+    use highwater_client::{NewTopic, Record};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn rows_are_kept_only_while_the_log_has_the_last_record_that_was_read() {
+        let broker = Broker::builder().in_memory().start().await.unwrap();
+        let client = Client::connect(broker.address()).await.unwrap();
+        let topic = NewTopic::new("rows").partitions(1);
+        client.admin().create_topic(topic).await.unwrap();
+        let producer = client.producer().build().unwrap();
+        let write = async || {
+            let record = Record::to("rows").key("key").value("row").timestamp_ms(7);
+            producer.send(record).await.unwrap().await.unwrap();
+        };
+        write().await;
+        let topic = Topic::<String, String>::text("rows");
+        let reader = TableReader::open(&client, &topic).await.unwrap();
+        reader.rows().await.unwrap();
+
+        // As if it had read a further row, from a log that was longer or had another last record.
+        // With one further offset, the log ends where the reader stands.
+        for (further, timestamp_ms, rows_left) in [(0, 7, 2), (0, 8, 1), (1, 8, 1), (2, 7, 1)] {
+            let partitions = reader.partitions().await.unwrap();
+            let mut place = partitions.rows[0].lock().await;
+            let rows = place.as_mut().unwrap();
+            rows.values.insert(Some("lost".into()), (0, "row".into()));
+            rows.position += further;
+            rows.last.as_mut().unwrap().timestamp_ms = timestamp_ms;
+            drop(place);
+            write().await;
+            assert_eq!(reader.rows().await.unwrap().len(), rows_left);
+        }
     }
 }
