@@ -26,6 +26,9 @@ use crate::topic::key_bytes;
 use crate::topology::{Edge, Node, Rows};
 use crate::{Key, Stored, Time, Value};
 
+/// A key of a state log has less than 64 KiB, with the name of its step.
+const MAX_PAIR_BYTES: usize = (64 << 10) - 256;
+
 /// It has the foreign key as its key.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Request<L> {
@@ -81,6 +84,12 @@ impl<K: Key, J: Key, L: Value> Step for Subscriber<K, J, L> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let mut out: Vec<Event<J, Request<L>>> = Vec::new();
         for change in pass.take::<K, Option<Membership<L>>>(0) {
+            if let Some((foreign, _)) = &change.value {
+                let check = || check_pair(&change.key, foreign.as_deref());
+                if pass.attempt(&change, check)?.is_none() {
+                    continue;
+                }
+            }
             let (new, row) = change.value.unzip();
             let (number, old) = self
                 .subscriptions
@@ -110,6 +119,17 @@ impl<K: Key, J: Key, L: Value> Step for Subscriber<K, J, L> {
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         vec![&mut self.subscriptions]
+    }
+}
+
+/// The right side stores both keys in one, and could not skip a request that is too long for that.
+fn check_pair(left: &impl Key, foreign: Option<&[u8]>) -> Result<(), String> {
+    let mut buffer = Vec::new();
+    let pair = [key_bytes(left, &mut buffer), foreign];
+    let escaped = |byte: &u8| 1 + usize::from(b",\\".contains(byte));
+    match pair.into_iter().flatten().flatten().map(escaped).sum() {
+        ..=MAX_PAIR_BYTES => Ok(()),
+        _ => Err("its key and its foreign key are too long together".into()),
     }
 }
 

@@ -237,6 +237,18 @@ async fn keys_that_are_too_long_for_state_or_for_the_broker_are_dead() {
     assert_eq!(cluster.shown("out").await, "a=1");
 }
 
+#[tokio::test]
+async fn a_row_whose_key_and_foreign_key_are_too_long_together_is_dead() {
+    let (cluster, app) = (Cluster::new(1).await, app());
+    let (rows, long) = (app.table(&text("in")), ",".repeat(16 << 10));
+    let joined = rows.join_on(&rows, String::clone, |left, _| Some(left.len()));
+    joined.to(&Topic::json("out"));
+    cluster.send_to("in", &long, &long, at("10:00")).await;
+    cluster.send_to("in", "k", &long, at("10:00")).await;
+    assert_eq!(cluster.run(app).await.dead, 1);
+    assert_eq!(cluster.shown("out").await, "k=16384");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_app_waits_while_there_is_no_broker() {
     let folder = tempfile::tempdir().unwrap();
