@@ -31,8 +31,8 @@ const MISPLACED: &str = "warning: some keys were in other tasks than murmur2 giv
                          `highwater app reset` computes all state anew";
 
 const TIME_SET_BACK: &str = "note: the tasks had different watermarks, and all go on from the \
-                             lowest. A late event for a window that only some had closed gives a \
-                             second result";
+                             lowest. An event that only some would have found late may open a \
+                             closed window again, or miss its partner or its version of a row";
 
 /// Options of `highwater app restore`.
 #[derive(Debug, Args)]

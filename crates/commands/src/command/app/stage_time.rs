@@ -41,8 +41,14 @@ impl StageTime {
             for saved in offsets.iter().filter(|it| it.topic == input.topic) {
                 let metadata = Metadata::parse(&saved.metadata);
                 let watermark = metadata.map_or(i64::MIN, |it| it.task_watermark_ms);
-                // Where a tool has set the offsets of the program's own inputs, time begins again.
-                if watermark > i64::MIN || input.moved_format.is_none() {
+                let former = input.former_watermarks_ms.get(saved.partition as usize);
+                let is_own = match watermark {
+                    // Where a tool has set the offsets of a direct input, time begins again.
+                    i64::MIN => input.moved_format.is_none(),
+                    // An input that has returned has that of the stage which read it before.
+                    _ => former != Some(&watermark),
+                };
+                if is_own {
                     let known = time.committed.entry(saved.partition).or_insert(watermark);
                     *known = watermark.max(*known);
                 }
@@ -106,8 +112,13 @@ impl StageTime {
         ]
     }
 
-    /// A task with state that lacks a step's hold has handed on nothing there.
+    /// A task with state that lacks a step's hold has handed on nothing there. One without state
+    /// has stored none, and that of a task which is ahead would cut its grace periods short.
     fn lowest_holds(&self) -> Holds {
+        let with_state = self.stored.keys().map(|task| self.of_task(*task));
+        if with_state.min() > Some(Some(self.lowest())) {
+            return Holds::new();
+        }
         let hold = |task, name: &String| {
             let mut holds = self.holds.get(task)?.iter();
             holds.find_map(|(own, time)| (own == name).then_some(*time))
@@ -128,6 +139,7 @@ mod tests {
     use super::*;
 
     const MOVED: Option<u32> = Some(1);
+    const FORMER: i64 = 90;
 
     fn offsets(watermarks: &[i64]) -> Vec<SavedOffset> {
         let offset = |(partition, watermark)| SavedOffset {
@@ -145,6 +157,7 @@ mod tests {
         let stage = Stage {
             inputs: vec![Input {
                 moved_format,
+                former_watermarks_ms: vec![FORMER; 2],
                 ..Input::default()
             }],
             ..Stage::default()
@@ -176,6 +189,7 @@ mod tests {
         for input in [None, MOVED] {
             assert_eq!(begins_at(input, &["70", "50"], &[]), Some(50));
             assert_eq!(begins_at(input, &["70"], &[70, 50]), Some(50));
+            assert_eq!(begins_at(input, &["70", "50"], &[FORMER; 2]), Some(50));
             assert_eq!(begins_at(input, &["70"], &[70]), None);
             assert_eq!(begins_at(input, &["70"], &[70, i64::MIN]), None);
         }
@@ -210,5 +224,16 @@ mod tests {
             time.read(task, HOLDS_KEY, Some(&value));
         }
         assert_eq!(time.lowest_holds(), [("all".to_owned(), 40)]);
+    }
+
+    #[test]
+    fn a_task_without_state_gets_no_hold_from_one_that_is_ahead() {
+        let holds = |committed: &[i64]| {
+            let mut time = time(MOVED, &["70"], committed);
+            let value = postcard::to_stdvec(&vec![("step", 60_i64)]).unwrap();
+            time.read(0, HOLDS_KEY, Some(&value));
+            time.lowest_holds().len()
+        };
+        assert_eq!([holds(&[70, 70]), holds(&[70, 65])], [1, 0]);
     }
 }
