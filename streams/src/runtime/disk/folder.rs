@@ -181,7 +181,19 @@ pub(super) fn unusable(folder: &Path, error: &io::Error) -> Error {
 fn bytes_in(folder: &Path) -> u64 {
     let size = |entry: fs::DirEntry| match entry.metadata() {
         Ok(metadata) if metadata.is_dir() => bytes_in(&entry.path()),
-        metadata => metadata.map_or(0, |metadata| metadata.len()),
+        metadata => metadata.as_ref().map_or(0, used_bytes),
     };
     fs::read_dir(folder).map_or(0, |entries| entries.flatten().map(size).sum())
+}
+
+/// fjall's journal is long and empty.
+#[cfg(unix)]
+fn used_bytes(file: &fs::Metadata) -> u64 {
+    use std::os::unix::fs::MetadataExt;
+    file.len().min(file.blocks() * 512)
+}
+
+#[cfg(not(unix))]
+fn used_bytes(file: &fs::Metadata) -> u64 {
+    file.len()
 }
