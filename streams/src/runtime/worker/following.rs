@@ -4,19 +4,22 @@
 //! The log drops old deletes, and a reader that goes on behind them is not told. An empty store
 //! needs none of the deletes that were written before it began.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::runtime::deployment::DELETE_RETENTION;
 
 /// More than a checkpoint may lag when it is opened, so that its store has time to catch up.
 pub(super) const MAX_LAG: Duration = Duration::from_secs(DELETE_RETENTION.as_secs() / 4 * 3);
+/// The lag counts as up to this much higher than it is.
+const GOAL_INTERVAL: Duration = Duration::from_mins(10);
 
 pub(super) struct Following {
     /// The store was `lag` behind its log at this time.
     at: Duration,
     lag: Duration,
-    /// An end of the log that the store has not reached, and when it was asked for.
-    goal: Option<(u64, Duration)>,
+    /// Ends of the log that the store has not reached, ascending, and when they were asked for.
+    goals: VecDeque<(u64, Duration)>,
 }
 
 impl Following {
@@ -24,7 +27,7 @@ impl Following {
         Self {
             at: now,
             lag,
-            goal: None,
+            goals: VecDeque::new(),
         }
     }
 
@@ -35,19 +38,19 @@ impl Following {
 
     /// The store had the whole log at that time.
     pub(super) fn was_complete(&mut self, at: Duration) {
-        *self = Self::new(Duration::ZERO, self.at.max(at));
+        (self.at, self.lag) = (self.at.max(at), Duration::ZERO);
     }
 
     /// The log ended at `end` when it was `asked`.
     pub(super) fn aim_at(&mut self, end: u64, asked: Duration) {
-        // A busy log has always moved on when the store gets there.
-        if self.goal.is_none_or(|(goal, _)| end <= goal) {
-            self.goal = Some((end, asked));
+        self.goals.retain(|(goal, _)| *goal < end);
+        if (self.goals.back()).is_none_or(|(_, last)| *last + GOAL_INTERVAL <= asked) {
+            self.goals.push_back((end, asked));
         }
     }
 
-    pub(super) fn advance(&mut self, has_reached: impl FnOnce(u64) -> bool) {
-        if let Some((_, asked)) = self.goal.filter(|(end, _)| has_reached(*end)) {
+    pub(super) fn advance(&mut self, has_reached: impl Fn(u64) -> bool) {
+        while let Some((_, asked)) = self.goals.pop_front_if(|(end, _)| has_reached(*end)) {
             self.was_complete(asked);
         }
     }
@@ -57,20 +60,24 @@ impl Following {
 mod tests {
     use super::*;
 
-    /// The lag of a store that reads so many records in each hour, of a log that gets ten.
-    fn lag_after_two_days(records: u64) -> Duration {
+    /// The highest lag of a store that has `read` so far in each hour, of a log that gets ten
+    /// records in each.
+    fn highest_lag(read: impl Fn(u64) -> u64) -> Duration {
         let mut following = Following::new(Duration::ZERO, Duration::ZERO);
-        for hour in 1..=48 {
-            following.advance(|end| end <= records * (hour - 1));
+        let lag = |hour| {
             following.aim_at(10 * hour, Duration::from_hours(hour));
-        }
-        following.lag(Duration::from_hours(48))
+            following.advance(|end| end <= read(hour));
+            following.lag(Duration::from_hours(hour))
+        };
+        (1..=48).map(lag).max().unwrap()
     }
 
     #[test]
-    fn a_store_that_advances_too_slowly_falls_behind() {
-        assert_eq!(lag_after_two_days(10), Duration::from_hours(1));
-        assert!(lag_after_two_days(5) >= Duration::from_hours(24));
+    fn the_lag_is_the_age_of_what_a_store_reads_however_it_advances() {
+        let hours = Duration::from_hours;
+        assert_eq!(highest_lag(|hour| 10 * hour), hours(0));
+        assert_eq!(highest_lag(|hour| 10 * hour.saturating_sub(13)), hours(13));
+        assert_eq!(highest_lag(|hour| 5 * hour), hours(24));
     }
 
     #[test]
