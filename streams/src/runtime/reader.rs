@@ -10,21 +10,29 @@ use highwater_client::{
 use highwater_proto::batch::Record;
 use tokio::sync::Mutex;
 
+use super::wall_clock;
 use crate::error::{Error, Result};
 use crate::state::{HashMap, Landmark};
 use crate::task::read_records;
 use crate::topic::key_bytes;
-use crate::{Key, Topic, Value};
+use crate::{Key, Time, Topic, Value};
 
-/// A partition that was not read for this long is read anew, since compaction drops old deletes.
+/// A partition that was not read for this long is read anew: brokers of 0.1.1 do not tell which
+/// deletes have expired.
 const STALE_AFTER: Duration = Duration::from_hours(1);
+/// No delete is written, compacted and dropped within this.
+const MOMENT: Duration = Duration::from_secs(1);
 
 /// Looks up rows in a topic that [`Table::to`](crate::Table::to) writes, from any copy of the app
 /// or any other program.
 ///
 /// An answer has every change that readers of committed records could see when it was asked for.
 /// The first question about a partition reads all of it into memory, and later ones read what is
-/// new. A topic that is created anew, grows or comes back from a backup is read again.
+/// new. A topic that is created anew or grows is read again.
+///
+/// Brokers reuse offsets after they are restored from a backup or have lost records. Open a new
+/// reader then: this one notices only if the log is shorter, or has a record of another time where
+/// it has read last.
 pub struct TableReader<K, V> {
     client: Client,
     topic: Topic<K, V>,
@@ -52,7 +60,9 @@ struct Rows {
     values: HashMap<Option<Bytes>, (u64, Bytes)>,
     position: u64,
     last: Option<Landmark>,
-    read_at: Instant,
+    began_at: Instant,
+    /// The position of the last answer, and the clock then, which also counts a machine's sleep.
+    answered: (u64, Time),
 }
 
 impl<K: Key, V: Value> TableReader<K, V> {
@@ -167,32 +177,42 @@ impl<K: Key, V: Value> TableReader<K, V> {
         look: impl FnOnce(&Rows) -> T,
     ) -> Result<T> {
         let place = &partitions.rows[partition as usize];
+        let asked_at = Instant::now();
         let known = place.lock().await.as_ref().map(|it| (it.position, it.last));
         let (position, last) = known.unwrap_or_default();
         let (end, has_last) = tokio::try_join!(self.end(partition), self.has(partition, last))?;
         let is_same_log = has_last && position <= end;
         let mut place = place.lock().await;
         let rows = match &mut *place {
-            Some(rows) if is_same_log && rows.read_at.elapsed() < STALE_AFTER => rows,
-            place => place.insert(Rows {
-                values: HashMap::default(),
-                position: 0,
-                last: None,
-                read_at: Instant::now(),
-            }),
+            // Another question has begun anew meanwhile.
+            Some(rows) if rows.began_at > asked_at => rows,
+            Some(rows) if is_same_log && rows.has_answered_within(STALE_AFTER) => rows,
+            place => place.insert(Rows::new()),
         };
-        if rows.position < end
-            && let Err(error) = self.read_until(rows, partition, end).await
-        {
-            *place = None;
-            return Err(error);
+        let answer = (self.catch_up(rows, partition, end).await).map(|()| look(rows));
+        answer.inspect_err(|_| *place = None)
+    }
+
+    async fn catch_up(&self, rows: &mut Rows, partition: u32, end: u64) -> Result<()> {
+        self.read_until(rows, partition, end).await?;
+        let (from, _) = rows.answered;
+        if (1..rows.position).contains(&from) && !rows.has_answered_within(MOMENT) {
+            let topic = self.client.admin().topic(self.topic.name()).await?;
+            let described = topic.partitions.get(partition as usize);
+            if described.is_some_and(|it| it.may_miss_deletes(Offset(from))) {
+                *rows = Rows::new();
+                self.read_until(rows, partition, end).await?;
+            }
         }
-        rows.read_at = Instant::now();
-        Ok(look(rows))
+        rows.answered = (rows.position, wall_clock());
+        Ok(())
     }
 
     /// A consumer that stayed would fetch ahead: without a limit in all, and past the next check.
     async fn read_until(&self, rows: &mut Rows, partition: u32, end: u64) -> Result<()> {
+        if rows.position >= end {
+            return Ok(());
+        }
         let start = match rows.last {
             None => StartOffset::Earliest,
             Some(_) => StartOffset::at(rows.position),
@@ -214,6 +234,21 @@ impl<K: Key, V: Value> TableReader<K, V> {
 }
 
 impl Rows {
+    fn new() -> Self {
+        Self {
+            values: HashMap::default(),
+            position: 0,
+            last: None,
+            began_at: Instant::now(),
+            answered: (0, wall_clock()),
+        }
+    }
+
+    fn has_answered_within(&self, span: Duration) -> bool {
+        let (_, at) = self.answered;
+        (at..at + span).contains(&wall_clock())
+    }
+
     fn apply(&mut self, record: Record) {
         self.last = Some(Landmark {
             offset: record.offset.0,
@@ -233,6 +268,7 @@ impl Rows {
 mod tests {
     use highwater_broker::Broker;
     use highwater_client::{NewTopic, Record};
+    use highwater_kit::in_time;
 
     use super::*;
 
@@ -265,5 +301,41 @@ mod tests {
             write().await;
             assert_eq!(reader.rows().await.unwrap().len(), rows_left);
         }
+    }
+
+    #[tokio::test]
+    async fn a_row_goes_although_its_delete_has_expired_between_two_questions() {
+        let broker = Broker::builder().in_memory().configure(|config| {
+            config.compaction.check_ms = 50;
+            config.compaction.active_segment_ms = 1;
+        });
+        let broker = broker.start().await.unwrap();
+        let client = Client::connect(broker.address()).await.unwrap();
+        let topic = NewTopic::new("rows").partitions(1);
+        let topic = topic.config("cleanup.policy", "compact");
+        let topic = topic.config("min.cleanable.dirty.ratio", 0);
+        let topic = topic.config("delete.retention.ms", 0);
+        client.admin().create_topic(topic).await.unwrap();
+        let producer = client.producer().build().unwrap();
+        let write = async |record| producer.send(record).await.unwrap().await.unwrap().offset;
+        let row = |key| Record::to("rows").key(key).value("row");
+        write(row("deleted")).await;
+        write(row("last")).await;
+        let topic = Topic::<String, String>::text("rows");
+        let reader = TableReader::open(&client, &topic).await.unwrap();
+        assert_eq!(reader.rows().await.unwrap().len(), 2);
+
+        let delete = Offset(write(Record::to("rows").key("deleted")).await);
+        write(row("later")).await;
+        let is_gone = async || {
+            let found = client.admin().record_at("rows", 0, delete).await.unwrap();
+            found.is_some_and(|it| it.offset > delete)
+        };
+        in_time(async { while !is_gone().await {} }).await;
+        let partitions = reader.partitions().await.unwrap();
+        let mut place = partitions.rows[0].lock().await;
+        place.as_mut().unwrap().answered.1 = wall_clock() - MOMENT;
+        drop(place);
+        assert_eq!(reader.get(&"deleted".into()).await.unwrap(), None);
     }
 }
