@@ -61,7 +61,8 @@ struct Rows {
     position: u64,
     last: Option<Landmark>,
     began_at: Instant,
-    /// The position of the last answer, and the clock then, which also counts a machine's sleep.
+    /// The position and the clock at the last answer, or at the beginning. An `Instant` would not
+    /// count a machine's sleep.
     answered: (u64, Time),
 }
 
@@ -195,17 +196,29 @@ impl<K: Key, V: Value> TableReader<K, V> {
 
     async fn catch_up(&self, rows: &mut Rows, partition: u32, end: u64) -> Result<()> {
         self.read_until(rows, partition, end).await?;
-        let (from, _) = rows.answered;
-        if (1..rows.position).contains(&from) && !rows.has_answered_within(MOMENT) {
-            let topic = self.client.admin().topic(self.topic.name()).await?;
-            let described = topic.partitions.get(partition as usize);
-            if described.is_some_and(|it| it.may_miss_deletes(Offset(from))) {
-                *rows = Rows::new();
-                self.read_until(rows, partition, end).await?;
-            }
+        if self.may_have_missed_deletes(rows, partition).await? {
+            *rows = Rows::new();
+            self.read_until(rows, partition, end).await?;
         }
         rows.answered = (rows.position, wall_clock());
         Ok(())
+    }
+
+    /// Whether deletes may have expired among the records that were read since the last answer.
+    async fn may_have_missed_deletes(&self, rows: &Rows, partition: u32) -> Result<bool> {
+        let (from, _) = rows.answered;
+        if from == rows.position || rows.has_answered_within(MOMENT) {
+            return Ok(false);
+        }
+        let topic = self.client.admin().topic(self.topic.name()).await?;
+        if from > 0 {
+            let described = topic.partitions.get(partition as usize);
+            return Ok(described.is_some_and(|it| it.may_miss_deletes(Offset(from))));
+        }
+        // A first read, which a dropped question may have begun, needs only those since it began.
+        let retention = topic.configs.get("delete.retention.ms");
+        let retention = retention.and_then(|ms| ms.parse().ok().map(Duration::from_millis));
+        Ok(retention.is_some_and(|span| !rows.has_answered_within(span)))
     }
 
     /// A consumer that stayed would fetch ahead: without a limit in all, and past the next check.
@@ -322,8 +335,13 @@ mod tests {
         write(row("deleted")).await;
         write(row("last")).await;
         let topic = Topic::<String, String>::text("rows");
-        let reader = TableReader::open(&client, &topic).await.unwrap();
-        assert_eq!(reader.rows().await.unwrap().len(), 2);
+        let open = async || {
+            let reader = TableReader::open(&client, &topic).await.unwrap();
+            assert_eq!(reader.rows().await.unwrap().len(), 2);
+            reader
+        };
+        // The second is as if its first question was dropped.
+        let readers = [(open().await, 2), (open().await, 0)];
 
         let delete = Offset(write(Record::to("rows").key("deleted")).await);
         write(row("later")).await;
@@ -332,10 +350,12 @@ mod tests {
             found.is_some_and(|it| it.offset > delete)
         };
         in_time(async { while !is_gone().await {} }).await;
-        let partitions = reader.partitions().await.unwrap();
-        let mut place = partitions.rows[0].lock().await;
-        place.as_mut().unwrap().answered.1 = wall_clock() - MOMENT;
-        drop(place);
-        assert_eq!(reader.get(&"deleted".into()).await.unwrap(), None);
+        for (reader, position) in readers {
+            let partitions = reader.partitions().await.unwrap();
+            let mut place = partitions.rows[0].lock().await;
+            place.as_mut().unwrap().answered = (position, wall_clock() - MOMENT);
+            drop(place);
+            assert_eq!(reader.get(&"deleted".into()).await.unwrap(), None);
+        }
     }
 }
