@@ -31,7 +31,8 @@ pub(super) fn open_database(path: &Path, file_limit: usize) -> fjall::Result<Dat
     let keyspaces = path.join("keyspaces");
     if keyspaces.try_exists()? && is_outdated(&keyspaces)? {
         // fjall keeps the settings of each deleted keyspace for good, and copies them all whenever
-        // one is created or deleted.
+        // one is created or deleted. Once none is left it also gives their ids out again, and may
+        // take the new ones for deleted.
         fs::remove_dir_all(path)?;
     }
     if keyspaces.try_exists()? {
@@ -64,13 +65,13 @@ fn current_files(keyspaces: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
     Ok(files)
 }
 
-/// Whether there are checkpoints, and all are too old to be used.
+/// Whether no checkpoint is recent enough to be used.
 fn is_outdated(keyspaces: &Path) -> io::Result<bool> {
     let mut newest = None;
     for file in current_files(keyspaces)?.values() {
         newest = newest.max(Some(fs::metadata(file)?.modified()?));
     }
-    Ok(newest.is_some_and(|time| time.elapsed().is_ok_and(|age| age > MAX_AGE)))
+    Ok(newest.is_none_or(|time| time.elapsed().is_ok_and(|age| age > MAX_AGE)))
 }
 
 /// Has fjall delete all keyspaces but the `most` newest. Their names stay stored under their ids,

@@ -370,7 +370,7 @@ fn a_database_opens_with_any_number_of_unmerged_keyspaces() {
 }
 
 #[test]
-fn a_database_is_made_anew_once_all_its_checkpoints_are_too_old() {
+fn a_database_is_made_anew_once_all_its_checkpoints_are_too_old_or_deleted() {
     let folder = tempfile::tempdir().unwrap();
     let open = || Disk::lock(folder.path()).unwrap().unwrap();
     let (disk, trace) = (open(), folder.path().join(DATABASE).join("trace"));
@@ -388,6 +388,10 @@ fn a_database_is_made_anew_once_all_its_checkpoints_are_too_old() {
         trace.exists()
     });
     assert_eq!(stays, [true, false]);
+    open().retain(&[]).unwrap();
+    fs::write(&trace, "").unwrap();
+    open().checkpoint("one").unwrap();
+    assert!(!trace.exists());
 }
 
 #[test]
