@@ -271,7 +271,7 @@ impl Worker {
 
     /// Hands an event to its slot, and after it those that have arrived too.
     fn receive(&mut self, mut event: BatchEvent) -> Result<()> {
-        let now = self.now();
+        let (now, mut restored_bytes) = (self.now(), 0);
         for received in 1.. {
             let (BatchEvent::Batch {
                 topic, partition, ..
@@ -281,7 +281,14 @@ impl Worker {
             }) = &event;
             let id = self.slots.task_of(topic, *partition);
             if let Some(slot) = self.slots.by_task.get_mut(&id) {
+                let before = slot.store.unsaved_bytes();
                 slot.receive(&Arc::clone(topic), event, &mut self.consumer, now)?;
+                restored_bytes += slot.store.unsaved_bytes().saturating_sub(before);
+            }
+            // A batch of a state log can have megabytes, and only a tick writes them to the disk.
+            if restored_bytes >= COMMIT_BYTES {
+                self.next_tick = Duration::ZERO;
+                break;
             }
             let next = self
                 .consumer
