@@ -17,9 +17,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::RESULTS;
-use super::regroup::Membership;
+use super::regroup::{Membership, read_key};
 use super::row_times::RowTimes;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::state::{Cache, HashMap, Persist};
 use crate::task::{Event, Pass, Side, Step, interleave};
 use crate::topic::key_bytes;
@@ -50,10 +50,6 @@ enum Wish<L> {
 pub(crate) type Answer<W> = (u64, Option<W>);
 
 type Combine<L, R, W> = Arc<dyn Fn(&L, Option<&R>) -> Option<W> + Send + Sync>;
-
-fn read_key<K: Key>(pass: &Pass<'_>, bytes: Option<&[u8]>) -> Result<K> {
-    K::read(bytes).map_err(|error| Error::step(&pass.step().node.name, error))
-}
 
 fn derived(node: Node) -> Node {
     Node {

@@ -22,6 +22,14 @@ pub(crate) fn membership<J: Key, W>((group, value): (J, W)) -> Membership<W> {
     (key_bytes(&group, &mut Vec::new()).map(Vec::from), value)
 }
 
+/// A key that a step has kept as bytes.
+pub(super) fn read_key<K: Key>(pass: &Pass<'_>, bytes: Option<&[u8]>) -> Result<K> {
+    K::read(bytes).map_err(|error| {
+        let step = &pass.step().node.name;
+        Error::Incompatible(format!("a key of step `{step}` cannot be read: {error}"))
+    })
+}
+
 /// The input is a table of `Membership`s.
 pub(crate) fn node<K: Key, J: Key, W: Value + Stored>(input: Edge) -> Node {
     let node = Node::step("regroup-rows", vec![input], |setup| {
@@ -121,8 +129,7 @@ impl<K: Key, J: Key, W: Value + Stored> Step for Regroup<K, J, W> {
                 ],
             };
             for (group, value) in exchanges.into_iter().flatten() {
-                let key = J::read(group.as_deref())
-                    .map_err(|error| Error::step(&pass.step().node.name, error))?;
+                let key = read_key(pass, group.as_deref())?;
                 // `rows` has changed, so the group must get this, whatever becomes of the record.
                 out.push(Event::computed(key, value, time));
             }
