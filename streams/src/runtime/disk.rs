@@ -156,24 +156,18 @@ impl Disk {
                 offset: 0,
                 complete_at: wall_clock(),
             };
-            let (
-                Header {
-                    offset,
-                    complete_at,
-                },
-                last,
-            ) = header.unwrap_or((empty, None));
+            let (header, last) = header.unwrap_or((empty, None));
             let saved = Saved {
                 folder: Arc::clone(&self.folder),
                 database: database.clone(),
                 keyspace: Arc::new(keyspace),
-                complete_at,
-                stored_complete_at: complete_at,
+                complete_at: header.complete_at,
+                stored_complete_at: header.complete_at,
                 told_at: wall_clock(),
                 doubts_until: Time::MIN,
                 _in_use: in_use,
             };
-            Ok((saved, offset, last))
+            Ok((saved, header.offset, last))
         })
     }
 
