@@ -47,12 +47,15 @@ struct Slot<E> {
     is_used: bool,
 }
 
+type Check<M, V> = Box<dyn Fn(&M, &V) -> bool + Send>;
+
 /// Invariant: a key whose entry differs from the store's has a slot, also if it was deleted.
 pub(crate) struct Cache<K, M, V> {
     step: String,
     prefix: Vec<u8>,
     paired_store: Option<u8>,
     format: Format<V>,
+    check: Option<Check<M, V>>,
     slots: HashMap<K, Slot<(M, V)>>,
     /// A key that changes after it was reported is here once more.
     changed: Vec<K>,
@@ -97,6 +100,7 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             prefix,
             paired_store: None,
             format: Format::new(setup.upgrades),
+            check: None,
             slots: HashMap::default(),
             changed: Vec::new(),
             reported: 0,
@@ -104,6 +108,14 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             stored_bytes: 0,
             written: 0,
             since_flush: Traffic::default(),
+        }
+    }
+
+    /// An entry that fails this when it is loaded is unreadable, so the step may rely on it.
+    pub(crate) fn checking(self, fits: impl Fn(&M, &V) -> bool + Send + 'static) -> Self {
+        Self {
+            check: Some(Box::new(fits)),
+            ..self
         }
     }
 
@@ -230,7 +242,11 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
 
     fn decode(&self, bytes: &[u8]) -> Result<(M, V), BoxError> {
         let (meta, value) = postcard::take_from_bytes(bytes)?;
-        Ok((meta, self.format.read(value)?))
+        let value = self.format.read(value)?;
+        match self.check.as_ref().is_none_or(|fits| fits(&meta, &value)) {
+            true => Ok((meta, value)),
+            false => Err("it names a part of itself or of the step that does not exist".into()),
+        }
     }
 
     fn unreadable(&self, error: impl std::fmt::Display) -> Error {

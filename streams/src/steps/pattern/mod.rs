@@ -12,7 +12,7 @@ pub use self::definition::{Match, Pattern};
 use self::search::{Attempt, Search};
 use super::reorder::Reorder;
 use super::{LATE, RESULTS};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::state::{Cache, Persist};
 use crate::task::{Event, Origin, Pass, Step};
 use crate::topology::{Edge, Node};
@@ -23,10 +23,12 @@ pub(crate) const TIMED_OUT: usize = 2;
 pub(crate) fn node<K: Key, V: Value + Stored>(input: Edge, pattern: Pattern<V>) -> Node {
     let (definition, pattern) = (pattern.describe(), Arc::new(pattern));
     let node = Node::step("find", vec![input], move |setup| {
+        let own = Arc::clone(&pattern);
+        let fits = move |attempts: &Vec<Attempt>, events: &Vec<V>| own.admits(attempts, events);
         let mut step = Finder::<K, V> {
             pattern: Arc::clone(&pattern),
             waiting: Reorder::open(setup, 0, 2)?,
-            searches: Cache::new(setup, 1),
+            searches: Cache::new(setup, 1).checking(fits),
             deadlines: Deadlines::new(pattern.within),
         };
         if pattern.within.is_some() {
@@ -48,26 +50,13 @@ struct Finder<K, V> {
     deadlines: Deadlines<K>,
 }
 
-/// The attempts of a key and their events. Fails if they do not fit the pattern.
-fn stored<'a, K: Key, V: Value + Stored>(
-    searches: &'a mut Cache<K, Vec<Attempt>, Vec<V>>,
-    pattern: &Pattern<V>,
-    pass: &Pass<'_>,
-    key: &K,
-) -> Result<(&'a [Attempt], &'a [V])> {
-    match searches.get(pass.store, key)? {
-        None => Ok((&[], &[])),
-        Some((attempts, events)) if pattern.admits(attempts, events) => Ok((attempts, events)),
-        Some(_) => Err(Error::Incompatible(format!(
-            "an entry of step `{}` names a part of the pattern or an event that does not exist",
-            pass.step().node.name
-        ))),
-    }
-}
-
 impl<K: Key, V: Value + Stored> Finder<K, V> {
     fn look_at(&mut self, pass: &mut Pass<'_>, event: Event<K, V>) -> Result<()> {
-        let (attempts, events) = stored(&mut self.searches, &self.pattern, pass, &event.key)?;
+        let (attempts, events): (&[Attempt], &[V]) =
+            match self.searches.get(pass.store, &event.key)? {
+                Some((attempts, events)) => (attempts, events),
+                None => (&[], &[]),
+            };
         let advance = || {
             Ok(self
                 .pattern
@@ -134,7 +123,6 @@ impl<K: Key, V: Value + Stored> Step for Finder<K, V> {
             if let Some(event) = self.waiting.pop(pass, until)? {
                 self.look_at(pass, event)?;
             } else if let Some((end, _, (key, start))) = pass.fire(timers, watermark) {
-                stored(&mut self.searches, &self.pattern, pass, &key)?;
                 self.search(pass, &key, |search| search.expire(start, end))?;
             } else {
                 return Ok(());

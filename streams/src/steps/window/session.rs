@@ -34,10 +34,11 @@ pub(super) struct Sessions<K, S> {
 
 impl<K: Key, S: Stored> Sessions<K, S> {
     pub(super) fn open(setup: &Setup<'_>, gap_ms: i64, windows: &Windows) -> Result<Self> {
+        let fits = |spans: &Vec<Span>, states: &Vec<S>| spans.len() == states.len();
         let mut open = Self {
             gap_ms,
             has_previews: windows.has_previews(),
-            states: Cache::new(setup, 0),
+            states: Cache::new(setup, 0).checking(fits),
             timers: Timers::new(),
             to_preview: Timers::new(),
             withdrawn: Vec::new(),
