@@ -263,10 +263,7 @@ impl Rows {
     }
 
     fn apply(&mut self, record: Record) {
-        self.last = Some(Landmark {
-            offset: record.offset.0,
-            timestamp_ms: record.timestamp_ms,
-        });
+        self.last = Some(Landmark::of(&record));
         // Copies, because a slice would keep its whole batch in memory.
         let [key, value] =
             [record.key, record.value].map(|bytes| bytes.as_deref().map(Bytes::copy_from_slice));

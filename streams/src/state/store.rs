@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_proto::batch::Record;
 use serde::{Deserialize, Serialize};
 
 use super::HashMap;
@@ -28,6 +29,15 @@ pub(crate) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'a;
 pub(crate) struct Landmark {
     pub(crate) offset: u64,
     pub(crate) timestamp_ms: i64,
+}
+
+impl Landmark {
+    pub(crate) fn of(record: &Record) -> Self {
+        Self {
+            offset: record.offset.0,
+            timestamp_ms: record.timestamp_ms,
+        }
+    }
 }
 
 /// The state up to some offset of the state log, kept outside of memory.
@@ -177,10 +187,7 @@ impl Store {
     pub(crate) fn restore(&mut self, topic: &str, batch: Bytes) -> Result<u64> {
         let mut count = 0;
         let next = read_records(topic, batch, |record| {
-            let landmark = Landmark {
-                offset: record.offset.0,
-                timestamp_ms: record.timestamp_ms,
-            };
+            let landmark = Landmark::of(&record);
             if self.sought.is_some() {
                 self.last = self.sought.take_if(|sought| *sought == landmark);
                 return Ok(());

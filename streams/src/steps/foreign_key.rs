@@ -22,7 +22,7 @@ use super::row_times::RowTimes;
 use crate::error::Result;
 use crate::state::{Cache, HashMap, Persist};
 use crate::task::{Event, Pass, Side, Step, interleave};
-use crate::topic::key_bytes;
+use crate::topic::{escaped_len, key_bytes};
 use crate::topology::{Edge, Node, Rows};
 use crate::{Key, Stored, Time, Value};
 
@@ -122,8 +122,7 @@ impl<K: Key, J: Key, L: Value> Step for Subscriber<K, J, L> {
 fn check_pair(left: &impl Key, foreign: Option<&[u8]>) -> Result<(), String> {
     let mut buffer = Vec::new();
     let pair = [key_bytes(left, &mut buffer), foreign];
-    let escaped = |byte: &u8| 1 + usize::from(b",\\".contains(byte));
-    match pair.into_iter().flatten().flatten().map(escaped).sum() {
+    match pair.into_iter().flatten().map(escaped_len).sum() {
         ..=MAX_PAIR_BYTES => Ok(()),
         _ => Err("its key and its foreign key are too long together".into()),
     }

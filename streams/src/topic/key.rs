@@ -147,9 +147,17 @@ tuple_key!(2: A 0, B 1);
 tuple_key!(3: A 0, B 1, C 2);
 tuple_key!(4: A 0, B 1, C 2, D 3);
 
+fn is_special(byte: &u8) -> bool {
+    matches!(byte, b',' | b'\\')
+}
+
+/// The length of a key's bytes as a part of a tuple.
+pub(crate) fn escaped_len(key: &[u8]) -> usize {
+    key.len() + key.iter().filter(|byte| is_special(byte)).count()
+}
+
 /// Appends a part of a tuple and a comma.
 fn write_part(part: &impl Key, out: &mut Vec<u8>) {
-    let is_special = |byte: &u8| matches!(byte, b',' | b'\\');
     let start = out.len();
     if !part.write(out) {
         out.extend_from_slice(b"\\N");

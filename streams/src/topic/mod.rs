@@ -15,7 +15,7 @@ pub(crate) use highwater_streams_plan::pattern;
 
 pub use self::codec::{Codec, Fetch};
 pub use self::key::Key;
-pub(crate) use self::key::key_bytes;
+pub(crate) use self::key::{escaped_len, key_bytes};
 use crate::time::TimeSettings;
 use crate::{Stored, Time};
 
