@@ -27,7 +27,8 @@ pub(crate) struct Evidence {
 pub(super) enum Reach {
     /// The next frames belong to the log.
     Joined,
-    /// The log has their indexes already. It cannot be told which are right, so it is damaged.
+    /// The log has their indexes or offsets already. It cannot be told which are right, so it is
+    /// damaged.
     Repeated,
     /// The log ends before them.
     Cut,
@@ -69,6 +70,11 @@ impl Evidence {
         let was_unsynced = self.is_torn || was_cached;
         if !is_lost && was_unsynced && self.damaged_group.is_none() {
             return Reach::Cut;
+        }
+        if offset < build.next_offset {
+            let reason = || format!("entry {index} begins at offset {offset}, which is taken");
+            build.misfit.get_or_insert_with(reason);
+            return Reach::Repeated;
         }
         build.miss_until(index, offset);
         Reach::Joined

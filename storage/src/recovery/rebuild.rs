@@ -143,12 +143,9 @@ impl Rebuilder<'_> {
             .is_some_and(|chain| chain.position == durable.position);
         let is_scanned = build.was_cached || !synced.is_empty();
         if has_durable || continues || is_scanned {
-            if self
-                .evidence
-                .reach(build, spec.first_index, spec.base_offset)
-                == Reach::Cut
-            {
-                return Ok(Reach::Cut);
+            let reach = (self.evidence).reach(build, spec.first_index, spec.base_offset);
+            if reach != Reach::Joined {
+                return Ok(reach);
             }
             let mut own: Vec<Chain> = vec![];
             while chains.first().is_some_and(|chain| {
@@ -335,13 +332,11 @@ impl Rebuilder<'_> {
             ..
         } = segment;
         let mut head = head.unwrap_or_else(|| Head::new(spec));
-        if durable.next_index > spec.first_index
-            && self
-                .evidence
-                .reach(build, spec.first_index, spec.base_offset)
-                == Reach::Cut
-        {
-            return Ok(Reach::Cut);
+        if durable.next_index > spec.first_index {
+            let reach = (self.evidence).reach(build, spec.first_index, spec.base_offset);
+            if reach != Reach::Joined {
+                return Ok(reach);
+            }
         }
         for chain in chains.into_iter().filter(|chain| chain.first_index < limit) {
             if chain.position != head.end().position {
