@@ -32,7 +32,7 @@ pub enum Detail {
 /// [`Error::Locked`] while a broker runs; [`Error::Io`] when a directory cannot be listed;
 /// [`Error::Invalid`] when `out` takes no more.
 pub fn inspect(fs: &dyn Fs, detail: Detail, out: &mut dyn Write) -> Result<()> {
-    let _lock = crate::store::take_lock(fs)?;
+    let _lock = crate::lock::DirectoryLock::take(fs)?;
     let mut report = Report { fs, detail, out };
     report.identity()?;
     report.checkpoints()?;

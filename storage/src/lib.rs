@@ -16,6 +16,7 @@ mod ids;
 mod inspect;
 mod journal;
 mod last_time;
+mod lock;
 mod log;
 pub mod mutex;
 mod new_cluster_id;
@@ -42,6 +43,7 @@ pub use identity::{Format, Identity};
 pub use ids::{LogId, Offset, RaftIndex, Term};
 pub use inspect::{Detail, inspect};
 pub use journal::{Ticket, Turn};
+pub use lock::LockWatch;
 pub use log::{
     AppliedState, Batches, Cleaned, Compaction, Damage, DamageKind, DamagedRange, ExportedFrames,
     FileOrder, HardState, Log, LogReader, LogSpec, LostTail, MAX_SNAPSHOT_BYTES, MissingFrames,

@@ -11,17 +11,16 @@ use crate::checkpoint::{Checkpoint, LogStart, Progress};
 use crate::config::Config;
 use crate::directory::{Directory, Registered};
 use crate::error::{Error, Result};
-use crate::fs::{Fs, LockGuard};
+use crate::fs::Fs;
 use crate::identity::Identity;
 use crate::journal::{self, Random, Record, Ticket, Turn};
+use crate::lock::{DirectoryLock, LockWatch};
 use crate::log::{AppliedState, Cleaned, Damage, HardState, Log, LogParts, LogShared, LogSpec};
 use crate::recovery;
 use crate::segment::Generation;
 use crate::space::Space;
 use crate::sync::{Mutex, Ordering};
 use crate::{LogId, Offset, checkpoint};
-
-const LOCK: &str = "lock";
 
 /// With so much written since the last checkpoint, requests are likely to arrive during the next.
 const BUSY_BYTES: u64 = 1 << 20;
@@ -31,7 +30,7 @@ const BUSY_BYTES: u64 = 1 << 20;
 pub struct Store {
     directory: Arc<Directory>,
     progress: Arc<Progress>,
-    _lock: LockGuard,
+    lock: DirectoryLock,
 }
 
 /// What [`Store::open`] found.
@@ -97,7 +96,7 @@ impl Store {
         config: Config,
     ) -> Result<Opened> {
         config.validate()?;
-        let lock = take_lock(&*fs)?;
+        let lock = DirectoryLock::take(&*fs)?;
         let random: Random = Arc::new(Mutex::new(random));
         for directory in [journal::DIRECTORY, checkpoint::DIRECTORY] {
             fs.create_dir_all(Path::new(directory))?;
@@ -111,7 +110,7 @@ impl Store {
         let store = Self {
             directory: recovered.directory,
             progress: recovered.progress,
-            _lock: lock,
+            lock,
         };
         Ok(Opened {
             identity: store.identity(),
@@ -453,26 +452,15 @@ impl Store {
         Ok(())
     }
 
+    /// The data directory stays locked until the last reference to the store is dropped.
+    pub fn watch_lock(&self) -> LockWatch {
+        self.lock.watch()
+    }
+
     /// Segment files that are open now, for tests and metrics.
     pub fn open_segments(&self) -> usize {
         self.directory.files.open_files().count()
     }
-}
-
-/// Keeps other processes out of the data directory.
-///
-/// # Errors
-/// [`Error::Locked`] if another process holds the lock.
-pub(crate) fn take_lock(fs: &dyn Fs) -> Result<LockGuard> {
-    fs.lock(Path::new(LOCK)).map_err(|error| {
-        if error.is_locked() {
-            Error::Locked {
-                path: LOCK.to_owned(),
-            }
-        } else {
-            Error::Io(error)
-        }
-    })
 }
 
 /// Checks that the log's path is inside the data directory and outside the store's own directories.

@@ -35,6 +35,10 @@ use super::connector::Connector;
 use super::listeners::{self, Listeners};
 use super::opening::{Opening, unless_aborted};
 
+/// How long a shutdown waits for the last user of the data directory.
+const RELEASE_LIMIT: Duration = Duration::from_secs(30);
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(1);
+
 /// Where a broker listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Addresses {
@@ -263,8 +267,23 @@ impl Broker {
     /// Shuts down gracefully. Transfers leaderships first, so that clients are redirected while
     /// they are still served. Then stops accepting, answers requests in flight, ends streams, stops
     /// the shards, writes a final checkpoint and releases the data directory.
-    pub async fn shutdown(mut self) {
+    pub async fn shutdown(self) {
         info!("broker is stopping");
+        let lock = self.node.health.store().watch_lock();
+        self.end().await;
+        // A cancelled task may have left work on a blocking thread, which still uses the store.
+        let released = async {
+            while !lock.is_released() {
+                tokio::time::sleep(RELEASE_POLL_INTERVAL).await;
+            }
+        };
+        if tokio::time::timeout(RELEASE_LIMIT, released).await.is_err() {
+            warn!("the data directory stays locked until work on the disk has ended");
+        }
+        info!("broker has stopped");
+    }
+
+    async fn end(mut self) {
         self.readiness.set(false);
         highwater_grpc::report_health(&self.health, ServingStatus::NotServing).await;
         self.node.hand_over().await;
@@ -282,7 +301,6 @@ impl Broker {
             drop(watching.await);
         }
         self.node.stop().await;
-        info!("broker has stopped");
     }
 }
 
@@ -377,5 +395,19 @@ mod tests {
         let told = told.unwrap().message;
         assert!(told.contains("Restart the broker"), "{told}");
         broker.shutdown().await;
+    }
+
+    #[tokio::test]
+    async fn a_shutdown_waits_for_the_last_user_of_the_data_directory() {
+        let builder = Broker::builder().in_memory().without_ports();
+        let broker = builder.start().await.unwrap();
+        let user = Arc::clone(&broker.node.health);
+        let shutdown = tokio::spawn(broker.shutdown());
+        while Arc::strong_count(&user) > 1 {
+            tokio::task::yield_now().await;
+        }
+        assert!(!shutdown.is_finished());
+        drop(user);
+        shutdown.await.unwrap();
     }
 }

@@ -20,6 +20,17 @@ use crate::{SlowKind, SlowLog};
 /// Slices per `pwritev`; the kernel's own limit.
 const MAX_SLICES_PER_WRITE: usize = 1024;
 
+/// A file under `flock`. Closing it is not enough: a child that another thread is starting shares
+/// the lock until it runs its program.
+struct Locked(fs::File);
+
+impl Drop for Locked {
+    fn drop(&mut self) {
+        // If this fails, the lock still ends with the last handle.
+        let _ = rustix::fs::flock(&self.0, FlockOperation::Unlock);
+    }
+}
+
 /// A directory of the operating system.
 #[derive(Debug)]
 pub struct RealFs {
@@ -213,7 +224,7 @@ impl Fs for RealFs {
                 .truncate(false)
                 .open(full)?;
             rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)?;
-            Ok(LockGuard::new(file))
+            Ok(LockGuard::new(Locked(file)))
         })
     }
 
@@ -393,6 +404,18 @@ mod tests {
         let (directory, _fs) = temporary();
         let mode = directory.path().join("data").metadata().unwrap().mode();
         assert_eq!(mode & 0o777, 0o700);
+    }
+
+    #[test]
+    fn a_lock_ends_although_a_child_has_inherited_its_handle() {
+        let (_directory, fs) = temporary();
+        let path = Path::new("lock");
+        let held = Locked(fs::File::create(fs.full(path)).unwrap());
+        rustix::fs::flock(&held.0, FlockOperation::LockExclusive).unwrap();
+        let _inherited = held.0.try_clone().unwrap();
+        assert!(fs.lock(path).unwrap_err().is_locked());
+        drop(held);
+        fs.lock(path).map(drop).unwrap();
     }
 
     #[test]
