@@ -63,10 +63,10 @@ impl<V> Aggregate<V> for Count {
         0
     }
     fn add(&self, state: &mut u64, _: &V, _: Time) {
-        *state += 1;
+        *state = state.saturating_add(1);
     }
     fn merge(&self, state: &mut u64, later: u64) {
-        *state += later;
+        *state = state.saturating_add(later);
     }
     fn finish(&self, state: &u64) -> u64 {
         *state

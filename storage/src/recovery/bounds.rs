@@ -4,7 +4,7 @@
 use crate::checkpoint::LogEntry;
 use crate::frame::INDEX_LIMIT;
 use crate::journal::Record;
-use crate::segment::{SegmentEnd, SegmentSpec};
+use crate::segment::{Generation, SegmentEnd, SegmentSpec};
 
 /// Whether `directory` names something inside of the data directory.
 pub(super) fn is_inside(directory: &str) -> bool {
@@ -12,13 +12,18 @@ pub(super) fn is_inside(directory: &str) -> bool {
     names.all(|name| !matches!(name, "" | "." | ".."))
 }
 
-/// Whether indexes, offsets and positions leave room to add to them.
-fn are_small(numbers: &[u64]) -> bool {
+/// Whether indexes, offsets, positions and the numbers of groups leave room to add to them.
+pub(super) fn are_small(numbers: &[u64]) -> bool {
     numbers.iter().all(|number| *number <= INDEX_LIMIT)
+}
+
+fn holds_generation(generation: Generation) -> bool {
+    generation.0 <= u32::MAX / 2
 }
 
 fn holds_spec(spec: &SegmentSpec) -> bool {
     are_small(&[spec.first_index.0, spec.base_offset.0, spec.file_bytes])
+        && holds_generation(spec.generation)
         && (spec.is_head() || spec.start().position <= spec.file_bytes)
 }
 
@@ -36,6 +41,7 @@ pub(super) fn holds_entry(entry: &LogEntry) -> bool {
     let mut segments = entry.segments.iter();
     is_inside(&entry.spec.directory)
         && entry.applied.index.0 < INDEX_LIMIT
+        && holds_generation(entry.next_generation)
         && are_small(&[entry.start.index.0, entry.start.offset.0])
         && segments.all(|segment| holds_segment(&segment.spec, &segment.end))
 }
@@ -64,9 +70,9 @@ pub(super) fn holds_record(record: &Record) -> bool {
                 && are_small(&[start.index.0, start.offset.0])
                 && segments.iter().all(|(spec, end)| holds_segment(spec, end))
         }
-        Record::LogDeleted { .. }
-        | Record::Truncated { .. }
-        | Record::HardStateSet { .. }
-        | Record::SpecChanged { .. } => true,
+        Record::Truncated { next, .. } => holds_generation(*next),
+        Record::LogDeleted { .. } | Record::HardStateSet { .. } | Record::SpecChanged { .. } => {
+            true
+        }
     }
 }

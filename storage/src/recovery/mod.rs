@@ -251,6 +251,12 @@ impl Loaded {
             }
             Ok(())
         })?;
+        if !bounds::are_small(&[scan.next_group, scan.synced_through, contents.synced_group]) {
+            return Err(Error::Corrupt {
+                path: journal::DIRECTORY.to_owned(),
+                reason: "a group has an impossible number".to_owned(),
+            });
+        }
         let damaged_group = scan.damaged(contents.synced_group);
         if let Some(group) = damaged_group {
             tracing::error!(

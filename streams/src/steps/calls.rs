@@ -32,7 +32,9 @@ pub(crate) fn node<K: Key, V: Value + Stored, W: Value>(
             caller: Arc::clone(&caller),
             most: limit.saturating_mul(EVENTS_PER_CALL),
             held,
-            next_sequence: restored.last().map_or(0, |(sequence, _)| sequence + 1),
+            next_sequence: restored
+                .last()
+                .map_or(0, |(sequence, _)| sequence.wrapping_add(1)),
             restored,
             open: BTreeMap::new(),
             by_key: HashMap::default(),
@@ -107,7 +109,7 @@ impl<K: Key, V: Value + Stored, W: Value> Step for Calling<K, V, W> {
         }
         for event in pass.take::<K, V>(0) {
             let id = (self.next_sequence, event.key);
-            self.next_sequence += 1;
+            self.next_sequence = self.next_sequence.wrapping_add(1);
             let entry = ((event.time, pass.before), event.value);
             self.held.insert(pass, &id, entry, event.origin)?;
             self.start(pass, id)?;

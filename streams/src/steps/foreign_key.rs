@@ -91,8 +91,9 @@ impl<K: Key, J: Key, L: Value> Step for Subscriber<K, J, L> {
                 .subscriptions
                 .update(pass.store, &change.key, |entry| {
                     let ((last, old), ()) = entry.take().unwrap_or_default();
-                    *entry = (last > 0 || new.is_some()).then(|| ((last + 1, new.clone()), ()));
-                    (last + 1, old)
+                    let number = u64::saturating_add(last, 1);
+                    *entry = (last > 0 || new.is_some()).then(|| ((number, new.clone()), ()));
+                    (number, old)
                 })?;
             let end = if new.is_some() {
                 Wish::Leave

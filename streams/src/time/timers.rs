@@ -32,7 +32,7 @@ impl<T> Timers<T> {
 
     /// Adds a timer that has a sequence number already.
     pub(crate) fn restore(&mut self, due: Time, sequence: u64, item: T) {
-        self.next_sequence = self.next_sequence.max(sequence + 1);
+        self.next_sequence = self.next_sequence.max(sequence.saturating_add(1));
         for twin in 0.. {
             if let Entry::Vacant(free) = self.queue.entry((due, sequence, twin)) {
                 free.insert(item);

@@ -34,7 +34,7 @@ impl<K, V, A: Aggregate<V>> Process<K, V> for Counted<A> {
     ) {
         let (count, state) = window.get_or_insert_with(|| (0, self.aggregate.start()));
         self.aggregate.add(state, &value, context.time());
-        *count += 1;
+        *count = count.saturating_add(1);
         if let Some((_, state)) = window.take_if(|(count, _)| *count >= self.size) {
             context.emit(self.aggregate.finish(&state));
         }
