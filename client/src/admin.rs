@@ -125,8 +125,8 @@ pub use reassignment::{CopyProgress, OngoingMove, PlannedMove, Reassignment};
 pub use scrub::{DamagedRange, ScrubReport};
 pub use slow_log::SlowOperation;
 pub use topic::{
-    CompactionStatus, ConfigDetails, PartitionDescription, ReplicaDescription, ReplicaState,
-    TopicDescription, TopicSummary,
+    CompactionStatus, ConfigDetails, PartitionDescription, RemoteDescription, ReplicaDescription,
+    ReplicaState, TopicDescription, TopicSummary,
 };
 pub use topic_changes::{ConfigChanges, CreatedTopic, NewTopic};
 pub use topology::{PartitionPlacement, TopicPlacement, Topology};

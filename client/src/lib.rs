@@ -94,8 +94,9 @@ pub use admin::{
     DamagedRange, FencedMember, Finding, GroupCommits, GroupDescription, GroupState, GroupSummary,
     HealthState, Leaderships, MemberDescription, MemberState, MissingBroker, Moves, NewTopic,
     OngoingMove, PartitionDescription, PartitionPlacement, PlannedMove, Reassignment,
-    ReplicaDescription, ReplicaState, ScrubReport, SlowOperation, StopCheck, TopicDescription,
-    TopicPlacement, TopicSummary, Topology, TransactionDescription, TransactionState,
+    RemoteDescription, ReplicaDescription, ReplicaState, ScrubReport, SlowOperation, StopCheck,
+    TopicDescription, TopicPlacement, TopicSummary, Topology, TransactionDescription,
+    TransactionState,
 };
 #[doc(hidden)] // For our own tools.
 pub use admin::{GROUPS_TOPIC, question};

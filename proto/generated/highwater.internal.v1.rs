@@ -298,7 +298,7 @@ pub struct ControllerEvent {
     /// Which.
     #[prost(
         oneof = "controller_event::Event",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24"
     )]
     pub event: ::core::option::Option<controller_event::Event>,
 }
@@ -376,6 +376,9 @@ pub mod controller_event {
         /// The maintenance of a broker begins or ends.
         #[prost(message, tag = "23")]
         MaintenanceSet(super::MaintenanceSet),
+        /// The cluster has a bucket.
+        #[prost(message, tag = "24")]
+        BucketBound(super::BucketBound),
     }
 }
 /// Keys of the brokers' configuration change for the whole cluster. Needs feature level 5.
@@ -387,6 +390,13 @@ pub struct ClusterConfigAltered {
     /// Keys that each broker's own configuration decides again.
     #[prost(string, repeated, tag = "2")]
     pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The cluster has a bucket from now on. Needs feature level 7.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketBound {
+    /// A random UUID, 16 bytes. The cluster's bucket is the one that has the object `identities/UUID`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub identity: ::prost::bytes::Bytes,
 }
 /// The maintenance of a broker begins or ends. Needs feature level 5.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -870,7 +880,7 @@ pub struct ExecuteRequest {
     /// Which.
     #[prost(
         oneof = "execute_request::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 21, 22, 24, 25, 26, 27"
+        tags = "2, 3, 4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 21, 22, 24, 25, 26, 27, 28"
     )]
     pub command: ::core::option::Option<execute_request::Command>,
 }
@@ -954,6 +964,9 @@ pub mod execute_request {
         /// Begin or end the maintenance of a broker.
         #[prost(message, tag = "27")]
         SetMaintenance(super::MaintenanceSet),
+        /// Give the cluster its bucket, unless it has one.
+        #[prost(message, tag = "28")]
+        BindBucket(super::BucketBound),
     }
 }
 /// Raise the feature level.
@@ -2235,6 +2248,9 @@ pub struct ControllerSnapshot {
     /// As ClusterFounded.balances.
     #[prost(bool, tag = "17")]
     pub was_founded_balancing: bool,
+    /// `BucketBound.identity`; empty: the cluster has no bucket.
+    #[prost(bytes = "bytes", tag = "18")]
+    pub bucket_identity: ::prost::bytes::Bytes,
 }
 /// A replica that is a member of no group any more and that its broker may still hold.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3158,6 +3174,65 @@ pub mod disk_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// An object in the bucket: a chunk with frames of one partition, or a page that lists other objects.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoteObject {
+    /// `CLUSTER/topics/TOPIC/PARTITION`. Empty in a list: that of the object before.
+    #[prost(string, tag = "1")]
+    pub folder: ::prost::alloc::string::String,
+    /// The Raft group whose leader wrote it.
+    #[prost(uint64, tag = "2")]
+    pub group_id: u64,
+    /// The term of that leader.
+    #[prost(uint64, tag = "3")]
+    pub term: u64,
+    /// Counts the objects of that term.
+    #[prost(uint64, tag = "4")]
+    pub number: u64,
+    /// Drawn for each attempt. It also salts the frames of a chunk.
+    #[prost(fixed64, tag = "5")]
+    pub random: u64,
+    /// 0 for a chunk. A page lists objects of the level below its own.
+    #[prost(uint32, tag = "6")]
+    pub level: u32,
+    /// What it holds, or what the chunks below it hold.
+    #[prost(message, optional, tag = "7")]
+    pub span: ::core::option::Option<RemoteSpan>,
+    /// Size of its footer.
+    #[prost(uint32, tag = "8")]
+    pub footer_bytes: u32,
+    /// CRC-32C of its footer.
+    #[prost(fixed32, tag = "9")]
+    pub footer_crc: u32,
+}
+/// A summary of frames whose offsets follow each other.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoteSpan {
+    /// Offset of the first frame.
+    #[prost(uint64, tag = "1")]
+    pub start_offset: u64,
+    /// Offset after the last.
+    #[prost(uint64, tag = "2")]
+    pub end_offset: u64,
+    /// A running total of the partition's uploaded bytes, before the first frame.
+    #[prost(uint64, tag = "3")]
+    pub start_bytes: u64,
+    /// The same after the last.
+    #[prost(uint64, tag = "4")]
+    pub end_bytes: u64,
+    /// Term of the first frame.
+    #[prost(uint64, tag = "5")]
+    pub first_term: u64,
+    /// Term of the last.
+    #[prost(uint64, tag = "6")]
+    pub last_term: u64,
+    /// The largest timestamp of a frame, in milliseconds since the Unix epoch.
+    #[prost(sint64, tag = "7")]
+    pub max_timestamp_ms: i64,
+    /// How many frames there are.
+    #[prost(uint64, tag = "8")]
+    pub frames: u64,
+}
 /// Events of a partition, in an entry of kind events.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartitionEvents {
@@ -3172,7 +3247,7 @@ pub struct PartitionEvents {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionEvent {
     /// Which.
-    #[prost(oneof = "partition_event::Event", tags = "1, 2, 3, 10, 8")]
+    #[prost(oneof = "partition_event::Event", tags = "1, 2, 3, 10, 8, 11")]
     pub event: ::core::option::Option<partition_event::Event>,
 }
 /// Nested message and enum types in `PartitionEvent`.
@@ -3195,7 +3270,20 @@ pub mod partition_event {
         /// Compaction has advanced on all replicas.
         #[prost(message, tag = "8")]
         CleaningNoted(super::CleaningNoted),
+        /// An object is in the bucket. Needs feature level 7.
+        #[prost(message, tag = "11")]
+        ObjectRecorded(super::ObjectRecorded),
     }
+}
+/// An object was written to the bucket and read back. One that does not fit the recorded ones changes nothing.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectRecorded {
+    /// The object.
+    #[prost(message, optional, tag = "1")]
+    pub object: ::core::option::Option<RemoteObject>,
+    /// Whether aborted transactions that end in or before it are from now on known from chunks only.
+    #[prost(bool, tag = "2")]
+    pub moves_aborted: bool,
 }
 /// How far all replicas have compacted their logs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3237,7 +3325,7 @@ pub struct TimeNoted {
 /// The applied state of a partition at one index. The records themselves are in the log.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartitionSnapshot {
-    /// Form of the snapshot: 2 if it holds state of feature level 3, otherwise 1. A replica that meets another version does not start.
+    /// Form of the snapshot: 3 if it has `remote`, else 2 if it holds state of feature level 3, otherwise 1. A replica that meets another version does not start.
     #[prost(uint32, tag = "1")]
     pub version: u32,
     /// Offset that the next record gets.
@@ -3262,6 +3350,25 @@ pub struct PartitionSnapshot {
     /// Absent: the partition was never compacted. Needs version 2.
     #[prost(message, optional, tag = "16")]
     pub delete_horizon: ::core::option::Option<DeleteHorizon>,
+    /// Absent: nothing was ever uploaded. Needs version 3.
+    #[prost(message, optional, tag = "17")]
+    pub remote: ::core::option::Option<RemoteLog>,
+}
+/// What the bucket holds of a partition.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RemoteLog {
+    /// In the order of their offsets, from the one that holds the log start.
+    #[prost(message, repeated, tag = "1")]
+    pub objects: ::prost::alloc::vec::Vec<RemoteObject>,
+    /// Term of the last object that was recorded.
+    #[prost(uint64, tag = "2")]
+    pub last_term: u64,
+    /// Its number.
+    #[prost(uint64, tag = "3")]
+    pub last_number: u64,
+    /// Aborted transactions that end below this offset are known from chunks only.
+    #[prost(uint64, tag = "4")]
+    pub aborted_moved_below: u64,
 }
 /// How far a producer had got when it made room for another.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3540,6 +3647,12 @@ pub struct SeedRequest {
     /// `CleanedLog.version` of those bytes. A source with another version sends its log from the beginning.
     #[prost(fixed64, tag = "8")]
     pub cleaned_version: u64,
+    /// The snapshot knows the records below this offset to be in the bucket. A source that has evicted later ones refuses.
+    #[prost(uint64, tag = "9")]
+    pub offloaded_below: u64,
+    /// Whether the caller can read the bucket, so that those records may be left out.
+    #[prost(bool, tag = "10")]
+    pub reads_bucket: bool,
 }
 /// A piece of what is asked for. Pieces come in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5148,6 +5261,25 @@ pub mod relay_service_server {
     impl<T> tonic::server::NamedService for RelayServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
+}
+/// What follows the frames of an object in the bucket. A page has no frames.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RemoteFooter {
+    /// Form of the object: 1.
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
+    /// The object's own name.
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
+    /// Of a chunk: the runs of its frames that are loaded together, in order.
+    #[prost(message, repeated, tag = "3")]
+    pub blocks: ::prost::alloc::vec::Vec<RemoteSpan>,
+    /// Of a chunk: the aborted transactions that overlap it, ordered by marker offset.
+    #[prost(message, repeated, tag = "4")]
+    pub aborted: ::prost::alloc::vec::Vec<AbortedRange>,
+    /// Of a page: the objects that it lists, in order.
+    #[prost(message, repeated, tag = "5")]
+    pub objects: ::prost::alloc::vec::Vec<RemoteObject>,
 }
 /// Asks for batches.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

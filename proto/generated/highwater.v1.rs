@@ -2336,6 +2336,22 @@ pub struct PartitionDescription {
     /// an aborted transaction. They do not count as lag.
     #[prost(uint64, optional, tag = "11")]
     pub end_of_records: ::core::option::Option<u64>,
+    /// Present if object storage holds some of its records.
+    #[prost(message, optional, tag = "12")]
+    pub remote: ::core::option::Option<RemoteDescription>,
+}
+/// What object storage holds of a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoteDescription {
+    /// It holds the records from the log start up to this offset.
+    #[prost(uint64, tag = "1")]
+    pub end_offset: u64,
+    /// An estimate of their bytes.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    /// The answering broker has the records from this offset on its own disk.
+    #[prost(uint64, tag = "3")]
+    pub local_start_offset: u64,
 }
 /// A replica in detail.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -71,6 +71,9 @@ finding_reasons! {
     RackExposed "RACK_EXPOSED"
     SeedsGone "SEEDS_GONE"
     CrashLoop "CRASH_LOOP"
+    RemoteBehind "REMOTE_BEHIND"
+    RemoteMismatch "REMOTE_MISMATCH"
+    RemoteMissing "REMOTE_MISSING"
 }
 
 impl FindingReason {

@@ -116,6 +116,9 @@ struct Run {
     /// The brokers that found the cluster, by their addresses for brokers; the same on each of them
     #[arg(long, value_name = "N@HOST:PORT,..")]
     seeds: Option<String>,
+    /// The cluster's object storage: s3://BUCKET/PREFIX, gs://, az://, or a shared directory
+    #[arg(long, value_name = "URL")]
+    remote_url: Option<String>,
     /// Where probes connect by HTTP; port 0 takes any free port
     #[arg(long, value_name = "IP:PORT")]
     http_listen: Option<String>,
@@ -166,6 +169,7 @@ impl Run {
                 &self.peer_advertise,
             ),
             ("--seeds", "cluster.seeds", &self.seeds),
+            ("--remote-url", "remote.url", &self.remote_url),
             ("--http-listen", "server.http.address", &self.http_listen),
             ("--advertise", "server.client.advertised", &self.advertise),
             ("--log-format", "log.format", &self.log_format),

@@ -71,12 +71,26 @@ pub struct PartitionDescription {
     pub end_of_records: Offset,
     /// Size of the partition's log in bytes, on one broker.
     pub log_bytes: u64,
+    /// What object storage holds of it, if anything.
+    pub remote: Option<RemoteDescription>,
     /// Grows with each election of a leader.
     pub leader_epoch: u64,
     /// Why its log cannot be used, or why the offsets may not be those of the partition.
     pub error: Option<ApiError>,
     /// The replica on the broker that described the partition, if it has one.
     pub replica: Option<ReplicaDescription>,
+}
+
+/// What object storage holds of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RemoteDescription {
+    /// It holds the records from the partition's start up to this offset.
+    pub end: Offset,
+    /// An estimate of their bytes.
+    pub bytes: u64,
+    /// The broker that described the partition has the records from here on on its own disk.
+    pub local_start: Offset,
 }
 
 /// A replica, as its broker sees it.
@@ -289,6 +303,11 @@ impl From<v1::PartitionDescription> for PartitionDescription {
             end: Offset(partition.high_watermark),
             end_of_records: Offset(partition.end_of_records.unwrap_or(partition.high_watermark)),
             log_bytes: partition.log_bytes,
+            remote: partition.remote.map(|remote| RemoteDescription {
+                end: Offset(remote.end_offset),
+                bytes: remote.bytes,
+                local_start: Offset(remote.local_start_offset),
+            }),
             leader_epoch: partition.leader_epoch,
             error: partition.error.map(Into::into),
             replica: partition.replica.map(replica),

@@ -263,7 +263,33 @@ pub(crate) fn of_partition(error: &partition::Error) -> ApiError {
 
 /// The API's form of a failed partition read. If the local replica is damaged, the client is told
 /// to retry, unless the damage is final: no other replica can repair or serve the records.
-pub fn of_read(error: &storage::Error, is_damage_final: bool) -> ApiError {
+pub fn of_read(error: &partition::ReadError, is_damage_final: bool) -> ApiError {
+    match error {
+        partition::ReadError::Local(error) => of_local_read(error, is_damage_final),
+        partition::ReadError::Tier(error) => of_tier(error),
+    }
+}
+
+/// The API's form of a failed read from object storage. It is never "out of range".
+pub fn of_tier(error: &partition::TierError) -> ApiError {
+    match error {
+        partition::TierError::Lost(offsets) => ApiError::new(
+            Reason::DataLoss,
+            format!(
+                "{error}. Retrying does not help until the object is back; `highwater cluster \
+                 health` names it"
+            ),
+        )
+        .with("offset", offsets.start),
+        partition::TierError::Loading | partition::TierError::Unavailable => ApiError::new(
+            Reason::OffsetNotAvailable,
+            format!("{error}: try again, and see `highwater cluster health` if it lasts"),
+        )
+        .retry_after(RETRY_LATER),
+    }
+}
+
+fn of_local_read(error: &storage::Error, is_damage_final: bool) -> ApiError {
     use storage::Error;
     match error {
         Error::OffsetOutOfRange { start, end, .. } => {
@@ -304,12 +330,12 @@ mod tests {
 
     #[test]
     fn damaged_records_are_lost_only_where_no_other_replica_holds_them() {
-        let damaged = storage::Error::Damaged {
+        let damaged = partition::ReadError::Local(storage::Error::Damaged {
             log: storage::LogId(1),
             from: storage::RaftIndex(8),
             from_offset: storage::Offset(7),
             reason: "payload does not match its CRC".to_owned(),
-        };
+        });
         let reason = |is_sole_replica| of_read(&damaged, is_sole_replica).reason;
         assert_eq!(reason(true), Reason::DataLoss);
         assert_eq!(reason(false), Reason::NotLeaderOrFollower);

@@ -16,6 +16,12 @@ const RETENTION_MS: (&str, i64) = ("retention.ms", 604_800_000);
 const RETENTION_BYTES: (&str, i64) = ("retention.bytes", -1);
 /// The limits hold only under a policy with this word, which is also the default.
 const POLICY: (&str, &str) = ("cleanup.policy", "delete");
+/// With these values, uploaded records beyond the local limits are deleted.
+const DROPPING: [(&str, &str); 2] = [
+    ("remote.storage.enable", "false"),
+    ("remote.log.delete.on.disable", "true"),
+];
+const LOCAL_LIMITS: [(&str, i64); 2] = [("local.retention.ms", -2), ("local.retention.bytes", -2)];
 
 /// How long a topic is asked about. Without leaders it would take long and bring nothing.
 const PATIENCE: Duration = Duration::from_secs(4);
@@ -35,8 +41,9 @@ pub(crate) async fn records_lost<'a>(
 ) -> u64 {
     let mut lost = 0;
     for (name, changes) in topics {
-        let is_about_retention =
-            |(name, _): &Change<'_>| [RETENTION_MS.0, RETENTION_BYTES.0, POLICY.0].contains(name);
+        let is_about_retention = |(name, _): &Change<'_>| {
+            name.contains("retention.") || *name == POLICY.0 || name.starts_with("remote.")
+        };
         if !changes.iter().any(is_about_retention) {
             continue;
         }
@@ -64,14 +71,40 @@ async fn records_lost_of(
         older = positions::find(admin, "cannot find what goes", &topic.name, &[], since).await?;
     }
     let keep_bytes = lowered(&topic.configs, changes, RETENTION_BYTES);
+    let drops = drops_more_uploaded(&topic.configs, changes);
     let lost = topic.partitions.iter().map(|partition| {
         let mut older = older.iter();
         let older = older.find(|position| position.partition == partition.partition);
         let older = older.map_or(0, |position| position.nearest_held() - position.held.start);
         let surplus = keep_bytes.map_or(0, |keep_bytes| surplus(partition, keep_bytes));
-        older.max(surplus)
+        let uploaded = partition
+            .remote
+            .filter(|_| drops)
+            .map(|remote| remote.end.0);
+        let uploaded = uploaded.map_or(0, |end| end.saturating_sub(partition.start.0));
+        older.max(surplus).max(uploaded)
     });
     Ok(lost.sum())
+}
+
+/// Whether the changes make a local limit delete uploaded records, or lower one that does.
+fn drops_more_uploaded(configs: &Configs, changes: &[Change<'_>]) -> bool {
+    let limit_after = |changes: &[Change<'_>], limit| {
+        let is_set = |(name, value): &(&str, &str)| {
+            value_of(configs, changes, name).is_some_and(|it| it.trim().eq_ignore_ascii_case(value))
+        };
+        let limit = in_force(configs, changes, limit).filter(|_| DROPPING.iter().all(is_set));
+        limit.unwrap_or(i64::MAX)
+    };
+    (LOCAL_LIMITS.into_iter()).any(|limit| limit_after(changes, limit) < limit_after(&[], limit))
+}
+
+/// A config's value after the changes; `None`: the default.
+fn value_of<'a>(configs: &'a Configs, changes: &[Change<'a>], name: &str) -> Option<&'a str> {
+    match changes.iter().rfind(|(changed, _)| *changed == name) {
+        Some((_, new)) => *new,
+        None => configs.get(name).map(String::as_str),
+    }
 }
 
 /// The limit in force after the changes, if it is lower than the one in force now.
@@ -86,10 +119,7 @@ fn in_force(
     changes: &[Change<'_>],
     (name, default): (&str, i64),
 ) -> Option<i64> {
-    let value_of = |name: &str| match changes.iter().rfind(|(changed, _)| *changed == name) {
-        Some((_, new)) => *new,
-        None => configs.get(name).map(String::as_str),
-    };
+    let value_of = |name| value_of(configs, changes, name);
     let limit = value_of(name).map_or(Some(default), |value| value.trim().parse().ok())?;
     let deletes = value_of(POLICY.0).is_none_or(|policy| policy.contains(POLICY.1));
     Some(if deletes && limit >= 0 {
@@ -103,9 +133,11 @@ fn in_force(
 fn surplus(partition: &PartitionDescription, keep_bytes: i64) -> u64 {
     let keep_bytes = u64::try_from(keep_bytes).unwrap_or(0);
     let records = partition.records();
-    let surplus_bytes = partition.log_bytes.saturating_sub(keep_bytes);
+    let remote_bytes = partition.remote.map_or(0, |remote| remote.bytes);
+    let bytes = partition.log_bytes.max(remote_bytes);
+    let surplus_bytes = bytes.saturating_sub(keep_bytes);
     let surplus = u128::from(records) * u128::from(surplus_bytes);
-    let surplus = surplus.div_ceil(u128::from(partition.log_bytes.max(1)));
+    let surplus = surplus.div_ceil(u128::from(bytes.max(1)));
     u64::try_from(surplus).unwrap_or(records)
 }
 
@@ -149,6 +181,22 @@ mod tests {
         ] {
             assert_eq!(lowered(&table, &[change], RETENTION_MS), new, "{change:?}");
         }
+    }
+
+    #[test]
+    fn a_local_limit_deletes_only_once_uploads_are_turned_off_for_that() {
+        let mut configs = topic("-1");
+        let dropping = DROPPING.map(|(name, value)| (name, Some(value)));
+        assert!(!drops_more_uploaded(&configs, &dropping));
+        configs.insert("local.retention.ms".to_owned(), "9".to_owned());
+        assert!(!drops_more_uploaded(&configs, &dropping[..1]));
+        assert!(drops_more_uploaded(&configs, &dropping));
+        configs.extend(DROPPING.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        assert!(!drops_more_uploaded(&configs, &dropping));
+        assert!(drops_more_uploaded(
+            &configs,
+            &[("local.retention.bytes", Some("5"))]
+        ));
     }
 
     #[test]

@@ -26,6 +26,7 @@ mod log_level;
 mod named_listener;
 mod otlp;
 mod reference;
+mod remote;
 mod requests;
 mod schemas;
 mod scrub;
@@ -53,6 +54,7 @@ pub use named_listener::NamedListener;
 pub use named_listener::{CLIENT_LISTENER, default_listener};
 pub use otlp::OtlpConfig;
 pub use reference::reference;
+pub use remote::{Cloud, Location, RemoteConfig};
 pub use requests::{AdminConfig, FetchConfig, OffsetsConfig, ProduceConfig, RequestsConfig};
 pub use schemas::SchemasConfig;
 pub use scrub::ScrubConfig;
@@ -114,6 +116,8 @@ settings! {
         pub shards: ShardsConfig = ShardsConfig::default();
         /// The data directory.
         pub storage: StorageConfig = StorageConfig::default();
+        /// Object storage.
+        pub remote: RemoteConfig = RemoteConfig::default();
         /// Reading stored data through in the background.
         pub scrub: ScrubConfig = ScrubConfig::default();
         /// The cleaner of compacted topics.
@@ -162,6 +166,7 @@ impl Config {
         self.groups.check(check);
         self.topics.check(check);
         self.storage.check(check);
+        self.remote.check(check, self.insecure);
     }
 }
 

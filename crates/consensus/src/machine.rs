@@ -312,9 +312,25 @@ pub trait Machine: Send + 'static {
         Offset(0)
     }
 
-    /// Reports where this replica's log starts, after it was opened, replaced or trimmed ahead.
-    /// That can be above [`Machine::log_start`]: a log that was copied during a trim lacks the
-    /// records before the trim is applied. It must not enter the replicated state.
+    /// Whether some retained records are stored outside of the log as well.
+    fn has_offloaded(&self) -> bool {
+        false
+    }
+
+    /// The offset below which `snapshot` knows all retained records to be stored outside of the
+    /// log as well. A log with that state may begin there.
+    fn offloaded_in(&self, _snapshot: &[u8]) -> Offset {
+        Offset(0)
+    }
+
+    /// The offset below which this replica lacks records that are offloaded and still retained.
+    fn evicted_below(&self) -> Offset {
+        Offset(0)
+    }
+
+    /// Reports where this replica's log starts, after it was opened, replaced, trimmed ahead or
+    /// evicted. That can be above [`Machine::log_start`]: a log that was copied during a trim lacks
+    /// the records before the trim is applied. It must not enter the replicated state.
     fn log_opened(&mut self, _log_start: Offset) {}
 
     /// Reports that the replica stops before entries that may be committed. Readers must not take

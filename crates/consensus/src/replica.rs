@@ -442,6 +442,9 @@ impl<M: Machine> GroupReplica<M> {
     fn publish(&mut self) {
         if std::mem::take(&mut self.is_unpublished) {
             self.machine.publish();
+            if let Consensus::Running(group) = &mut self.consensus {
+                group.set_has_offloaded(self.machine.has_offloaded());
+            }
         }
     }
 }

@@ -215,6 +215,13 @@ pub enum ShardOperation<M: Machine> {
         /// has applied them.
         below: Offset,
     },
+    /// Lets a replica delete its own copy of records that are offloaded.
+    Evict {
+        /// The replica.
+        replica: ReplicaId,
+        /// The records below this offset, as far as its applied state knows them to be offloaded.
+        below: Offset,
+    },
     /// Makes an unstarted one-voter group elect its only voter, for a reader that needs what was
     /// acknowledged before the last stop. Does nothing to others.
     ElectIfNeeded {
@@ -343,6 +350,8 @@ pub enum ShardOperation<M: Machine> {
         to: ReplicaId,
         /// The last index that it needs.
         upto: RaftIndex,
+        /// See [`Pull::offloaded_below`](crate::Pull::offloaded_below).
+        offloaded: Offset,
         /// Returns a reader for the frames.
         answer: Answer<Result<Source, SourceRefusal>>,
     },
@@ -480,6 +489,7 @@ impl<M: Machine> fmt::Debug for ShardOperation<M> {
             Self::Fetched(read) => return write!(f, "Fetched({})", read.group.0),
             Self::Rewrite { replica, .. } => return write!(f, "Rewrite({})", replica.0),
             Self::TrimAhead { replica, .. } => return write!(f, "TrimAhead({})", replica.0),
+            Self::Evict { replica, .. } => return write!(f, "Evict({})", replica.0),
             Self::Fail { replica, .. } => return write!(f, "Fail({})", replica.0),
             Self::Repair { replica, .. } => return write!(f, "Repair({})", replica.0),
         };

@@ -51,6 +51,8 @@ pub(super) struct LogStorage {
     copy_below: RaftIndex,
     /// Whether that currently also applies to a follower with an empty log.
     newcomer_copies: bool,
+    /// Whether it always does, because the copy may leave out records that are offloaded.
+    has_offloaded: bool,
 }
 
 /// A range of entries on disk that Raft waits for.
@@ -83,6 +85,7 @@ impl LogStorage {
             offered: None,
             copy_below: RaftIndex(0),
             newcomer_copies: false,
+            has_offloaded: false,
         }
     }
 
@@ -136,9 +139,14 @@ impl LogStorage {
         self.newcomer_copies = newcomer_copies;
     }
 
+    pub(super) fn set_has_offloaded(&mut self, has_offloaded: bool) {
+        self.has_offloaded = has_offloaded;
+    }
+
     /// Whether a follower that lacks the entry at `low` must get a snapshot instead.
     fn is_for_snapshot(&self, low: u64) -> bool {
-        self.offered.is_some() || low < self.copy_below.0 || self.newcomer_copies && low == 1
+        let copies_empty = self.newcomer_copies || self.has_offloaded;
+        self.offered.is_some() || low < self.copy_below.0 || copies_empty && low == 1
     }
 
     /// Evicts entries up to `applied`: they are in the log and unlikely to be read soon.

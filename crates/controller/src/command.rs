@@ -94,6 +94,11 @@ pub enum Command {
         /// Whether it is to be in maintenance.
         enabled: bool,
     },
+    /// Give the cluster its bucket, unless it has one.
+    BindBucket {
+        /// Random. The bucket has an object that is named after it.
+        identity: Uuid,
+    },
     /// Change users, access rules or quotas.
     AlterPolicy {
         /// The change.

@@ -102,6 +102,8 @@ pub(super) enum Event {
     ClusterConfigAltered { set: Overrides, unset: Vec<String> },
     /// The maintenance of a broker began or ended.
     MaintenanceSet { broker: BrokerId, enabled: bool },
+    /// The cluster has a bucket from now on.
+    BucketBound { identity: Uuid },
 }
 
 impl Event {
@@ -117,6 +119,7 @@ impl Event {
             Self::PolicyChanged { .. } => Feature::Security.level(),
             Self::ClusterConfigAltered { .. } => Feature::ClusterConfig.level(),
             Self::MaintenanceSet { .. } => Feature::Maintenance.level(),
+            Self::BucketBound { .. } => Feature::Remote.level(),
             _ => FIRST_FEATURE_LEVEL,
         }
     }
@@ -201,6 +204,7 @@ variants! {
         PolicyChanged { delta: delta, by: by } as PolicyChanged;
         ClusterConfigAltered { set: set, unset: unset } as ClusterConfigAltered;
         MaintenanceSet { broker: broker_id, enabled: enabled } as MaintenanceSet;
+        BucketBound { identity: identity } as BucketBound;
     }
 }
 

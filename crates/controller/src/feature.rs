@@ -16,7 +16,7 @@ use highwater_topic::config_keys::{
 };
 
 /// The highest level that this program understands.
-pub const LATEST_FEATURE_LEVEL: u32 = 6;
+pub const LATEST_FEATURE_LEVEL: u32 = 7;
 
 /// Something that older brokers would misread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +46,8 @@ pub enum Feature {
     Maintenance,
     /// The topic of the schema registry, and topics that validate records against schemas.
     Schemas,
+    /// A bucket, and partitions that have objects in it.
+    Remote,
 }
 
 impl Feature {
@@ -79,6 +81,7 @@ impl Feature {
             Self::ExcessInSync | Self::MixedGroups | Self::OffsetGaps => 4,
             Self::ClusterConfig | Self::Maintenance => 5,
             Self::Schemas => 6,
+            Self::Remote => 7,
         }
     }
 }
@@ -98,6 +101,7 @@ impl fmt::Display for Feature {
             Self::ClusterConfig => "a setting for the whole cluster",
             Self::Maintenance => "maintenance",
             Self::Schemas => "the schema registry",
+            Self::Remote => "object storage",
         })
     }
 }

@@ -70,6 +70,7 @@ pub struct ClusterImage {
     policy_index: RaftIndex,
     cluster_config: Arc<Overrides>,
     maintenance: Arc<BTreeSet<BrokerId>>,
+    bucket: Option<Uuid>,
 }
 
 impl Default for ClusterImage {
@@ -97,6 +98,7 @@ impl Default for ClusterImage {
             policy_index: RaftIndex(0),
             cluster_config: Arc::default(),
             maintenance: Arc::default(),
+            bucket: None,
         }
     }
 }
@@ -153,6 +155,11 @@ impl ClusterImage {
     /// Whether a broker is to lead nothing that another can lead.
     pub fn is_in_maintenance(&self, broker: BrokerId) -> bool {
         self.maintenance.contains(&broker)
+    }
+
+    /// The identity of the cluster's bucket, if it has one. It never changes.
+    pub fn bucket(&self) -> Option<Uuid> {
+        self.bucket
     }
 
     /// Whether a version that balances by itself founded the cluster. Older versions drop this from
@@ -301,6 +308,7 @@ impl ClusterImage {
             policy_index: parts.policy_index,
             cluster_config: Arc::new(parts.cluster_config),
             maintenance: Arc::new(parts.maintenance),
+            bucket: parts.bucket,
             ..Self::default()
         };
         for topic in &parts.topics {
@@ -327,6 +335,7 @@ pub(super) struct Parts {
     pub(super) policy_index: RaftIndex,
     pub(super) cluster_config: Overrides,
     pub(super) maintenance: BTreeSet<BrokerId>,
+    pub(super) bucket: Option<Uuid>,
 }
 
 fn no_topic(id: TopicId) -> String {

@@ -151,6 +151,7 @@ impl ControllerMachine {
             Command::RemoveBroker { broker } => self.remove_broker(broker),
             Command::AlterClusterConfig { set, unset } => self.alter_cluster_config(set, unset),
             Command::SetMaintenance { broker, enabled } => self.set_maintenance(broker, enabled),
+            Command::BindBucket { identity } => self.bind_bucket(identity),
         }
     }
 

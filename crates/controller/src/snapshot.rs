@@ -54,6 +54,7 @@ pub(super) fn encode(image: &ClusterImage) -> Bytes {
             .filter(|broker| image.is_in_maintenance(broker.id))
             .map(|broker| broker.id.0)
             .collect(),
+        bucket_identity: image.bucket().map(encode_uuid).unwrap_or_default(),
         was_founded_balancing: image.was_founded_balancing,
         policy_index: image.policy_index().0,
         policy: Some(image.policy().snapshot())
@@ -80,11 +81,7 @@ fn image_of(snapshot: &[u8]) -> Result<ClusterImage, String> {
         let level = snapshot.feature_level;
         return Err(format!("feature level {level} is not known"));
     }
-    let cluster_id = if snapshot.cluster_id.is_empty() {
-        None
-    } else {
-        Some(decode_uuid(&snapshot.cluster_id)?)
-    };
+    let optional = |bytes: &[u8]| (!bytes.is_empty()).then(|| decode_uuid(bytes)).transpose();
     let decode_shared = |topic| decode_topic(topic).map(Arc::new);
     let decode_deleted = |deleted: wire::DeletedTopic| {
         let topic = deleted.topic.ok_or("a deleted topic is not named")?;
@@ -106,7 +103,8 @@ fn image_of(snapshot: &[u8]) -> Result<ClusterImage, String> {
         maintenance: decode_each(snapshot.maintenance_broker_ids, |id| Ok(BrokerId(id)))?,
         policy_index: RaftIndex(snapshot.policy_index),
         metadata_version: RaftIndex(snapshot.metadata_version),
-        cluster_id,
+        cluster_id: optional(&snapshot.cluster_id)?,
+        bucket: optional(&snapshot.bucket_identity)?,
         feature_level: snapshot.feature_level,
         was_founded_balancing: snapshot.was_founded_balancing,
         next: NextIds {
@@ -194,6 +192,7 @@ mod tests {
         };
         let parts = Parts {
             was_founded_balancing: false,
+            bucket: None,
             cluster_config: Default::default(),
             maintenance: Default::default(),
             metadata_version: RaftIndex(90),

@@ -141,6 +141,7 @@ variants! {
             as AlterPolicyCommand;
         AlterClusterConfig { set: set, unset: unset } as ClusterConfigAltered;
         SetMaintenance { broker: broker_id, enabled: enabled } as MaintenanceSet;
+        BindBucket { identity: identity } as BucketBound;
         !Found;
         !ChangeClusterId;
         !Fork;

@@ -188,6 +188,11 @@ fn partition_description(partition: PartitionDescription) -> v1::PartitionDescri
         high_watermark: partition.high_watermark.0,
         end_of_records: partition.end_of_records.map(u64::from),
         log_bytes: partition.log_bytes,
+        remote: partition.remote.map(|remote| v1::RemoteDescription {
+            end_offset: remote.end.0,
+            bytes: remote.bytes,
+            local_start_offset: remote.local_start.0,
+        }),
         error: partition.error.map(Into::into),
         replica: partition.replica.map(replica_description),
     }

@@ -190,7 +190,7 @@ pub(super) fn with_marks(answer: v1::FetchedPartition, marks: Marks) -> v1::Fetc
 
 pub(super) fn data(found: Found) -> Option<Data> {
     match found {
-        Found::Nothing | Found::Awaits(_) | Found::Nearer(_) => None,
+        Found::Nothing | Found::Awaits(_) | Found::Loading | Found::Nearer(_) => None,
         Found::Batches(batches) => Some(Data::RecordBatches(v1::RecordBatches { batches })),
         Found::Records(records) => {
             let records = records.into_iter().map(|record| v1::Record {

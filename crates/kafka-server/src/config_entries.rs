@@ -22,12 +22,18 @@ enum Source {
 }
 
 /// Every config of a topic that sets `overrides`, by name.
-pub(super) fn of_topic(overrides: &Overrides) -> Vec<Entry> {
+pub(super) fn of_topic(config: &Config, overrides: &Overrides) -> Vec<Entry> {
+    let is_tiered = config.remote.is_default() && !config_keys::resolve(overrides).cleanup.compact;
     let of_key = |key: &Key| {
         let own = overrides
             .get(key.name)
             .map(|value| synonym(key.name, value.clone(), Source::Topic));
-        let default = |name| synonym(name, key.default_value(), Source::Default);
+        let default = |name| match key.name {
+            config_keys::REMOTE_STORAGE_ENABLE if is_tiered => {
+                synonym(name, true.to_string(), Source::BrokerSettings)
+            }
+            _ => synonym(name, key.default_value(), Source::Default),
+        };
         let in_force = own.clone().unwrap_or_else(|| default(key.name));
         Entry {
             synonyms: own

@@ -86,9 +86,10 @@ fn entries_of(
     match *resource_type {
         TOPIC if name == OFFSETS_TOPIC && cluster.coordinators_id().is_some() => {
             let compacted = [("cleanup.policy".to_owned(), "compact".to_owned())];
-            Ok(config_entries::of_topic(&compacted.into()))
+            Ok(config_entries::of_topic(&cluster.config, &compacted.into()))
         }
         TOPIC => Ok(config_entries::of_topic(
+            &cluster.config,
             &topics
                 .find(&call.caller, Permission::DescribeConfigs, name)?
                 .overrides,

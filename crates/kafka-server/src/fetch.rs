@@ -375,7 +375,7 @@ fn partition(
             let batch = GapAnswer::to(call.version, from).batch(from..read.next_offset.0);
             response.records = RecordBatches(batch.into_iter().collect());
         }
-        Found::Nothing | Found::Awaits(_) | Found::Records(_) => {}
+        Found::Nothing | Found::Awaits(_) | Found::Loading | Found::Records(_) => {}
     }
     response
 }

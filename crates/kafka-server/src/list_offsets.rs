@@ -21,6 +21,8 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// A partition, the leader epoch that the client knows, and what it wants to know.
 type Query<'a> = (PartitionName<'a>, i32, OffsetAt, Isolation);
@@ -36,9 +38,12 @@ pub(super) async fn list(
         for wanted in &topic.partitions {
             let at = match wanted.timestamp {
                 LATEST => OffsetAt::Latest,
-                EARLIEST | EARLIEST_LOCAL => OffsetAt::Earliest,
+                EARLIEST => OffsetAt::Earliest,
+                EARLIEST_LOCAL => OffsetAt::EarliestLocal,
+                LATEST_TIERED => OffsetAt::LastUploaded,
+                EARLIEST_PENDING_UPLOAD => OffsetAt::AfterUploaded,
                 MAX_TIMESTAMP => OffsetAt::MaxTimestamp,
-                // The other negative ones ask about tiered storage, which holds no record.
+                // No record has another negative time.
                 ..0 => OffsetAt::Timestamp(i64::MAX),
                 timestamp_ms => OffsetAt::Timestamp(timestamp_ms),
             };

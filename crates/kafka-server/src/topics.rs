@@ -82,7 +82,7 @@ async fn create_one(
             ..Default::default()
         });
     }
-    let configs = config_entries::of_topic(&overrides)
+    let configs = config_entries::of_topic(&topics.config, &overrides)
         .into_iter()
         .map(|entry| CreatableTopicConfigs {
             name: entry.name,

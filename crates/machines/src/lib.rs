@@ -268,6 +268,18 @@ impl Machine for GroupMachine {
         each!(self, machine => machine.log_start())
     }
 
+    fn has_offloaded(&self) -> bool {
+        each!(self, machine => machine.has_offloaded())
+    }
+
+    fn offloaded_in(&self, snapshot: &[u8]) -> Offset {
+        each!(self, machine => machine.offloaded_in(snapshot))
+    }
+
+    fn evicted_below(&self) -> Offset {
+        each!(self, machine => machine.evicted_below())
+    }
+
     fn log_opened(&mut self, log_start: Offset) {
         each!(self, machine => machine.log_opened(log_start));
     }

@@ -81,6 +81,8 @@ pub struct Health {
     strangers: Mutex<Vec<HealthFinding>>,
     /// The clock finding, as of the last check.
     clock: Mutex<Option<HealthFinding>>,
+    /// Findings about object storage, as of the last check.
+    remote: Mutex<Vec<HealthFinding>>,
     /// Set if the token keys cannot be read.
     token_keys: Mutex<Option<HealthFinding>>,
     /// Set if another broker authenticates clients differently.
@@ -117,6 +119,7 @@ impl Health {
             removed: Mutex::default(),
             strangers: Mutex::default(),
             clock: Mutex::default(),
+            remote: Mutex::default(),
             token_keys: Mutex::default(),
             auth_differs: Mutex::default(),
             unknown_replicas: Mutex::default(),
@@ -172,6 +175,11 @@ impl Health {
     /// Replaces the clock finding.
     pub fn set_clock(&self, finding: Option<HealthFinding>) {
         *lock(&self.clock) = finding;
+    }
+
+    /// Replaces the findings about object storage.
+    pub fn set_remote(&self, findings: Vec<HealthFinding>) {
+        *lock(&self.remote) = findings;
     }
 
     /// Replaces the finding about token keys.
@@ -325,6 +333,7 @@ impl Health {
         findings.extend(self.look_at_store());
         findings.extend(lock(&self.damaged_ranges).values().cloned());
         findings.extend(lock(&self.told).iter().cloned());
+        findings.extend(lock(&self.remote).iter().cloned());
         let now = u64::try_from(now_ms() / 1000).unwrap_or_default();
         if let Some(tls) = self.tls.get() {
             findings.extend(certificate::findings(tls, now));

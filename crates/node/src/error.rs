@@ -27,6 +27,9 @@ pub enum Error {
         /// What is wrong with it.
         source: std::io::Error,
     },
+    /// The configured object storage cannot be used.
+    #[error(transparent)]
+    Remote(#[from] highwater_remote::Unusable),
     /// A listener cannot be bound.
     #[error(transparent)]
     Listen(std::io::Error),

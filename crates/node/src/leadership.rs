@@ -5,9 +5,9 @@
 //! the broker has been up for a while and its replica is in sync. They move in portions,
 //! because a partition's requests wait during the transfer.
 //!
-//! A broker in maintenance, with a full disk or with a wrong clock should lead nothing. It
-//! immediately transfers its leaderships to in-sync replicas on healthy brokers, and receives none.
-//! Without such a replica, it remains the leader.
+//! A broker in maintenance, or with a full disk, a wrong clock or the wrong bucket, should lead
+//! nothing. It immediately transfers its leaderships to in-sync replicas on healthy brokers, and
+//! receives none. Without such a replica, it remains the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -102,6 +102,9 @@ impl Handovers {
     fn unfit(&self) -> Option<&'static str> {
         if self.peers.was_full() {
             return Some("the disk has no room for records");
+        }
+        if self.peers.lacks_bucket() {
+            return Some("evicted records cannot be read");
         }
         self.peers.is_clock_wrong().then_some("the clock is wrong")
     }

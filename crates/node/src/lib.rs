@@ -24,6 +24,7 @@ mod leadership;
 mod live_config;
 mod reassignment;
 mod reconciler;
+mod remote;
 mod removal;
 mod replica_repair;
 mod room;

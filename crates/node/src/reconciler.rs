@@ -48,6 +48,7 @@ pub(super) struct Parts {
     pub(super) hosted: Arc<Hosted>,
     pub(super) leaders: Arc<LeaderTable>,
     pub(super) health: Arc<Health>,
+    pub(super) tier: Option<Arc<dyn partition::Tier>>,
     /// Logs found at startup that no replica uses yet.
     pub(super) recovered: BTreeMap<LogId, FoundLog>,
 }
@@ -318,7 +319,7 @@ impl Reconciler {
                         "topics/{}/{}-{}",
                         location.topic_id, location.partition, location.replica.0
                     ),
-                    max_segment_bytes: config.max_segment_bytes(),
+                    max_segment_bytes: crate::remote::max_segment_bytes(&self.parts.config, config),
                     write_caching: config.caches_writes(),
                 },
                 members: Members::of_voters(founders.iter().copied()),
@@ -419,7 +420,7 @@ impl Reconciler {
             .shards
             .perform(group, |answer| ShardOperation::SetLogConfig {
                 group,
-                max_segment_bytes: config.max_segment_bytes(),
+                max_segment_bytes: crate::remote::max_segment_bytes(&self.parts.config, &config),
                 write_caching: config.caches_writes(),
                 answer,
             })

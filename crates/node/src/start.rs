@@ -1,9 +1,11 @@
 //! The startup steps after the data directory is open: start the shards, join the cluster, and
 //! serve.
 
+mod background;
+
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use highwater_cluster::api_error::REMOVED_BROKER;
 use highwater_cluster::peer::{self, LocalBroker, Peers, PeersSpec, RUNNING_AT, Throttle};
@@ -20,7 +22,7 @@ use highwater_machines::{GroupMachine, Hosted};
 use highwater_net::Listener;
 use highwater_net::health::{Health, Readiness};
 use highwater_net::metrics::{self, Metrics};
-use highwater_partition::{Leaderships, ProducerBudget};
+use highwater_partition::{Leaderships, ProducerBudget, Tier};
 use highwater_proto::BrokerId;
 use highwater_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use highwater_proto::internal::v1::disk_service_server::DiskServiceServer;
@@ -29,29 +31,22 @@ use highwater_proto::internal::v1::relay_service_server::RelayServiceServer;
 use highwater_proto::internal::v1::schema_log_service_server::SchemaLogServiceServer;
 use highwater_proto::internal::v1::transaction_service_server::TransactionServiceServer;
 use highwater_proto::internal::v1::watermark_service_server::WatermarkServiceServer;
+use highwater_remote::{Bucket, Cache};
 use highwater_storage::{Part, Store};
 use rand::Rng as _;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::cleaner::Cleaner;
 use super::controller_membership::ControllerMembership;
 use super::controller_start::{ControllerStart, fork};
 use super::copies::CopyCheck;
 use super::data_directory::Recovered;
 use super::engine::Engine;
-use super::leadership::Handovers;
-use super::reassignment::Reassigner;
 use super::reconciler::{self, Reconciler};
-use super::replica_repair::{RangeRepairs, ReplicaRepair};
-use super::room::Room;
-use super::scrubber::Scrubber;
 use super::tasks::Tasks;
-use super::timekeeping::Timekeeping;
-use super::transaction_upkeep::TransactionUpkeep;
 use super::{
-    Error, Node, auth_comparison, balancing, controller_service, due_moves, group_upkeep,
-    live_config, note_displacement, note_removal, removal, strangers, upkeep,
+    Error, Node, auth_comparison, controller_service, due_moves, live_config, note_displacement,
+    removal,
 };
 
 /// Bytes of one step of a transaction, which may carry all offsets of a commit.
@@ -70,6 +65,8 @@ pub(super) struct Running {
     clock: Arc<TrustedClock>,
     shards: Shards<GroupMachine>,
     store: Arc<Store>,
+    bucket: Option<Arc<Bucket>>,
+    remote_metrics: metrics::Remote,
     transaction_metrics: metrics::Transactions,
     compaction_metrics: metrics::Compaction,
     scrub_metrics: metrics::Scrub,
@@ -87,6 +84,10 @@ impl Running {
         peer_listener: Option<Listener>,
     ) -> Result<Self, Error> {
         let config = &live.get();
+        let open_bucket = || Bucket::open(&config.remote, metrics.remote.clone()).map(Arc::new);
+        let bucket = (!config.remote.url.is_empty())
+            .then(open_bucket)
+            .transpose()?;
         let leaderships = Arc::new(Leaderships::since(SystemTime::now()));
         let topics = &config.topics;
         let producers = ProducerBudget::new(topics.max_producers, topics.max_producers_per_broker);
@@ -133,6 +134,8 @@ impl Running {
             peers,
             member_owners: Arc::default(),
             clock: trusted_clock,
+            bucket,
+            remote_metrics: metrics.remote.clone(),
             transaction_metrics: metrics.transactions.clone(),
             compaction_metrics: metrics.compaction.clone(),
             scrub_metrics: metrics.scrub.clone(),
@@ -266,6 +269,11 @@ impl Running {
             recovered.damaged,
         ));
         let found = recovered.logs.into_iter();
+        let cache = |bucket| Cache::new(bucket, self.config.remote.cache_bytes);
+        let tier = self
+            .bucket
+            .clone()
+            .map(|bucket| Arc::new(cache(bucket)) as Arc<dyn Tier>);
         let (reconciler, reconciled) = Reconciler::new(reconciler::Parts {
             config: Arc::clone(&self.config),
             shards: self.shards.clone(),
@@ -274,6 +282,7 @@ impl Running {
             hosted: Arc::clone(&self.hosted),
             leaders: Arc::clone(self.peers.leaders()),
             health: Arc::clone(&health),
+            tier,
             recovered: found.map(|(id, log)| (id, FoundLog::new(log))).collect(),
         });
         self.tasks.spawn(reconciler.run());
@@ -281,6 +290,7 @@ impl Running {
         let coordination = Arc::new(Coordination::new(Arc::clone(&self.cluster)));
         self.look_after_replicas(&health, &coordination);
         self.look_after_transactions();
+        self.look_after_bucket(&health);
         let compaction = Arc::new(Throttle::new(self.config.compaction.bytes_per_second));
         self.start_cleaner(Arc::clone(&compaction));
         let (controller, cluster) = (self.controller.clone(), Arc::clone(&self.cluster));
@@ -323,67 +333,6 @@ impl Running {
         );
     }
 
-    fn look_after_replicas(&self, health: &Arc<Health>, coordination: &Arc<Coordination>) {
-        let handovers = Handovers {
-            shards: self.shards.clone(),
-            cluster: Arc::clone(&self.cluster),
-            hosted: Arc::clone(&self.hosted),
-            peers: self.peers.clone(),
-        };
-        self.tasks.spawn(handovers.run());
-        self.tasks
-            .spawn(balancing::run(self.controller.clone(), self.disk_survey()));
-        self.tasks.spawn(group_upkeep::run(
-            self.controller.live_config().clone(),
-            Arc::clone(&self.hosted),
-            Arc::clone(coordination),
-            Arc::clone(&self.clock),
-        ));
-        let reassigner = Reassigner {
-            shards: self.shards.clone(),
-            cluster: Arc::clone(&self.cluster),
-            hosted: Arc::clone(&self.hosted),
-            peers: self.peers.clone(),
-            controller: self.controller.clone(),
-        };
-        self.tasks.spawn(reassigner.run());
-        let replica_repair = ReplicaRepair {
-            me: BrokerId(self.config.broker_id),
-            shards: self.shards.clone(),
-            cluster: Arc::clone(&self.cluster),
-            hosted: Arc::clone(&self.hosted),
-            peers: self.peers.clone(),
-            controller: self.controller.clone(),
-            health: Arc::clone(health),
-        };
-        self.look_for_damage(replica_repair.clone());
-        self.tasks.spawn(replica_repair.run());
-        self.tasks.spawn(upkeep::run(
-            Arc::clone(&self.config),
-            Arc::clone(&self.hosted),
-            Arc::clone(health),
-            self.shards.clone(),
-            Arc::clone(&self.clock),
-        ));
-    }
-
-    fn look_for_damage(&self, replicas: ReplicaRepair) {
-        let scrubber = Scrubber {
-            config: self.controller.live_config().clone(),
-            hosted: Arc::clone(&self.hosted),
-            metrics: self.scrub_metrics.clone(),
-        };
-        self.tasks.spawn(scrubber.run());
-        self.tasks.spawn_until(|stop| {
-            let repairs = RangeRepairs {
-                replicas,
-                metrics: self.scrub_metrics.clone(),
-                stop,
-            };
-            repairs.run()
-        });
-    }
-
     fn disk_survey(&self) -> DiskSurvey {
         self.controller.survey().clone()
     }
@@ -400,62 +349,6 @@ impl Running {
             peers: self.peers.clone(),
             controller: self.controller.clone(),
         }
-    }
-
-    fn look_after_transactions(&self) {
-        let upkeep = Arc::new(TransactionUpkeep {
-            steps: self.transaction_steps(),
-            clock: Arc::clone(&self.clock),
-            metrics: self.transaction_metrics.clone(),
-        });
-        self.tasks.spawn(Arc::clone(&upkeep).run());
-        self.tasks
-            .spawn(upkeep.clean_up(self.config.transactions.id_expiration_ms));
-    }
-
-    fn start_cleaner(&self, throttle: Arc<Throttle>) {
-        let cleaner = Cleaner {
-            config: Arc::clone(&self.config),
-            hosted: Arc::clone(&self.hosted),
-            shards: self.shards.clone(),
-            store: Arc::clone(&self.store),
-            controller: self.controller.clone(),
-            peers: self.peers.clone(),
-            metrics: self.compaction_metrics.clone(),
-            throttle,
-        };
-        self.tasks.spawn_until(|stop| cleaner.run(stop));
-    }
-
-    fn look_after_broker(&self, health: &Arc<Health>, removed: &CancellationToken) {
-        self.tasks.spawn(note_removal(
-            Arc::clone(&self.config),
-            self.peers.clone(),
-            Arc::clone(&self.cluster),
-            Arc::clone(health),
-            removed.clone(),
-        ));
-        self.tasks
-            .spawn(strangers::tell(self.peers.clone(), Arc::clone(health)));
-        self.tasks
-            .spawn(auth_comparison::run(self.peers.clone(), Arc::clone(health)));
-        let room = Room {
-            period: Duration::from_millis(u64::from(self.config.upkeep.disk_check_ms)),
-            health: Arc::clone(health),
-            shards: self.shards.clone(),
-            peers: self.peers.clone(),
-        };
-        self.tasks.spawn_until(|stop| room.run(stop));
-        let (store, hosted) = (Arc::clone(&self.store), Arc::clone(&self.hosted));
-        let trimming = super::trim_ahead::run(store, hosted, self.peers.clone());
-        self.tasks.spawn(trimming);
-        let timekeeping = Timekeeping {
-            clock: Arc::clone(&self.clock),
-            store: Arc::clone(&self.store),
-            health: Arc::clone(health),
-            peers: self.peers.clone(),
-        };
-        self.tasks.spawn_until(|stop| timekeeping.run(stop));
     }
 }
 

@@ -16,6 +16,7 @@ use highwater_partition::retention::{
     Appended, SegmentAges, new_log_start, should_roll, wants_note,
 };
 use highwater_partition::{Command, PartitionRole, Response, TrimTo};
+use highwater_topic::TopicConfig;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tracing::{debug, info};
@@ -149,14 +150,17 @@ async fn retain_one(partition: &HostedPartition, ages: &mut SegmentAges, now: Op
         }
     }
     let log_start = shared.log_start();
-    let offset = new_log_start(
-        &segments,
-        appended,
-        &config,
-        now,
-        log_start,
-        shared.last_stable_offset(),
-    );
+    let stable = shared.last_stable_offset();
+    let start_by = |limits: &TopicConfig| {
+        let by_segments = new_log_start(&segments, appended, limits, now, log_start, stable);
+        let leads = may_lead(partition);
+        by_segments.or_else(|| leads.then(|| partition.log.start_by_retention(limits, now))?)
+    };
+    let mut offset = start_by(&config);
+    if config.tiering.trims_uploaded() && config.cleanup.delete {
+        let uploaded = start_by(&config.local()).map(|start| start.min(shared.remote().end()));
+        offset = offset.max(uploaded.filter(|start| *start > log_start));
+    }
     let Some(offset) = offset.filter(|_| may_lead(partition)) else {
         return;
     };
@@ -188,13 +192,16 @@ async fn expire_producers(hosted: &Hosted, clock: &TrustedClock) {
     }
 }
 
-async fn tell(partition: &HostedPartition, command: Command) -> Result<Response, replica::Error> {
+pub(super) async fn tell(
+    partition: &HostedPartition,
+    command: Command,
+) -> Result<Response, replica::Error> {
     let by = Instant::now() + ANSWER_LIMIT;
     partition.execute(command, COMMAND_BYTES, by).await
 }
 
 /// Whether a command makes sense: this broker leads the partition, or will when it is asked.
-fn may_lead(partition: &HostedPartition) -> bool {
+pub(super) fn may_lead(partition: &HostedPartition) -> bool {
     matches!(
         partition.shared.role(),
         PartitionRole::Serving { .. }

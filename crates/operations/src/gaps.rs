@@ -14,22 +14,24 @@ use super::stored_batches::{StoredBatches, stored_header};
 
 impl Reader {
     /// Reads from `offset` until it has found a batch or reached `end`. One read of the log can
-    /// stop in a gap: before a batch that exceeds `max_bytes`, or that is not in memory.
+    /// stop in a gap: before a batch that exceeds `max_bytes`, or that is not in memory. `None`
+    /// while the records at `offset` are being loaded.
     pub(super) async fn read_past_gaps(
         &self,
         partition: &HostedPartition,
-        mut offset: Offset,
+        offset: Offset,
         end: Offset,
         max_bytes: u64,
-    ) -> Result<StoredBatches, ApiError> {
-        loop {
-            let stored = self.read_batches(partition, offset, end, max_bytes).await?;
-            let is_in_gap = stored.batches.is_empty() && offset < stored.next_offset;
+    ) -> Result<Option<StoredBatches>, ApiError> {
+        let (mut next, mut passed) = (offset, None);
+        while let Some(stored) = self.read_batches(partition, next, end, max_bytes).await? {
+            let is_in_gap = stored.batches.is_empty() && next < stored.next_offset;
             if !is_in_gap || stored.next_offset >= end {
-                return Ok(stored);
+                return Ok(Some(stored));
             }
-            offset = stored.next_offset;
+            (next, passed) = (stored.next_offset, Some(stored));
         }
+        Ok(passed)
     }
 
     /// Splits sparse batches, and returns the others unchanged.

@@ -86,8 +86,8 @@ pub use schemas::{Registration, SchemaDetails, SchemaStore, Schemas, SettingsCha
 pub use screening::{Lanes, Screening, Sending};
 pub use scrub::Scrubbing;
 pub use topics::{
-    ConfigEdit, ConfigEdits, LocalReplica, NewTopic, PartitionDescription, ReplicaStanding,
-    TopicDescription, Topics,
+    ConfigEdit, ConfigEdits, LocalReplica, NewTopic, PartitionDescription, RemoteDescription,
+    ReplicaStanding, TopicDescription, Topics,
 };
 pub use transactions::{
     LastBatches, NewProducer, OffsetsToCommit, OwnerName, TransactionName, Transactions,

@@ -58,11 +58,15 @@ pub struct Answer {
     available_bytes: u64,
     /// Whether the client has to act on an error or a redirection.
     is_urgent: bool,
+    /// Whether a partition has records that are on their way from object storage.
+    is_loading: bool,
 }
 
 impl Reader {
     /// Reads the partitions until they have enough data, one fails, or the deadline passes. Between
-    /// reads it sleeps until a partition changes.
+    /// reads it sleeps until a partition changes. Without any records it waits a little beyond the
+    /// deadline for those that are being loaded: a client may ask not to wait, and expect what is
+    /// there.
     ///
     /// # Errors For the request as a whole: `THROTTLED` if there is no memory for the response.
     pub async fn poll(
@@ -95,6 +99,7 @@ impl Reader {
         let max_bytes = caller
             .map_or(u64::MAX, Caller::fetch_allowance)
             .min(limits.max_bytes);
+        let mut loaded_by = None;
         loop {
             let is_last = Instant::now() >= limits.deadline || self.stop.is_cancelled();
             let gives_up = |awaited| {
@@ -104,7 +109,11 @@ impl Reader {
                 Ok(answer) => answer,
                 Err(error) => return Some(Err(error)),
             };
-            if is_last || answer.is_urgent || answer.available_bytes >= limits.min_bytes {
+            let is_enough = is_last || answer.available_bytes >= limits.min_bytes;
+            let is_loading = answer.is_loading && answer.offsets == 0 && !self.stop.is_cancelled();
+            let by = is_loading.then(|| *loaded_by.get_or_insert(Instant::now() + self.patience()));
+            let by = by.filter(|by| is_enough && Instant::now() < *by);
+            if answer.is_urgent || (is_enough && by.is_none()) {
                 self.metrics.records.fetched(answer.offsets, answer.bytes);
                 if let Some(caller) = caller {
                     caller.charge(QuotaKind::Consume, answer.bytes);
@@ -116,7 +125,7 @@ impl Reader {
             tokio::select! {
                 () = changed.notified() => {}
                 () = &mut interruption => return None,
-                () = tokio::time::sleep_until(limits.deadline) => {}
+                () = tokio::time::sleep_until(by.unwrap_or(limits.deadline)) => {}
                 () = self.stop.cancelled() => {}
             }
         }
@@ -163,6 +172,7 @@ impl Reader {
             offsets: 0,
             available_bytes: 0,
             is_urgent: false,
+            is_loading: false,
         };
         for reader in readers {
             // Cached reads never wait, and thousands in a row would hold up the thread.
@@ -206,8 +216,9 @@ impl Answer {
         self.bytes += read.bytes;
         self.offsets += read.next_offset.0.saturating_sub(from.offset().0);
         // Whole batches seldom fill a partition's limit exactly, and waiting adds nothing then.
-        let is_full =
-            read.next_offset < from.end(read.marks) && !matches!(read.found, Found::Awaits(_));
+        let is_full = read.next_offset < from.end(read.marks)
+            && !matches!(read.found, Found::Awaits(_) | Found::Loading);
+        self.is_loading |= matches!(read.found, Found::Loading);
         self.available_bytes += read.bytes.max(if is_full { from.max_bytes } else { 0 });
         // The client must learn that it has passed offsets without records.
         self.is_urgent |=

@@ -8,9 +8,10 @@ use std::time::Duration;
 use highwater_cluster::api_error;
 use highwater_machines::{HostedPartition, PartitionName};
 use highwater_net::access::{Caller, Permission};
-use highwater_partition::{PartitionLog, RecordTime, SearchError};
+use highwater_partition::{PartitionLog, ReadError, RecordTime, SearchError, TierError};
 use highwater_proto::{ApiError, Reason};
 use highwater_storage::{Offset, Term};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::isolation::Isolation;
@@ -19,12 +20,20 @@ use super::{named, position};
 
 /// The least timestamp that can be asked for: records without a time carry -1.
 const LEAST_TIMESTAMP_MS: i64 = -1;
+/// How long a search waits for object storage. Its loads go on, so a retry gets further.
+const LOAD_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Which offset of a partition is wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetAt {
     /// The first that the partition holds.
     Earliest,
+    /// The first that this broker has on its own disk.
+    EarliestLocal,
+    /// The last that is in object storage.
+    LastUploaded,
+    /// The one after that.
+    AfterUploaded,
     /// The one up to which the reader may read.
     Latest,
     /// The one after the last record that the reader gets.
@@ -81,14 +90,21 @@ impl Reader {
         let partition =
             named::partition(&self.partitions, caller, Permission::Describe, partition)?;
         let mut leader_epoch = self.leader_epoch(&partition, known_epoch, wait).await?;
-        if !matches!(at, OffsetAt::Earliest | OffsetAt::EpochOf(_)) {
+        if !matches!(
+            at,
+            OffsetAt::Earliest | OffsetAt::EarliestLocal | OffsetAt::EpochOf(_)
+        ) {
             position::check_not_replaced(&self.partitions, &partition, None).await?;
         }
         let shared = &partition.shared;
         let end = isolation.end(Marks::of(&position::View::of(shared)));
         let timed = |(offset, timestamp_ms)| (offset < end).then_some((offset, Some(timestamp_ms)));
+        let uploaded = || Some(shared.remote().end()).filter(|end| *end > shared.log_start());
         let found = match at {
             OffsetAt::Earliest => Some((partition.log.start(), None)),
+            OffsetAt::EarliestLocal => Some((partition.log.start_on_disk(), None)),
+            OffsetAt::LastUploaded => uploaded().map(|end| (Offset(end.0 - 1), None)),
+            OffsetAt::AfterUploaded => uploaded().map(|end| (end, None)),
             OffsetAt::Latest => Some((end, None)),
             OffsetAt::AfterLastRecord => Some((
                 self.after_last_record(&partition, end, isolation).await?,
@@ -105,7 +121,8 @@ impl Reader {
             }
             OffsetAt::EpochOf(offset) => {
                 let term = move |log: &PartitionLog, held| log.term_at(held, offset);
-                let term = self.search(&partition, term).await?;
+                // A client can do without it, so it is not worth waiting for the bucket.
+                let term = self.search_until(&partition, term, Instant::now()).await?;
                 leader_epoch = term.map_or(leader_epoch, |term| term.0);
                 Some((offset, None))
             }
@@ -113,6 +130,7 @@ impl Reader {
         let is_stored = matches!(
             at,
             OffsetAt::Earliest
+                | OffsetAt::EarliestLocal
                 | OffsetAt::Timestamp(_)
                 | OffsetAt::Record(_)
                 | OffsetAt::EpochOf(_)
@@ -147,15 +165,39 @@ impl Reader {
     }
 
     /// Searches the committed offsets of a log, on a thread that may wait for the disk.
-    async fn search<T: Send + 'static, E: Into<SearchError> + Send + 'static>(
+    async fn search<T: Send + 'static, E: Into<SearchError>>(
         &self,
         partition: &HostedPartition,
-        search: impl FnOnce(&PartitionLog, Range<Offset>) -> Result<T, E> + Send + 'static,
+        search: impl Fn(&PartitionLog, Range<Offset>) -> Result<T, E> + Copy + Send + 'static,
     ) -> Result<T, ApiError> {
-        let log = Arc::clone(&partition.log);
-        let held = log.committed();
-        let found = self.reads.run(move || search(&log, held)).await?;
-        found.map_err(|error| match error.into() {
+        (self.search_until(partition, search, Instant::now() + LOAD_PATIENCE)).await
+    }
+
+    /// The same, which begins again whenever it has had to load from object storage, until `by`.
+    async fn search_until<T: Send + 'static, E: Into<SearchError>>(
+        &self,
+        partition: &HostedPartition,
+        search: impl Fn(&PartitionLog, Range<Offset>) -> Result<T, E> + Copy + Send + 'static,
+        by: Instant,
+    ) -> Result<T, ApiError> {
+        let loaded = Arc::new(Notify::new());
+        let _watch = partition.shared.watch(Arc::clone(&loaded));
+        let found = loop {
+            let log = Arc::clone(&partition.log);
+            let searching = move || search(&log, log.committed()).map_err(Into::into);
+            let found = self.reads.run(searching).await?;
+            let is_loading = matches!(
+                found,
+                Err(SearchError::Read(ReadError::Tier(TierError::Loading)))
+            );
+            let waiting = self
+                .stop
+                .run_until_cancelled(tokio::time::timeout_at(by, loaded.notified()));
+            if !is_loading || Instant::now() >= by || waiting.await.is_none() {
+                break found;
+            }
+        };
+        found.map_err(|error| match error {
             SearchError::Read(error) => api_error::of_read(&error, partition.is_damage_final()),
             SearchError::Header(error) => ApiError::new(Reason::DataLoss, error.to_string()),
             SearchError::Batch(bad) => api_error::of_bad_batch(&bad),

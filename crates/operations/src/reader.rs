@@ -12,7 +12,9 @@ use highwater_machines::{HostedPartition, PartitionName};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::budget::Budget;
 use highwater_net::metrics::Metrics;
-use highwater_partition::{AbortedTransaction, PartitionRole, Watch, Watcher};
+use highwater_partition::{
+    AbortedTransaction, PartitionRole, ReadError, TierError, Watch, Watcher,
+};
 use highwater_proto::{
     ApiError, BrokerId, PartitionIndex, Reason, TopicId, TopicIdPartition, batch,
 };
@@ -114,6 +116,9 @@ pub enum Found {
     Records(Vec<batch::Record>),
     /// The read must wait for this event.
     Awaits(Awaited),
+    /// The records are on their way from object storage. The partition's watchers hear when they
+    /// have come.
+    Loading,
     /// The client should read the replica on this broker: see [`Reader::prefer_rack`].
     Nearer(BrokerId),
 }
@@ -274,7 +279,9 @@ impl Reader {
         from.caller
             .may(Permission::Read, Resource::Topic(from.topic()))?;
         let max_bytes = from.max_bytes.min(room.bytes);
-        let (mut stored, aborted) = self.read_isolated(from, end, max_bytes).await?;
+        let Some((mut stored, aborted)) = self.read_isolated(from, end, max_bytes).await? else {
+            return Ok(nothing(Found::Loading));
+        };
         if form == Form::DenseBatches {
             stored = self.without_gaps(stored, place.offset, max_bytes).await?;
         }
@@ -317,34 +324,44 @@ impl Reader {
         })
     }
 
-    /// Reads the batches below `end` that the reader may see.
+    /// Reads the batches below `end` that the reader may see. `None` while they are being loaded.
     async fn read_isolated(
         &self,
         from: &PartitionReader,
         end: Offset,
         max_bytes: u64,
-    ) -> Result<(StoredBatches, Vec<AbortedTransaction>), ApiError> {
-        let (offset, known) = (from.offset(), from.partition.shared.transactions());
-        // A trim just dropped these records' transaction state. The next read reports the trim.
-        if offset < known.log_start {
-            return Ok((StoredBatches::of(Batches::default(), offset), Vec::new()));
-        }
-        let mut stored = self
-            .read_past_gaps(&from.partition, offset, end, max_bytes)
-            .await?;
-        let aborted = stored.isolate(offset, &known.aborted, from.isolation, from.filtered_by);
-        Ok((stored, aborted))
+    ) -> Result<Option<(StoredBatches, Vec<AbortedTransaction>)>, ApiError> {
+        let offset = from.offset();
+        let (known, end) = match from.partition.log.aborted_from(offset) {
+            Ok(Some((known, complete_below))) => (known, end.min(complete_below)),
+            // A trim just dropped these records' transaction state. The next read reports the trim.
+            Ok(None) => {
+                return Ok(Some((
+                    StoredBatches::of(Batches::default(), offset),
+                    Vec::new(),
+                )));
+            }
+            Err(_) if from.isolation == Isolation::Uncommitted => (Arc::default(), end),
+            Err(TierError::Loading) => return Ok(None),
+            Err(error) => return Err(api_error::of_tier(&error)),
+        };
+        let stored = self.read_past_gaps(&from.partition, offset, end, max_bytes);
+        Ok(stored.await?.map(|mut stored| {
+            let aborted = stored.isolate(offset, &known, from.isolation, from.filtered_by);
+            (stored, aborted)
+        }))
     }
 
     /// Reads whole batches from `offset` on, below `high_watermark`: from memory where that is
-    /// possible, otherwise on a thread that may wait for the disk.
+    /// possible, otherwise on a thread that may wait for the disk. `None` while they are being
+    /// loaded from object storage.
     pub(super) async fn read_batches(
         &self,
         partition: &HostedPartition,
         offset: Offset,
         high_watermark: Offset,
         max_bytes: u64,
-    ) -> Result<StoredBatches, ApiError> {
+    ) -> Result<Option<StoredBatches>, ApiError> {
         let log = &partition.log;
         let found = match log.read_cached(offset, high_watermark, max_bytes) {
             Ok(Some(found)) => Ok(found),
@@ -356,9 +373,11 @@ impl Reader {
             }
             Err(error) => Err(error),
         };
-        found
-            .map(|found| StoredBatches::of(found, offset))
-            .map_err(|error| api_error::of_read(&error, partition.is_damage_final()))
+        match found {
+            Ok(found) => Ok(Some(StoredBatches::of(found, offset))),
+            Err(ReadError::Tier(TierError::Loading)) => Ok(None),
+            Err(error) => Err(api_error::of_read(&error, partition.is_damage_final())),
+        }
     }
 }
 

@@ -22,6 +22,7 @@ impl Reader {
             if let (Ok(reader), Ok(read)) = (reader, &polled.outcome)
                 && let Found::Batches(batches) = &read.found
                 && !recycles_soon(&reader.partition.shared.config())
+                && !reader.partition.shared.needs_remote()
             {
                 unmarked.extend(batches.iter().filter(|batch| needs_mark(batch)).cloned());
             }

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use configs::{ConfigEdit, ConfigEdits};
-pub use describe::{LocalReplica, PartitionDescription, ReplicaStanding, TopicDescription};
+pub use describe::{
+    LocalReplica, PartitionDescription, RemoteDescription, ReplicaStanding, TopicDescription,
+};
 use futures::future::join_all;
 use highwater_cluster::{ControllerClient, Partitions, unexpected};
 use highwater_config::Config;

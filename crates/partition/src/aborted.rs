@@ -49,6 +49,18 @@ impl AbortedIndex {
         Overlapping(found)
     }
 
+    /// The index of those transactions alone.
+    pub(super) fn part(&self, offsets: Range<Offset>) -> Self {
+        let mut found = self.overlapping(offsets).0;
+        found.sort_unstable_by_key(|aborted| (aborted.marker_offset, aborted.stable_offset));
+        Self::of(found.into_iter())
+    }
+
+    /// Whether it holds so many of the `most` transactions that the next chunk takes them over.
+    pub fn is_crowded(&self, most: usize) -> bool {
+        self.len() >= most.div_ceil(2)
+    }
+
     pub(super) fn len(&self) -> usize {
         self.0.iter().map(|chunk| chunk.len()).sum()
     }

@@ -11,7 +11,8 @@
 //!
 //! [`TransactionTable`] holds the open and aborted transactions.
 //!
-//! [`compaction`] removes the records that later ones with the same key have replaced.
+//! [`compaction`] removes the records that later ones with the same key have replaced, and
+//! [`remote`] knows those that are in object storage.
 
 mod aborted;
 pub mod compaction;
@@ -25,6 +26,7 @@ mod pending;
 mod producer_budget;
 mod producer_limits;
 mod producers;
+pub mod remote;
 mod replica;
 pub mod retention;
 mod shared;
@@ -38,7 +40,9 @@ pub use aborted::{AbortedIndex, AbortedTransaction, Overlapping};
 pub use error::Error;
 pub use evicted::EvictedProducers;
 pub use leaderships::Leaderships;
-pub use log::{LogSize, PartitionLog, RecordTime, SearchError, Tier, has_records};
+pub use log::{
+    LogSize, PartitionLog, ReadError, RecordTime, SearchError, Tier, TierError, has_records,
+};
 pub use machine::{
     Command, FirstSequence, Limits, NO_TIMESTAMP, PartitionMachine, Response, TrimTo,
     check_timestamp,
@@ -48,7 +52,7 @@ pub use producer_budget::ProducerBudget;
 pub use producer_limits::{NoRoom, ProducerCount, ProducerLimit, ProducerLimits};
 pub use producers::{ProducerSummary, ProducerTable};
 pub use replica::PartitionReplica;
-pub use shared::{PartitionRole, PartitionShared};
+pub use shared::{LostObject, PartitionRole, PartitionShared};
 pub use state::{BadSnapshot, State};
 pub use transactions::{OpenTransaction, TransactionTable, TransactionView};
 pub use watchers::{Watch, Watcher};

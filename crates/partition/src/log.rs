@@ -3,6 +3,7 @@
 mod readable_end;
 #[cfg(test)]
 mod tests;
+mod tier;
 mod time;
 
 use std::ops::Range;
@@ -10,9 +11,12 @@ use std::sync::Arc;
 
 use highwater_storage::{Batches, Error, Frame, FrameKind, LogReader, Offset, Term};
 pub(crate) use readable_end::Searches;
+use tier::Purpose;
+pub use tier::{Tier, TierError};
 pub use time::{RecordTime, SearchError};
 
 use crate::PartitionShared;
+use crate::remote::Span;
 
 /// Bytes that a search reads at a time.
 const SEARCH_BYTES: u64 = 1 << 20;
@@ -20,21 +24,24 @@ const SEARCH_BYTES: u64 = 1 << 20;
 /// Reads and searches a partition from any thread.
 ///
 /// The log begins at [`start`](Self::start), and its local segments at
-/// [`local_start`](Self::local_start). A [`Tier`] holds the records between the two.
+/// [`local_start`](Self::local_start). A [`Tier`] holds the records between the two. A call that
+/// blocks waits for the disk, never for the tier.
 #[derive(Debug)]
 pub struct PartitionLog {
     shared: Arc<PartitionShared>,
     local: LogReader,
-    tier: Option<Box<dyn Tier>>,
+    tier: Option<Arc<dyn Tier>>,
 }
 
-/// Holds the records that have left the local segments.
-pub trait Tier: std::fmt::Debug + Send + Sync {
-    /// Reads as [`LogReader::read`] does. Blocks.
-    ///
-    /// # Errors
-    /// Why the first batch cannot be read.
-    fn read(&self, from: Offset, upto: Offset, max_bytes: u64) -> Result<Batches, Error>;
+/// Why records cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    /// From the local segments.
+    #[error(transparent)]
+    Local(#[from] Error),
+    /// From the tier.
+    #[error(transparent)]
+    Tier(#[from] TierError),
 }
 
 /// What a log takes on this broker.
@@ -57,7 +64,7 @@ impl PartitionLog {
     pub fn new(
         shared: Arc<PartitionShared>,
         local: LogReader,
-        tier: Option<Box<dyn Tier>>,
+        tier: Option<Arc<dyn Tier>>,
     ) -> Self {
         Self {
             shared,
@@ -76,6 +83,11 @@ impl PartitionLog {
     pub fn local_start(&self) -> Offset {
         let first = self.local.segments().first().map(|first| first.base_offset);
         first.unwrap_or_else(|| self.shared.high_watermark())
+    }
+
+    /// The first offset that is read from the local segments.
+    pub fn start_on_disk(&self) -> Offset {
+        self.tiered(&self.committed()).end
     }
 
     /// The offset after the local segments, committed or not. `None` if there are none.
@@ -102,39 +114,131 @@ impl PartitionLog {
     /// least one where there is one. A read from the tier ends at the local start. Blocks.
     ///
     /// # Errors
-    /// Those of [`LogReader::read`] and [`Tier::read`].
-    pub fn read(&self, from: Offset, upto: Offset, max_bytes: u64) -> Result<Batches, Error> {
+    /// Those of [`LogReader::read`], or of the tier.
+    pub fn read(&self, from: Offset, upto: Offset, max_bytes: u64) -> Result<Batches, ReadError> {
         // The local log is asked first, because its start can move at any time.
-        match (self.local.read(from, upto, max_bytes), &self.tier) {
-            (Err(Error::OffsetOutOfRange { start, .. }), Some(tier)) if from < start => {
-                tier.read(from, upto.min(start), max_bytes)
-            }
-            (found, _) => found,
+        match self.local.read(from, upto, max_bytes) {
+            Ok(found) => self.fill_lost(found, from, max_bytes),
+            Err(error) => self.read_elsewhere(error, from..upto, max_bytes, Purpose::Search),
         }
     }
 
-    /// The same without waiting for the disk or the tier; `None` where that would be needed.
+    /// The same for a reader that goes on where this ends, and without waiting for the disk; `None`
+    /// where that would be needed.
     ///
     /// # Errors
-    /// Those of [`LogReader::read_cached`].
+    /// As [`read`](Self::read).
     #[inline]
     pub fn read_cached(
         &self,
         from: Offset,
         upto: Offset,
         max_bytes: u64,
-    ) -> Result<Option<Batches>, Error> {
-        match (self.local.read_cached(from, upto, max_bytes), &self.tier) {
-            (Err(Error::OffsetOutOfRange { start, .. }), Some(_)) if from < start => Ok(None),
-            (found, _) => found,
+    ) -> Result<Option<Batches>, ReadError> {
+        let found = match self.local.read_cached(from, upto, max_bytes) {
+            Ok(None) => return Ok(None),
+            Ok(Some(found)) => self.fill_lost(found, from, max_bytes),
+            Err(error) => self.read_elsewhere(error, from..upto, max_bytes, Purpose::Fetch),
+        };
+        found.map(Some)
+    }
+
+    /// Takes the records that a repair has given up from the tier, if it has them.
+    #[inline]
+    fn fill_lost(
+        &self,
+        mut found: Batches,
+        from: Offset,
+        max_bytes: u64,
+    ) -> Result<Batches, ReadError> {
+        let is_lost = |frame: &Frame| frame.kind == FrameKind::Lost;
+        let Some(at) = found.frames.iter().position(is_lost) else {
+            return Ok(found);
+        };
+        let lost = found.frames[at].base_offset.max(from)..found.frames[at].next_offset();
+        if !self.has_same_in_tier(lost.start) {
+            return Ok(found);
+        }
+        if lost.start > from {
+            found.frames.truncate(at);
+            return Ok(found);
+        }
+        let uploaded = self.read_tier(from, lost.end, max_bytes, Purpose::Search)?;
+        Ok(uploaded.unwrap_or(found))
+    }
+
+    /// Whether the tier can stand in for a local segment. After a compaction it would bring deleted
+    /// keys and aborted records back.
+    fn has_same_in_tier(&self, offset: Offset) -> bool {
+        self.shared.remote().holds(offset) && self.local.is_as_proposed(self.start())
+    }
+
+    /// Reads from the tier what the local segments have refused with `error`.
+    #[cold]
+    fn read_elsewhere(
+        &self,
+        error: Error,
+        Range { start: from, end }: Range<Offset>,
+        max_bytes: u64,
+        purpose: Purpose,
+    ) -> Result<Batches, ReadError> {
+        match error {
+            Error::OffsetOutOfRange { start, .. } if from < start => {
+                match self.read_tier(from, end.min(start), max_bytes, purpose)? {
+                    Some(found) => Ok(found),
+                    None if from < self.start() => Err(Error::OffsetOutOfRange {
+                        offset: from,
+                        start: self.start(),
+                        end: self.shared.high_watermark(),
+                    }
+                    .into()),
+                    None if self.tier.is_none() => Err(error.into()),
+                    // A log copy has replaced the segments, and its state is about to be published.
+                    None => Err(TierError::Loading.into()),
+                }
+            }
+            Error::Damaged { .. } if self.has_same_in_tier(from) => {
+                match self.read_tier(from, end, max_bytes, Purpose::Search) {
+                    Ok(Some(found)) => Ok(found),
+                    Ok(None) | Err(TierError::Lost(_)) => Err(error.into()),
+                    Err(passing) => Err(passing.into()),
+                }
+            }
+            _ => Err(error.into()),
         }
     }
 
-    /// The first of the offsets `held` that was written after `term`, or their end. Blocks.
+    /// The same log for questions that are not worth a request to the bucket. They fail where they
+    /// would need one.
+    #[must_use]
+    pub fn without_tier(&self) -> Self {
+        Self::new(Arc::clone(&self.shared), self.local.clone(), None)
+    }
+
+    /// The first of the offsets `held` that was written after `term`, or their end. It needs the
+    /// tier only if that offset may be there. Blocks.
     ///
     /// # Errors
     /// Those of [`read`](Self::read).
-    pub fn end_of_term(&self, held: Range<Offset>, term: Term) -> Result<Offset, Error> {
+    pub fn end_of_term(&self, mut held: Range<Offset>, term: Term) -> Result<Offset, ReadError> {
+        let tiered = self.tiered(&held);
+        if !tiered.is_empty() {
+            let local = tiered.end..held.end;
+            let first_local = self.term_at(local.clone(), local.start)?;
+            let later = match first_local.is_some_and(|first| first <= term) {
+                true => None,
+                false => {
+                    self.first_span(&tiered, |it| it.last_term > term, |it| it.first_term > term)?
+                }
+            };
+            held = match later {
+                Some(span) if span.first_term > term => {
+                    return Ok(span.offsets.start.max(held.start));
+                }
+                Some(span) => span.offsets.start.max(held.start)..span.offsets.end.min(held.end),
+                None => local,
+            };
+        }
         let (mut low, mut high) = (held.start, held.end);
         while low < high {
             let middle = Offset(low.0.midpoint(high.0));
@@ -151,22 +255,20 @@ impl PartitionLog {
     ///
     /// # Errors
     /// Those of [`read`](Self::read).
-    pub fn term_at(&self, held: Range<Offset>, offset: Offset) -> Result<Option<Term>, Error> {
+    pub fn term_at(&self, held: Range<Offset>, offset: Offset) -> Result<Option<Term>, ReadError> {
         if !held.contains(&offset) {
             return Ok(None);
+        }
+        let tiered = self.tiered(&(offset..offset.plus(1)));
+        let is_of_one_term = |span: &Span| span.first_term == span.last_term;
+        let span = self.first_span(&tiered, |_| true, is_of_one_term)?;
+        if let Some(span) = span.filter(is_of_one_term) {
+            return Ok(Some(span.first_term));
         }
         Ok(self
             .read(offset, held.end, 1)?
             .frames
             .first()
             .map(|frame| frame.term))
-    }
-
-    /// Those of the offsets `held` that only the tier has.
-    fn tiered(&self, held: &Range<Offset>) -> Range<Offset> {
-        match self.tier {
-            Some(_) => held.start..self.local_start().min(held.end),
-            None => held.start..held.start,
-        }
     }
 }

@@ -2,6 +2,7 @@
 
 mod admission;
 mod command;
+mod remote;
 mod topic_limits;
 mod transactions;
 
@@ -142,6 +143,7 @@ impl PartitionMachine {
                 clean_offset,
                 trusted,
             } => Ok(self.decide_cleaned(config, clean_offset, trusted, now)),
+            Command::RecordObject(object) => self.decide_record(*object),
             Command::ListProducers => Ok(answer_now(Response::Producers(
                 self.state
                     .producers

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_consensus::machine::{
-    CommittedEntry, Decision, InvalidEntry, Machine, NewEntry, Role, Timestamp,
+    CommittedEntry, Decision, InvalidEntry, Machine, NewEntry, Refusal, Role, Timestamp,
 };
 use highwater_storage::{Offset, RaftIndex};
 
 use super::error::Error;
 use super::machine::{Command, Limits, PartitionMachine, Response};
 use super::producer_budget::{ProducerBudget, Reservation};
-use super::shared::PartitionShared;
-use super::state::BadSnapshot;
+use super::shared::{PartitionRole, PartitionShared};
+use super::state::{BadSnapshot, State};
 
 /// A partition's machine and what its readers see: decides with the configuration in force, and
 /// publishes.
@@ -21,7 +21,7 @@ pub struct PartitionReplica {
     machine: PartitionMachine,
     shared: Arc<PartitionShared>,
     producers: Reservation,
-    /// This replica has no records below, whatever the applied state says.
+    /// The records below are trimmed, whatever the applied state says.
     stored_from: Offset,
 }
 
@@ -74,6 +74,14 @@ impl Machine for PartitionReplica {
         now: Timestamp,
         (): &mut (),
     ) -> Result<Decision<Response>, Error> {
+        if let Command::RecordObject(object) = &command
+            && self.shared.role()
+                != (PartitionRole::Serving {
+                    term: object.name.term,
+                })
+        {
+            return Err(Refusal::NotLeader { leader: None }.into());
+        }
         let (config, limits) = (self.shared.config(), self.producers.limits());
         self.machine.decide(&config, &limits, command, now)
     }
@@ -124,8 +132,25 @@ impl Machine for PartitionReplica {
         self.machine.state().log_start
     }
 
+    fn has_offloaded(&self) -> bool {
+        !self.machine.state().remote.objects().is_empty()
+    }
+
+    fn offloaded_in(&self, snapshot: &[u8]) -> Offset {
+        State::decode(snapshot).map_or(Offset(0), |state| state.remote.end())
+    }
+
+    fn evicted_below(&self) -> Offset {
+        self.shared.evicted_below()
+    }
+
+    /// Only a trim takes a log's start beyond the chunks that its state knows.
     fn log_opened(&mut self, log_start: Offset) {
-        self.stored_from = log_start;
+        if log_start > self.machine.state().remote.end() {
+            self.stored_from = log_start;
+        } else {
+            self.shared.set_evicted_below(log_start);
+        }
     }
 
     fn stopped_short(&mut self) {
@@ -161,7 +186,7 @@ mod tests {
 
     use super::*;
     use crate::testing::{config, produce, stamp};
-    use crate::{NoRoom, PartitionRole, ProducerCount, ProducerLimit};
+    use crate::{NoRoom, ProducerCount, ProducerLimit};
     use highwater_topic::TopicConfig;
 
     const NOW: Timestamp = Timestamp(5);

@@ -18,6 +18,7 @@ use super::leaderships::Leaderships;
 use super::log::Searches;
 use super::marks::TimeMarks;
 use super::producer_limits::{NoRoom, ProducerCount, ProducerLimits};
+use super::remote::{Object, Remote};
 use super::state::State;
 use super::transactions::TransactionView;
 use super::watchers::{Watch, Watcher, Watchers};
@@ -64,6 +65,15 @@ impl PartitionRole {
     }
 }
 
+/// A recorded object that is not in the bucket, or not as it was written.
+#[derive(Clone, Debug)]
+pub struct LostObject {
+    /// Which.
+    pub object: Object,
+    /// What was found.
+    pub reason: String,
+}
+
 const SERVING: u64 = 0;
 const OPENING: u64 = 1;
 const FOLLOWING: u64 = 2;
@@ -96,6 +106,10 @@ pub struct PartitionShared {
     skipped: ArcSwapOption<Range<Offset>>,
     marks: ArcSwap<TimeMarks>,
     delete_horizon: ArcSwap<DeleteHorizon>,
+    remote: ArcSwap<Remote>,
+    evicted_below: AtomicU64,
+    /// Written by those who read the bucket.
+    lost_object: ArcSwapOption<LostObject>,
     /// Written by the cleaner.
     compaction: ArcSwapOption<compaction::Status>,
     pub(super) searches: Searches,
@@ -125,6 +139,9 @@ impl PartitionShared {
             skipped: ArcSwapOption::default(),
             marks: ArcSwap::default(),
             delete_horizon: ArcSwap::default(),
+            remote: ArcSwap::default(),
+            evicted_below: AtomicU64::new(0),
+            lost_object: ArcSwapOption::default(),
             compaction: ArcSwapOption::default(),
             searches: Searches::default(),
             config: ArcSwap::new(config),
@@ -259,6 +276,42 @@ impl PartitionShared {
         self.delete_horizon.load_full()
     }
 
+    /// What is in object storage. It is at least as new as anything loaded before.
+    pub fn remote(&self) -> Arc<Remote> {
+        self.remote.load_full()
+    }
+
+    /// The offset below which this replica leaves the records to object storage.
+    pub fn evicted_below(&self) -> Offset {
+        Offset(self.evicted_below.load(Ordering::SeqCst))
+    }
+
+    pub(super) fn set_evicted_below(&self, offset: Offset) {
+        self.evicted_below.store(offset.0, Ordering::SeqCst);
+    }
+
+    /// Whether this replica needs object storage to serve some of its records.
+    pub fn needs_remote(&self) -> bool {
+        let moved_below = self.transactions.load().moved_below;
+        self.evicted_below().max(moved_below) > self.log_start()
+    }
+
+    /// The object that was last found lost, unless its records are trimmed.
+    pub fn lost_object(&self) -> Option<Arc<LostObject>> {
+        let lost = self.lost_object.load_full();
+        lost.filter(|lost| lost.object.span.offsets.end > self.log_start())
+    }
+
+    /// Notes that an object is lost, or with `None` that it is back.
+    pub fn set_lost_object(&self, lost: Option<LostObject>) {
+        self.lost_object.store(lost.map(Arc::new));
+    }
+
+    /// Wakes the readers, because what they wait for in object storage has come or failed.
+    pub fn wake_readers(&self) {
+        self.watchers.wake();
+    }
+
     /// What the cleaner last said of this replica.
     pub fn compaction(&self) -> Option<Arc<compaction::Status>> {
         self.compaction.load_full()
@@ -357,6 +410,7 @@ impl PartitionShared {
             }
         }
         update(&self.marks, &state.marks);
+        update(&self.remote, &state.remote);
         update(&self.transactions, state.transactions.view());
         update(&self.delete_horizon, &state.delete_horizon);
     }

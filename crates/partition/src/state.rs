@@ -18,12 +18,15 @@ use super::evicted::EvictedProducers;
 use super::marks::TimeMarks;
 use super::producer_limits::ProducerCount;
 use super::producers::{ProducerSummary, ProducerTable, StoredBatch};
+use super::remote::{Object, Remote};
 use super::transactions::{OpenTransaction, TransactionTable};
 
 /// Form of the events and of the snapshot that this program writes and understands.
 pub(super) const VERSION: u32 = 1;
 /// Version of a snapshot with state of feature level 3, which older brokers would silently drop.
 const LEVEL_3_VERSION: u32 = 2;
+/// Version of a snapshot of a partition that has used object storage.
+const REMOTE_VERSION: u32 = 3;
 
 /// The replicated state.
 ///
@@ -44,6 +47,8 @@ pub struct State {
     pub marks: Arc<TimeMarks>,
     /// Which tombstones may be removed.
     pub delete_horizon: Arc<DeleteHorizon>,
+    /// What is in object storage.
+    pub remote: Arc<Remote>,
 }
 
 /// A snapshot that no known version wrote.
@@ -155,6 +160,11 @@ impl State {
     /// wrote them.
     pub(super) fn apply_events(&mut self, data: &[u8]) -> Result<(), String> {
         let events = decode_events(data)?;
+        if let Some(Recorded { object, .. }) = &events.recorded
+            && object.span.offsets.end > self.next_offset
+        {
+            return Err(format!("{object} ends beyond offset {}", self.next_offset));
+        }
         if let Some(log_start) = events.log_start {
             if log_start < self.log_start || log_start > self.next_offset {
                 return Err(format!(
@@ -165,6 +175,16 @@ impl State {
             self.log_start = log_start;
             Arc::make_mut(&mut self.marks).forget_below(log_start);
             self.transactions.set_log_start(log_start);
+            if self.remote.has_expired(log_start) {
+                Arc::make_mut(&mut self.remote).forget_below(log_start);
+            }
+        }
+        if let Some(recorded) = events.recorded {
+            let end = recorded.object.span.offsets.end;
+            let fits = Arc::make_mut(&mut self.remote).record(recorded.object, self.log_start);
+            if fits && recorded.moves_aborted && end > self.transactions.view().moved_below {
+                self.transactions.move_aborted_below(end);
+            }
         }
         if let Some(marker) = &events.marker {
             self.transactions.apply_marker(marker, self.next_offset);
@@ -193,8 +213,11 @@ impl State {
     pub(super) fn encode(&self) -> Bytes {
         let transactions = self.transactions.encode();
         let delete_horizon = self.delete_horizon.encode();
+        let remote = self.remote.encode(self.transactions.view().moved_below);
         let snapshot = wire::PartitionSnapshot {
-            version: if transactions.is_some() || delete_horizon.is_some() {
+            version: if remote.is_some() {
+                REMOTE_VERSION
+            } else if transactions.is_some() || delete_horizon.is_some() {
                 LEVEL_3_VERSION
             } else {
                 VERSION
@@ -206,6 +229,7 @@ impl State {
             evicted_producers: self.evicted.encode(),
             time_marks: Some(self.marks.encode()),
             delete_horizon,
+            remote,
         };
         snapshot.encode_to_vec().into()
     }
@@ -218,7 +242,7 @@ impl State {
         let bad = |reason: String| BadSnapshot { reason };
         let snapshot =
             wire::PartitionSnapshot::decode(snapshot).map_err(|error| bad(error.to_string()))?;
-        if ![VERSION, LEVEL_3_VERSION].contains(&snapshot.version) {
+        if ![VERSION, LEVEL_3_VERSION, REMOTE_VERSION].contains(&snapshot.version) {
             return Err(bad(format!("version {} is not known", snapshot.version)));
         }
         let next_offset = Offset(snapshot.next_offset);
@@ -228,10 +252,14 @@ impl State {
         };
         let log_start = Offset(snapshot.log_start);
         let transactions = snapshot.transactions.unwrap_or_default();
+        let remote = snapshot.remote.unwrap_or_default();
+        let moved_below = Offset(remote.aborted_moved_below);
         let state = Self {
             next_offset,
             log_start,
-            transactions: TransactionTable::decode(transactions, log_start).map_err(bad)?,
+            transactions: TransactionTable::decode(transactions, log_start, moved_below)
+                .map_err(bad)?,
+            remote: Arc::new(Remote::decode(remote).map_err(bad)?),
             producers: ProducerTable::decode(snapshot.producers).map_err(bad)?,
             evicted: EvictedProducers::decode(&snapshot.evicted_producers).map_err(bad)?,
             marks: Arc::new(marks),
@@ -247,6 +275,10 @@ impl State {
             return Err("its log start lies beyond its next offset".to_owned());
         }
         self.producers.check(self.next_offset)?;
+        self.remote.check(self.log_start..self.next_offset)?;
+        if self.transactions.view().moved_below > self.remote.end().max(self.log_start) {
+            return Err("no chunk has the aborted transactions that it has moved".to_owned());
+        }
         self.transactions.view().check(self.next_offset)
     }
 }
@@ -282,6 +314,16 @@ pub(super) struct Events {
     pub(super) noted: Option<Timestamp>,
     /// How far all replicas have compacted.
     pub(super) cleaning: Option<CleaningNote>,
+    /// An object that is in the bucket.
+    pub(super) recorded: Option<Recorded>,
+}
+
+/// The event that records an object.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Recorded {
+    pub(super) object: Object,
+    /// Whether the state forgets the aborted transactions that end in or before it.
+    pub(super) moves_aborted: bool,
 }
 
 impl Events {
@@ -307,6 +349,12 @@ impl Events {
             }));
         }
         events.extend(self.cleaning.map(|note| Event::CleaningNoted(note.into())));
+        events.extend(self.recorded.as_ref().map(|recorded| {
+            Event::ObjectRecorded(wire::ObjectRecorded {
+                object: Some(recorded.object.encode()),
+                moves_aborted: recorded.moves_aborted,
+            })
+        }));
         let wrap = |event| wire::PartitionEvent { event: Some(event) };
         let message = wire::PartitionEvents {
             version: VERSION,
@@ -341,6 +389,12 @@ pub(super) fn decode_events(data: &[u8]) -> Result<Events, String> {
             }
             Some(Event::CleaningNoted(noted)) => events.cleaning = Some(noted.into()),
             Some(Event::TimeNoted(noted)) => events.noted = Some(Timestamp(noted.timestamp_ms)),
+            Some(Event::ObjectRecorded(recorded)) => {
+                events.recorded = Some(Recorded {
+                    object: Object::decode(recorded.object.unwrap_or_default(), None)?,
+                    moves_aborted: recorded.moves_aborted,
+                });
+            }
             None => return Err("it holds an event of an unknown kind".to_owned()),
         }
     }

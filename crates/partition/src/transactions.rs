@@ -29,8 +29,10 @@ pub struct OpenTransaction {
 pub struct TransactionView {
     /// The open transactions, oldest first.
     pub open: Vec<OpenTransaction>,
-    /// The aborted transactions that end at or after `log_start`.
+    /// The aborted transactions that end at or after `log_start` and `moved_below`.
     pub aborted: Arc<AbortedIndex>,
+    /// Only chunks know the aborted transactions of records below this offset.
+    pub moved_below: Offset,
     /// The log start. Nothing is known about the records below it.
     pub log_start: Offset,
 }
@@ -176,6 +178,12 @@ impl TransactionTable {
         }
     }
 
+    /// Chunks know the aborted transactions of the records below `offset`.
+    pub(super) fn move_aborted_below(&mut self, offset: Offset) {
+        Arc::make_mut(&mut self.view).moved_below = offset;
+        self.forget_aborted_below(offset);
+    }
+
     pub(super) fn fence_count(&self) -> usize {
         self.fences.len()
     }
@@ -232,6 +240,7 @@ impl TransactionTable {
     pub(super) fn decode(
         table: wire::PartitionTransactions,
         log_start: Offset,
+        moved_below: Offset,
     ) -> Result<Self, String> {
         let open = table.open.into_iter().map(|open| {
             let first_offset = Offset(open.first_offset);
@@ -248,6 +257,7 @@ impl TransactionTable {
         let view = TransactionView {
             open: open.collect::<Result<_, _>>()?,
             aborted: Arc::new(AbortedIndex::decode(&table.aborted)?),
+            moved_below,
             log_start,
         };
         Ok(Self {

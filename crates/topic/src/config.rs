@@ -8,6 +8,8 @@ use std::fmt;
 use highwater_proto::batch::Compression;
 pub use highwater_proto::batch::TimestampType;
 
+use crate::Tiering;
+
 /// Segments are made of whole pages.
 pub(crate) const PAGE_BYTES: u64 = 4096;
 /// A size limit makes segments no smaller than this: a busy topic would need many files a second.
@@ -60,6 +62,8 @@ pub struct TopicConfig {
     pub key_validation: Validation,
     /// The same for their values.
     pub value_validation: Validation,
+    /// What is kept in object storage.
+    pub tiering: Tiering,
 }
 
 /// What the broker checks of a key or a value that is not null. Each includes those before it.
@@ -129,6 +133,7 @@ impl Default for TopicConfig {
             owner: None,
             key_validation: Validation::None,
             value_validation: Validation::None,
+            tiering: Tiering::default(),
         }
     }
 }

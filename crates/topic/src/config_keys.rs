@@ -1,12 +1,15 @@
 //! The configuration of topics by Kafka's names: one table of names, bounds, defaults and meaning.
 
 mod table;
+mod tiering;
 mod value;
 
 use std::collections::BTreeMap;
 
 use self::table::{COMPACTION, FIRST_LEVEL_MESSAGE_BYTES, KAFKA_ONLY, UNSUPPORTED};
 pub use self::table::{KEYS, OWNER, VALIDATION};
+pub use self::tiering::REMOTE_STORAGE_ENABLE;
+use self::tiering::TIERING;
 use self::value::{Kind, Value};
 pub use self::value::{ValueType, list_items};
 use crate::{CleanupPolicy, TopicConfig};
@@ -81,7 +84,11 @@ fn suggest(suggestion: Option<&'static str>) -> String {
 
 /// Every config that a topic may set.
 pub fn all() -> impl Iterator<Item = &'static Key> {
-    KEYS.iter().chain(COMPACTION).chain(KAFKA_ONLY).chain(own())
+    KEYS.iter().chain(COMPACTION).chain(listed_if_set())
+}
+
+fn listed_if_set() -> impl Iterator<Item = &'static Key> {
+    KAFKA_ONLY.iter().chain(TIERING).chain(own())
 }
 
 /// The configs that Kafka does not have, and that are listed only if they are set.
@@ -181,8 +188,8 @@ pub fn describe(overrides: &Overrides) -> Vec<Setting> {
     let compaction = COMPACTION
         .iter()
         .filter(|key| config.cleanup.compact || is_set(key));
-    let others = KAFKA_ONLY.iter().chain(own());
-    let keys = KEYS.iter().chain(compaction).chain(others.filter(is_set));
+    let others = listed_if_set().filter(is_set);
+    let keys = KEYS.iter().chain(compaction).chain(others);
     let mut settings: Vec<_> = keys.map(setting).collect();
     settings.sort_by_key(|setting| setting.name);
     settings
@@ -271,7 +278,10 @@ mod tests {
     fn every_default_is_a_value_that_its_config_takes() {
         for key in all() {
             let parsed = parse(&one(key.name, &key.default_value()));
-            assert_eq!(parsed, Ok(TopicConfig::default()), "{}", key.name);
+            let mut expected = TopicConfig::default();
+            // Only a topic that does not set it follows the brokers' configuration.
+            expected.tiering.is_enabled = (key.name == REMOTE_STORAGE_ENABLE).then_some(false);
+            assert_eq!(parsed, Ok(expected), "{}", key.name);
         }
     }
 
@@ -344,6 +354,7 @@ mod tests {
             flush_messages: 10,
             flush_ms: 11,
             owner: None,
+            tiering: crate::Tiering::default(),
         };
         assert!(!expected.caches_writes());
         assert_eq!(parse(&overrides), Ok(expected));
@@ -351,6 +362,26 @@ mod tests {
             parse(&one("retention.ms", "-1")).unwrap().retention_ms,
             None
         );
+    }
+
+    #[test]
+    fn the_keys_of_tiered_storage_are_taken() {
+        let overrides = [
+            ("remote.storage.enable", "true"),
+            ("remote.log.copy.disable", "true"),
+            ("remote.log.delete.on.disable", "true"),
+            ("local.retention.ms", "12"),
+            ("local.retention.bytes", "-1"),
+        ];
+        let overrides = overrides.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let expected = crate::Tiering {
+            is_enabled: Some(true),
+            is_copy_disabled: true,
+            deletes_on_disable: true,
+            local_ms: 12,
+            local_bytes: -1,
+        };
+        assert_eq!(parse(&overrides.into()).unwrap().tiering, expected);
     }
 
     #[test]

@@ -4,8 +4,10 @@
 
 mod config;
 pub mod config_keys;
+mod tiering;
 
 pub use config::{
     CleanupPolicy, Compaction, MAX_BATCH_BYTES, Recompression, TimestampType, TopicConfig,
     Validation,
 };
+pub use tiering::Tiering;

@@ -1,5 +1,6 @@
 //! The readers of one log.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::shared::{LogShared, View};
@@ -98,6 +99,14 @@ impl LogReader {
         self.shared.view().cleaned
     }
 
+    /// Whether compaction has changed nothing of a log that is read from `log_start` on.
+    pub fn is_as_proposed(&self, log_start: Offset) -> bool {
+        let view = self.shared.view();
+        let first = view.segments.first().map(|first| first.spec().first_index);
+        view.cleaned.clean_offset <= log_start
+            && first.is_none_or(|first| view.cleaned.rewritten_below <= first)
+    }
+
     /// The clean offset that survives a crash, even if the newest checkpoint is damaged.
     pub fn durable_clean_offset(&self) -> Offset {
         let [older, newer] = *self.shared.checkpointed_clean();
@@ -119,6 +128,17 @@ impl LogReader {
             }
         };
         self.shared.view().segments.iter().map(info).collect()
+    }
+
+    /// The bytes of the frames with these offsets, if a segment's records are all of one size.
+    pub fn estimated_bytes(&self, offsets: Range<Offset>) -> u64 {
+        let share = |segment: SegmentInfo| {
+            let (first, end) = (segment.base_offset, segment.next_offset);
+            let count = (end.min(offsets.end).0).saturating_sub(first.max(offsets.start).0);
+            let bytes = u128::from(segment.bytes) * u128::from(count);
+            u64::try_from(bytes.checked_div((end.0 - first.0).into())?).ok()
+        };
+        self.segments().into_iter().filter_map(share).sum()
     }
 
     fn read_with(

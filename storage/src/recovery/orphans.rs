@@ -18,8 +18,9 @@ use crate::directory::{Directory, Registry};
 use crate::fs::{self, Fs};
 use crate::store::RecoveredLog;
 
-/// Top-level directories that hold no logs.
-pub(crate) const OWN_DIRECTORIES: [&str; 4] = ["journal", "checkpoint", "pool", "recycled"];
+/// Top-level directories that hold no logs. A broker may keep its object storage in the last.
+pub(crate) const OWN_DIRECTORIES: [&str; 5] =
+    ["journal", "checkpoint", "pool", "recycled", "bucket"];
 const SEGMENT_SUFFIX: &str = ".segment";
 /// Marks a directory without a log that may hold one whose creation is lost.
 const MARK: &str = "unclaimed";

@@ -9,6 +9,7 @@
 //! trusted though no majority was heard for an hour, which is longer than a run.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use highwater_cluster::trusted_clock::{Judgement, LastTime};
 use highwater_consensus::Reading;
@@ -18,7 +19,7 @@ use highwater_machines::Command;
 use highwater_partition::retention::{
     Appended, SegmentAges, new_log_start, should_roll, wants_note,
 };
-use highwater_partition::{Command as PartitionCommand, PartitionRole, TrimTo};
+use highwater_partition::{Command as PartitionCommand, PartitionLog, PartitionRole, TrimTo};
 use highwater_proto::BrokerId;
 use highwater_storage::Offset;
 
@@ -40,6 +41,8 @@ pub(super) const MOST_RIGHT_SKEW_MS: i64 = 10_000;
 /// Days that a clock is off.
 const DAYS_OFF: [i64; 6] = [-400, -3, -1, 1, 3, 400];
 const DAY_MS: i64 = 24 * 3_600_000;
+/// Longer than any run, by the clocks.
+const FOREVER_MS: u64 = 1 << 40;
 
 /// Time between two heartbeats, in microseconds: three seconds by the clocks.
 const BEAT: u64 = 30 * MS;
@@ -197,9 +200,12 @@ impl World {
 
     /// Checks that all records which a broker's replicas deleted had expired or were trimmed.
     pub(super) fn check_ages(&mut self, id: NodeId) -> Checked {
-        let (Some(retention_ms), Some(process)) =
-            (self.plan.retention_ms, &self.nodes[id.0].process)
-        else {
+        // With a bucket, eviction must not pass for a trim.
+        let forever = (self.plan.tiers && !self.plan.is_managed).then_some(FOREVER_MS);
+        let (Some(retention_ms), Some(process)) = (
+            self.plan.retention_ms.or(forever),
+            &self.nodes[id.0].process,
+        ) else {
             return Ok(());
         };
         // Two clocks may differ by that: the one that dated a record and the one by which it goes.
@@ -307,6 +313,8 @@ fn due(ages: &mut SegmentAges, hosted: &Hosted, now: Option<Timestamp>) -> Vec<D
         shared.log_start(),
         high_watermark,
     );
+    let log = PartitionLog::new(Arc::clone(shared), hosted.reader.clone(), None);
+    let log_start = log_start.or_else(|| log.start_by_retention(&config, now));
     let note = now.filter(wants_note).map(Due::Note);
     let roll = now.filter(rolls).map(|_| Due::Roll);
     let trim = log_start.filter(|_| may_lead).map(Due::Trim);

@@ -22,6 +22,7 @@ use super::perils::Perils;
 use super::plan::{COORDINATOR_GROUP, NodeId, Peril, Plan, WRITE_ONCE_BYTES};
 use super::range_repair::RangeRepairs;
 use super::schedule::Schedule;
+use super::tiering::Tiering;
 use super::trace::Trace;
 use super::transactions::Transactions;
 use super::witness::Witness;
@@ -39,6 +40,9 @@ impl World {
             if options.is_plain {
                 plan.transactional.clear();
                 (plan.compacts, plan.has_members) = (false, false);
+            }
+            if options.tiers {
+                (plan.tiers, plan.compacts) = (true, false);
             }
             if options.caches {
                 plan.add_cached(chance);
@@ -97,6 +101,7 @@ impl World {
             compaction: Compaction::new(Chance::new(!seed)),
             caching: Caching::new(Chance::new(!seed)),
             clones: Clones::new(Chance::new(!seed)),
+            tiering: Tiering::new(Chance::new(!seed)),
             backlog: Backlog::default(),
             schedule: Schedule::new(),
             trace: Trace::new(options.prints),
@@ -121,6 +126,7 @@ impl World {
         world.begin_transactions();
         world.begin_group();
         world.begin_schemas();
+        world.begin_tiering();
         if options.asks_for_ends {
             world.begin_asking_for_ends();
         }

@@ -110,4 +110,10 @@ bugs! {
     SchemasFromOwnReplica,
     /// A broker that believes that it leads names a partition's end without asking a majority.
     EndNotConfirmed,
+    /// An object is recorded without being read back.
+    NoReadBack,
+    /// A replica evicts records before its state knows a chunk with them.
+    EvictedBeforeRecorded,
+    /// A log copy leaves out what its source has offloaded, which is more than the offer knows.
+    CopiedWithGap,
 }

@@ -73,6 +73,9 @@ counters! {
     DeletedSubjects: "permanent deletions of subjects acknowledged",
     OvertakenSchemaChanges: "changes of the registry that another had overtaken",
     RereadRegistries: "times that a broker noticed a missed change and read the registry again",
+    BucketReads: "reads of evicted records",
+    PagedReads: "of those, through pages of pages",
+    TailCopies: "log copies that left out offloaded records of their source",
 }
 
 /// A number for each [`Counter`].

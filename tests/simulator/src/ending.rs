@@ -1,9 +1,9 @@
 //! The end of a run: the trouble stops, everything starts anew, and what is left is looked at.
 
 use highwater_consensus::{GroupId, ReplicaStatus};
-use highwater_partition::PartitionRole;
+use highwater_partition::{PartitionLog, PartitionRole};
+use highwater_storage::Offset;
 use highwater_storage::fs::CrashMode;
-use highwater_storage::{LogReader, Offset};
 
 use super::durable;
 use super::ledger::{BatchNumber, Seen};
@@ -195,7 +195,7 @@ impl World {
                 );
             }
             let marks = (hosted.shared.log_start(), hosted.shared.high_watermark());
-            let found = self.drain_one(placed.group, &hosted.reader, marks)?;
+            let found = self.drain_one(placed.group, &self.log_of(&hosted), marks)?;
             self.ledger
                 .check_nothing_lost(placed.group, marks.0.0, &found)?;
             self.ledger.check_producers(placed.group, &found)?;
@@ -214,13 +214,13 @@ impl World {
     fn drain_one(
         &mut self,
         group: GroupId,
-        reader: &LogReader,
+        log: &PartitionLog,
         (start, high): (Offset, Offset),
     ) -> Checked<Vec<(u64, BatchNumber)>> {
         let mut found = Vec::new();
         let mut next = start;
         while next < high {
-            let read = match reader.read(next, high, durable::READ_BYTES) {
+            let read = match log.read(next, high, durable::READ_BYTES) {
                 Ok(read) => read,
                 Err(error) => {
                     let detail = format!("group {} cannot be read at {next}: {error}", group.0);

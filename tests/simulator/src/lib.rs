@@ -21,7 +21,8 @@
 //! [`Options::managed`], the real controller places and moves the replicas (`managed`); such a run
 //! may also change rights and feature levels, or recover partitions. [`Options::schemas`] adds the
 //! schema registry (`schemas`), and [`Options::asks_for_ends`] clients that ask where partitions
-//! end (`ends`). Those clients use brokers through a `session`.
+//! end (`ends`). Those clients use brokers through a `session`. [`Options::tiers`] adds a bucket
+//! (`tiering`).
 //!
 //! `beginning` builds the `world`, which is the loop; `turn`, `link`,
 //! `traffic`, `perils`, `backlog`, `damage` (with `harm` and `filling`), `membership`,
@@ -75,6 +76,7 @@ mod schemas;
 mod session;
 mod shrink;
 mod threads;
+mod tiering;
 mod trace;
 mod traffic;
 mod transactions;

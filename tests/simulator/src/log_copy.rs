@@ -103,7 +103,7 @@ impl World {
         let Some((replica, giver)) = found else {
             return idle(receiving);
         };
-        let (answer, asked) = oneshot::channel();
+        let ((answer, asked), offloaded) = (oneshot::channel(), self.offloaded(pull, giver.node));
         self.operate(
             giver.node,
             ShardOperation::Source {
@@ -111,6 +111,7 @@ impl World {
                 replica,
                 to,
                 upto,
+                offloaded,
                 answer,
             },
         );
@@ -138,6 +139,7 @@ impl World {
             }
             Err(_) | Ok(Err(_)) => return Ok(idle(receiving)),
         };
+        let source = self.tail_of(source, receiving.pull(), giver.node);
         let begins = source.begins();
         let is_anew = match receiving.begin(begins, source.total_bytes()) {
             Ok(is_anew) => is_anew,

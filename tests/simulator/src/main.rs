@@ -6,7 +6,7 @@ use highwater_simulator::{self as sim, Bug, Counter, Counts, Options, Time};
 
 const USAGE: &str = "\
 usage: sim --seed N | --seeds A..B [--plain] [--cached] [--cloned] [--managed] [--administered]
-           [--recovered] [--schemas] [--ends] [--bug NAME] [--verbose] [--shrink]
+           [--recovered] [--schemas] [--ends] [--tiered] [--bug NAME] [--verbose] [--shrink]
            [--perils N,N...|none]
        sim --large | --costs";
 
@@ -113,6 +113,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Wanted> {
             "--recovered" => options.recovered = true,
             "--schemas" => options.schemas = true,
             "--ends" => options.asks_for_ends = true,
+            "--tiered" => options.tiers = true,
             "--bug" => {
                 let name = words.next()?;
                 let named = |bug: &Bug| format!("{bug:?}") == name;

@@ -215,6 +215,18 @@ impl Machine for Observed {
         self.machine.check()
     }
 
+    fn has_offloaded(&self) -> bool {
+        self.machine.has_offloaded()
+    }
+
+    fn offloaded_in(&self, snapshot: &[u8]) -> Offset {
+        self.planted.offloaded_in(&self.machine, snapshot)
+    }
+
+    fn evicted_below(&self) -> Offset {
+        self.machine.evicted_below()
+    }
+
     fn log_opened(&mut self, log_start: Offset) {
         self.machine.log_opened(log_start);
     }

@@ -28,6 +28,8 @@ pub struct Options {
     pub schemas: bool,
     /// Adds clients that ask where partitions end, which wakes idle ones.
     pub asks_for_ends: bool,
+    /// Adds a bucket, to which partitions move their records, and leaves out compaction.
+    pub tiers: bool,
     /// The numbers of the seed's perils that happen; `None`: all.
     pub only_perils: Option<Vec<u32>>,
 }
@@ -52,6 +54,9 @@ impl Options {
                 options.schemas = true
             }
             Some(Bug::EndNotConfirmed) => options.asks_for_ends = true,
+            Some(Bug::NoReadBack | Bug::EvictedBeforeRecorded | Bug::CopiedWithGap) => {
+                options.tiers = true;
+            }
             _ => {}
         }
         options.managed |= options.administered || options.recovered;
@@ -70,6 +75,7 @@ impl fmt::Display for Options {
             (self.recovered, " --recovered"),
             (self.schemas, " --schemas"),
             (self.asks_for_ends, " --ends"),
+            (self.tiers, " --tiered"),
         ];
         for (_, flag) in flags.into_iter().filter(|(is_set, _)| *is_set) {
             f.write_str(flag)?;

@@ -146,6 +146,8 @@ pub(super) struct Plan {
     pub(super) trims: bool,
     /// Whether records have keys and the partitions are compacted.
     pub(super) compacts: bool,
+    /// Whether the partitions move their records to a bucket.
+    pub(super) tiers: bool,
     /// For how long the topics keep records, by the clocks; in some runs, in which those go faster.
     pub(super) retention_ms: Option<u64>,
     /// Whether checkpoints write only what differs from an earlier one.
@@ -185,6 +187,7 @@ impl Plan {
             trouble: chance.within(8..=25) * SECOND,
             trims: chance.percent(40),
             compacts: false,
+            tiers: false,
             retention_ms: None,
             is_differential: false,
             is_managed: false,

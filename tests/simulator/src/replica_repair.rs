@@ -153,7 +153,8 @@ impl World {
             if !self.damaged.contains(&hosted.replica) {
                 return None;
             }
-            let (mut next, high) = (hosted.shared.log_start(), hosted.shared.high_watermark());
+            let mut next = self.log_of(hosted).start_on_disk();
+            let high = hosted.shared.high_watermark();
             while next < high {
                 match hosted.reader.read(next, high, durable::READ_BYTES) {
                     Ok(read) => next = after(&read.frames, high),

@@ -4,7 +4,7 @@ use highwater_consensus::machine::Refusal;
 use highwater_consensus::{GroupId, Members, Outcome, ReplicaId};
 use highwater_coordinator as coordinator;
 use highwater_machines::{self as replica, GroupMachine};
-use highwater_partition::{self as partition, PartitionRole, Response};
+use highwater_partition::{self as partition, PartitionRole, ReadError, Response, TierError};
 use highwater_proto::ProducerId;
 use highwater_storage::{Error as StorageError, Offset};
 
@@ -13,7 +13,6 @@ use super::bug::Bug;
 use super::durable;
 use super::ledger::BatchNumber;
 use super::plan::{NodeId, is_plain};
-use super::process::Hosted;
 use super::producer::{AttemptId, Producer};
 use super::schedule::MS;
 use super::violation::{Check, Checked, broken};
@@ -249,7 +248,7 @@ impl World {
         // A retry may be answered during a change, of a batch that the old members have committed.
         let is_earlier = || {
             let hosted = process.and_then(|process| process.hosted().get(&group));
-            let read = hosted.and_then(|it| it.reader.read(offset, offset.plus(1), 1).ok());
+            let read = hosted.and_then(|it| self.log_of(it).read(offset, offset.plus(1), 1).ok());
             let index = read.and_then(|read| Some(read.frames.first()?.index));
             index.is_some_and(|index| index <= applied)
         };
@@ -351,14 +350,9 @@ impl World {
         if hosted.is_empty() {
             return Ok(());
         }
-        let (
-            group,
-            Hosted {
-                shared,
-                reader,
-                replica,
-            },
-        ) = hosted[self.clients.place(hosted.len())];
+        let (group, hosted) = hosted[self.clients.place(hosted.len())];
+        let (group, hosted, log) = (*group, hosted.clone(), self.log_of(hosted));
+        let (shared, reader, replica) = (&hosted.shared, &hosted.reader, &hosted.replica);
         let (start, high) = (shared.log_start().0, shared.high_watermark().0);
         let upto = match self.bug {
             Some(Bug::ReadToLogEnd) => shared.log_end().0,
@@ -372,14 +366,15 @@ impl World {
         }
         let from = start + at % (upto - start + 1);
         let is_excused = node.is_excused;
-        match reader.read(Offset(from), Offset(upto), FETCH_BYTES) {
+        match log.read(Offset(from), Offset(upto), FETCH_BYTES) {
             Ok(read) => {
-                let (group, count) = (*group, read.frames.len());
+                let count = read.frames.len();
                 if count == 0 && from < upto {
                     let detail = format!("group {} has nothing at {from}, below {upto}", group.0);
                     return broken(Check::NoAckedLoss, detail);
                 }
                 self.ledger.read(group, &read.frames, reader)?;
+                self.count_tiered_read(&log, &hosted, Offset(from));
                 self.note(format_args!(
                     "{id} group {} read from {from}: {count}",
                     group.0
@@ -387,7 +382,10 @@ impl World {
                 Ok(())
             }
             Err(_) if is_excused => Ok(()),
-            Err(StorageError::Damaged { .. }) if self.damaged.contains(replica) => {
+            Err(ReadError::Tier(TierError::Unavailable)) if self.plan.tiers => Ok(()),
+            Err(ReadError::Local(StorageError::Damaged { .. }))
+                if self.damaged.contains(replica) =>
+            {
                 let group = group.0;
                 self.note(format_args!("{id} group {group} is damaged at {from}"));
                 Ok(())

@@ -13,6 +13,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use highwater_partition::PartitionLog;
 use highwater_proto::batch::BatchHeader;
 use highwater_storage::{Frame, Offset};
 
@@ -77,7 +78,7 @@ impl World {
         };
         // Other checks judge a replica that cannot be read.
         let from = Offset(end.0.saturating_sub(READ_OFFSETS));
-        let read = hosted.reader.read(from, end, READ_BYTES);
+        let read = self.log_of(hosted).read(from, end, READ_BYTES);
         for (id, _) in visible(hosted, &read.unwrap_or_default().frames) {
             if !known.asked.contains(&id) {
                 let replica = hosted.replica.0;
@@ -101,7 +102,7 @@ impl World {
             let Some(hosted) = self.hosted_at(placed.node.0, placed.group) else {
                 continue;
             };
-            let found = committed(hosted)?;
+            let found = committed(hosted, &self.log_of(hosted))?;
             let torn = found
                 .symmetric_difference(expected.get_or_insert_with(|| found.clone()))
                 .next();
@@ -140,8 +141,8 @@ fn visible(hosted: &Hosted, frames: &[Frame]) -> Vec<(u64, u32)> {
 }
 
 /// The transactions that a reader of committed records finds in a replica.
-fn committed(hosted: &Hosted) -> Checked<BTreeSet<u64>> {
-    let Hosted { shared, reader, .. } = hosted;
+fn committed(hosted: &Hosted, log: &PartitionLog) -> Checked<BTreeSet<u64>> {
+    let shared = &hosted.shared;
     let (mut next, end) = (Offset(0), shared.high_watermark());
     if shared.last_stable_offset() != end {
         let open = format!("{:?}", shared.transactions().open);
@@ -149,10 +150,7 @@ fn committed(hosted: &Hosted) -> Checked<BTreeSet<u64>> {
     }
     let (mut found, mut last_of_key) = (BTreeSet::new(), BTreeMap::new());
     while next < end {
-        let frames = reader
-            .read(next, end, READ_BYTES)
-            .unwrap_or_default()
-            .frames;
+        let frames = log.read(next, end, READ_BYTES).unwrap_or_default().frames;
         let Some(last) = frames.last() else {
             return broken(Check::NoAckedLoss, format!("nothing can be read at {next}"));
         };

@@ -28,6 +28,7 @@ use super::plan::{NodeId, Peril, Plan};
 use super::producer::{AttemptId, Producer};
 use super::range_repair::RangeRepairs;
 use super::schedule::{MS, Schedule, Time};
+use super::tiering::{self, Tiering};
 use super::trace::Trace;
 use super::traffic::Told;
 use super::transactions::Transactions;
@@ -57,6 +58,7 @@ pub(super) enum Event {
     /// A command reaches the broker that led the controller.
     Ask(NodeId, Box<highwater_controller::Command>),
     LookForDirt,
+    Tier(NodeId, tiering::Step),
     Restart(NodeId),
     /// A broker goes down until then, in a managed run.
     SwitchOff(NodeId, Time),
@@ -124,6 +126,7 @@ pub(super) struct World {
     pub(super) compaction: Compaction,
     pub(super) caching: Caching,
     pub(super) clones: Clones,
+    pub(super) tiering: Tiering,
     pub(super) backlog: Backlog,
     pub(super) management: Management,
     /// When the trouble was over, once it is.
@@ -259,6 +262,10 @@ impl World {
             Event::Read => self.read(),
             Event::LookForDirt => {
                 self.look_for_dirt();
+                Ok(())
+            }
+            Event::Tier(node, step) => {
+                self.step_tiering(node, step);
                 Ok(())
             }
             Event::Trim => {

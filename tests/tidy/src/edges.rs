@@ -208,7 +208,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
 pub(crate) const BROKER_LAYERS: &[&[&str]] = &[
     &["config", "machines"],
     &["net"],
-    &["cluster"],
+    &["cluster", "remote"],
     &["node", "operations"],
     &["grpc", "http", "kafka-server", "web"],
 ];

@@ -8,7 +8,7 @@ mod web;
 use std::fmt::Write;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use directory::Seeds;
@@ -19,6 +19,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use highwater_commands::context::{self, CommandContext};
 use highwater_commands::failure::Failure;
 
+/// The directory for object storage, in the data directory.
+const BUCKET: &str = "bucket";
 /// The default data directory.
 const DEFAULT_DATA_DIR: &str = "./highwater-data";
 
@@ -98,6 +100,10 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         () = stop_signals.next() => return Err(Failure::new(CANNOT_START, "a stop signal arrived")),
     };
 
+    if !options.ephemeral {
+        // Only now, because a new data directory must be empty. The brokers report a failure.
+        drop(std::fs::create_dir(options.data_dir.join(BUCKET)));
+    }
     let address = brokers.first().map_or("", Broker::address).to_owned();
     context::print(&format!("ready {address}\n"))?;
     context::tell(&others(&brokers));
@@ -128,9 +134,26 @@ fn single(options: &Options, listen: SocketAddr) -> Result<BrokerBuilder, Failur
         Broker::builder().memory_limit(EPHEMERAL_BYTES)
     } else {
         directory::check_for_one(&options.data_dir)?;
-        Broker::builder().data_dir(&options.data_dir)
+        with_bucket(
+            Broker::builder().data_dir(&options.data_dir),
+            &options.data_dir,
+        )
     };
     Ok(builder.address(listen).http_address(http_address(listen)))
+}
+
+/// Gives topics that ask for object storage a directory that all brokers share.
+fn with_bucket(builder: BrokerBuilder, data_dir: &Path) -> BrokerBuilder {
+    // With `./`, so that no name looks like a URL.
+    let Ok(url) = Path::new(".")
+        .join(data_dir)
+        .join(BUCKET)
+        .into_os_string()
+        .into_string()
+    else {
+        return builder;
+    };
+    builder.configure(|config| (config.remote.url, config.remote.enable_by_default) = (url, false))
 }
 
 /// The brokers of a cluster. Clients find the first one at the given address, and the others
@@ -147,7 +170,8 @@ fn several(options: &Options, listen: SocketAddr) -> Result<Vec<BrokerBuilder>, 
         let builder = if options.ephemeral {
             Broker::builder().memory_limit(EPHEMERAL_BYTES / u64::from(count))
         } else {
-            Broker::builder().data_dir(directory::of_broker(&options.data_dir, number))
+            let own = directory::of_broker(&options.data_dir, number);
+            with_bucket(Broker::builder().data_dir(own), &options.data_dir)
         };
         let listen = match number {
             1 => listen,

@@ -7,6 +7,7 @@ use highwater_controller::ClusterView;
 use highwater_machines::{Hosted, HostedPartition, HostedPartitions};
 use highwater_net::ConnectionInfo;
 use highwater_partition::compaction::vouched_offset;
+use highwater_partition::{ReadError, SearchError};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId};
 use highwater_storage::{Offset, Term};
@@ -195,13 +196,14 @@ fn measure_lag(
     if (!leads && !partition.is_sole_replica) || partition.shared.is_short() {
         return None;
     }
-    let log = &partition.log;
+    let log = partition.log.without_tier();
     let start = log.start();
     let from = Offset(question.offset).max(start);
     let upto = log.end_of_lag(MAX_DECOMPRESSED_BYTES);
     let found = log.record_time(from..upto.max(from), MAX_DECOMPRESSED_BYTES);
     let next_timestamp_ms = match found {
         Ok(found) => found.map(|(_, timestamp_ms)| timestamp_ms),
+        Err(SearchError::Read(ReadError::Tier(_))) => log.appended_by(from),
         Err(error) => {
             debug!(?partition, %error, "cannot determine a group's lag in seconds");
             None

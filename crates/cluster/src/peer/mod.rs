@@ -22,6 +22,7 @@
 //! Nothing here is persisted, and any message may be lost. Important ones are sent again by Raft,
 //! with the next heartbeat, or after reconnecting.
 
+mod bucket;
 mod connection;
 mod counting;
 mod deleted_topics;
@@ -54,6 +55,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+pub use bucket::BucketCheck;
 pub(crate) use counting::{CountedChannel, Counting};
 pub use describe::describe;
 pub use duplicates::RUNNING_AT;
@@ -180,6 +182,7 @@ impl Peers {
             owners: Owners::of_peers(spec.config),
             clock: spec.clock,
             is_clock_wrong: AtomicBool::new(false),
+            bucket: bucket::BucketState::default(),
             leaders: Arc::new(LeaderTable::new(spec.leaderships)),
             outboxes: ArcSwap::default(),
             outbox_limits: outbox::Limits {

@@ -18,11 +18,12 @@ use highwater_net::tls::Tls;
 use highwater_proto::BrokerId;
 use highwater_proto::internal::v1::{DescribeResponse, Heartbeat, ShardPulse};
 use highwater_storage::mutex::lock;
-use highwater_storage::{RaftIndex, SlowKind, SlowLog, StagedFrom, Staging};
+use highwater_storage::{Offset, RaftIndex, SlowKind, SlowLog, StagedFrom, Staging};
 use prometheus::IntCounter;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tracing::{debug, info, warn};
 
+use super::bucket::BucketState;
 use super::duplicates::Runs;
 use super::leaders::LeaderTable;
 use super::liveness::{Cause, Change, Liveness, Pulse};
@@ -58,6 +59,7 @@ pub trait Groups: Send + Sync + 'static {
         replica: ReplicaId,
         to: ReplicaId,
         upto: RaftIndex,
+        offloaded: Offset,
     ) -> Asked<'_, Result<Source, SourceRefusal>>;
 
     /// Prepares to receive frames for a replica.
@@ -146,12 +148,14 @@ impl Groups for Shards<GroupMachine> {
         replica: ReplicaId,
         to: ReplicaId,
         upto: RaftIndex,
+        offloaded: Offset,
     ) -> Asked<'_, Result<Source, SourceRefusal>> {
         Box::pin(self.ask(group, move |answer| ShardOperation::Source {
             group,
             replica,
             to,
             upto,
+            offloaded,
             answer,
         }))
     }
@@ -211,6 +215,7 @@ pub(super) struct Shared {
     pub(super) clock: Arc<TrustedClock>,
     /// Whether most brokers disagree with this broker's clock.
     pub(super) is_clock_wrong: AtomicBool,
+    pub(super) bucket: BucketState,
     pub(super) leaders: Arc<LeaderTable>,
     pub(super) outboxes: ArcSwap<Outboxes>,
     pub(super) outbox_limits: outbox::Limits,
@@ -289,7 +294,12 @@ impl Shared {
 
     /// Sends heartbeats and detects silent peers. Call it once per interval.
     pub(super) fn tick(&self, groups: &dyn Groups) {
-        let is_leaving = [&self.is_leaving, &self.is_clock_wrong, &self.was_full];
+        let is_leaving = [
+            &self.is_leaving,
+            &self.is_clock_wrong,
+            &self.was_full,
+            &self.bucket.is_lacking,
+        ];
         let pulse = Pulse {
             is_leaving: is_leaving.iter().any(|why| why.load(Ordering::Relaxed)),
             is_full: self.is_full.load(Ordering::Relaxed),

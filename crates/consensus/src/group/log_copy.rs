@@ -213,6 +213,11 @@ impl Group {
         self.node.mut_store().set_copy_below(below);
     }
 
+    /// While records are offloaded, an empty follower gets a log copy, which can leave them out.
+    pub(crate) fn set_has_offloaded(&mut self, has_offloaded: bool) {
+        self.node.mut_store().set_has_offloaded(has_offloaded);
+    }
+
     fn matched(&self, id: u64) -> u64 {
         let progress = self.node.raft.prs().get(id);
         progress.map_or(0, |progress| progress.matched)

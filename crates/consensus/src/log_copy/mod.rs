@@ -20,6 +20,10 @@
 //! Retention does not wait for a copy. If the source's log start advances, the pull continues from
 //! there. If it passes S, the pull ends and the leader offers a later S.
 //!
+//! Records that the offer knows to be offloaded are left out, if the source finds them where they
+//! should be and the replica can read them there. A source that has evicted later ones refuses, and
+//! the leader offers a later S.
+//!
 //! Compaction makes the logs of replicas differ. A copy is always of one version of one log: if
 //! the source is rewritten meanwhile, or another source is compacted differently, it starts over.
 //!
@@ -49,6 +53,8 @@ pub struct Pull {
     pub(super) term: Term,
     /// The offset after it.
     pub(super) next_offset: Offset,
+    /// The offset below which the offer knows the records to be offloaded.
+    pub(super) offloaded: Offset,
     pub(super) board: Arc<Board>,
 }
 
@@ -86,6 +92,11 @@ impl Pull {
     /// The last index that is needed.
     pub fn upto(&self) -> RaftIndex {
         self.upto
+    }
+
+    /// The offset below which the offer knows the records to be offloaded.
+    pub fn offloaded_below(&self) -> Offset {
+        self.offloaded
     }
 
     /// The replica to pull from now; `None` while no leader is known.

@@ -287,6 +287,7 @@ mod tests {
             upto: RaftIndex(20),
             term: Term(3),
             next_offset: Offset(15),
+            offloaded: Offset(0),
             board: Arc::new(Board::default()),
         }
     }

@@ -1,7 +1,7 @@
 //! The source side of a log copy.
 
 use highwater_storage::{
-    Error as StorageError, Frame, FrameKind, LogReader, RaftIndex, StagedFrom,
+    Error as StorageError, Frame, FrameKind, LogReader, Offset, RaftIndex, StagedFrom,
 };
 use raft::eraftpb::Entry;
 
@@ -12,6 +12,8 @@ use crate::entry;
 pub struct Source {
     pub(crate) reader: LogReader,
     pub(crate) begins: StagedFrom,
+    /// Whether the log has the frames that were offloaded, and not those of a compaction.
+    pub(crate) may_skip: bool,
     pub(crate) upto: RaftIndex,
     pub(crate) total_bytes: u64,
     /// Frames that are in no file.
@@ -36,6 +38,29 @@ pub enum SourceRefusal {
 }
 
 impl Source {
+    /// Leaves out the records below `tail`, where that is allowed. The offer must know them to be
+    /// offloaded. Blocks.
+    #[must_use]
+    pub fn without_offloaded(mut self, tail: Offset) -> Self {
+        if !self.may_skip || tail <= self.begins.offset {
+            return self;
+        }
+        // If the frame before it cannot be read, all are copied.
+        let found = self.reader.read(Offset(tail.0 - 1), tail, 0);
+        let before = found.ok().and_then(|mut found| found.frames.pop());
+        if let Some(before) = before.filter(|it| it.next_offset() == tail && it.index <= self.upto)
+        {
+            self.begins = StagedFrom {
+                index: before.index.next(),
+                offset: tail,
+                term_before: before.term,
+                ..self.begins
+            };
+            self.total_bytes = self.reader.estimated_bytes(tail..Offset(u64::MAX));
+        }
+        self
+    }
+
     /// Where the log begins.
     pub fn begins(&self) -> StagedFrom {
         self.begins

@@ -1,6 +1,6 @@
 //! Executes Raft's effects: writes to the log, sends messages and applies committed entries.
 
-use highwater_storage::Offset;
+use highwater_storage::{Offset, Turn};
 
 use super::check::check_write;
 use super::{Consensus, GroupReplica, TurnContext};
@@ -125,6 +125,24 @@ impl<M: Machine> GroupReplica<M> {
         self.machine.log_opened(log.log_start());
         self.is_unpublished = true;
         self.publish();
+    }
+
+    /// Raises the log's start over records that are offloaded.
+    ///
+    /// # Errors
+    /// Only capture errors, which stop the replica.
+    pub(crate) fn evict(&mut self, below: Offset, turn: &mut Turn) -> Result<(), Error> {
+        // A checkpoint stores the log's start with the captured state, which may be older than the
+        // applied one. After a restart, a start beyond what that state knows would be a trim.
+        self.capture_state(turn)?;
+        let offloaded = self.machine.offloaded_in(&self.captured.encoded().snapshot);
+        let log_start = self.machine.log_start();
+        // Reads across two versions of a compacted log could bring deleted keys back.
+        let log = self.log_mut();
+        if log.is_some_and(|log| log.reader().is_as_proposed(log_start)) {
+            self.trim_ahead(below.min(offloaded));
+        }
+        Ok(())
     }
 
     fn apply(&mut self, applicable: Applicable) -> Result<(), Error> {

@@ -71,6 +71,7 @@ impl<M: Machine> GroupReplica<M> {
             upto: applied.index,
             term: applied.term,
             next_offset,
+            offloaded: self.machine.offloaded_in(&applied.snapshot),
             board,
         });
         self.watch_log_copy();
@@ -174,6 +175,7 @@ impl<M: Machine> GroupReplica<M> {
         replica: ReplicaId,
         to: ReplicaId,
         upto: RaftIndex,
+        offloaded: highwater_storage::Offset,
     ) -> Result<Source, SourceRefusal> {
         let Consensus::Running(group) = &self.consensus else {
             return Err(SourceRefusal::NotHere);
@@ -198,8 +200,15 @@ impl<M: Machine> GroupReplica<M> {
         if begins.index > upto.next() || begins.cleaned.as_of > upto {
             return Err(SourceRefusal::Past);
         }
+        // The receiver takes whatever it lacks beyond the offloaded records for trimmed.
+        let log_start = self.machine.log_start();
+        if begins.offset.min(self.machine.evicted_below()) > log_start.max(offloaded) {
+            return Err(SourceRefusal::Past);
+        }
+        let reader = log.reader();
         Ok(Source {
-            reader: log.reader(),
+            may_skip: reader.is_as_proposed(log_start),
+            reader,
             begins,
             upto,
             total_bytes: log.bytes(),

@@ -60,8 +60,9 @@ impl<M: Machine> GroupReplica<M> {
     }
 
     fn rewritable_below(&self) -> RaftIndex {
+        let is_whole = self.machine.evicted_below() <= self.machine.log_start();
         match &self.consensus {
-            Consensus::Running(group) if self.log_copy_progress().is_none() => {
+            Consensus::Running(group) if is_whole && self.log_copy_progress().is_none() => {
                 let captured = self.captured.index().next();
                 group
                     .needed_by_followers()

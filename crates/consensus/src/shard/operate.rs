@@ -102,6 +102,11 @@ impl<M: Machine> Shard<M> {
                     });
                 }
             }
+            ShardOperation::Evict { replica, below } => {
+                if let Some(slot) = self.replicas.slot_of_replica(replica) {
+                    self.with(slot, |replica| replica.evict(below, &mut context.turn));
+                }
+            }
             ShardOperation::ElectIfNeeded { group } => {
                 self.with_group(group, GroupReplica::elect_if_needed);
             }
@@ -185,11 +190,12 @@ impl<M: Machine> Shard<M> {
                 replica,
                 to,
                 upto,
+                offloaded,
                 answer,
             } => {
                 let slot = self.replicas.slot(group);
                 let asked = slot.and_then(|slot| self.replicas.get(slot));
-                let source = asked.map(|asked| asked.source(replica, to, upto));
+                let source = asked.map(|asked| asked.source(replica, to, upto, offloaded));
                 drop(answer.send(source.unwrap_or(Err(SourceRefusal::NotHere))));
             }
             ShardOperation::LogCopyProgress {

@@ -95,6 +95,7 @@ impl ClusterImage {
             Event::PolicyChanged { delta, .. } => Arc::make_mut(&mut self.policy).apply(delta),
             Event::ClusterConfigAltered { set, unset } => self.alter_cluster_config(set, unset),
             Event::MaintenanceSet { broker, enabled } => self.set_maintenance(*broker, *enabled),
+            Event::BucketBound { identity } => self.bucket = Some(*identity),
         }
         Ok(())
     }

@@ -1,7 +1,9 @@
-//! What operators set for all brokers: keys of their configuration, and who is in maintenance.
+//! What operators set for all brokers: keys of their configuration, who is in maintenance, and
+//! the bucket.
 
 use highwater_proto::BrokerId;
 use highwater_topic::config_keys::Overrides;
+use uuid::Uuid;
 
 use super::{ControllerMachine, Decided, propose};
 use crate::command::Response;
@@ -24,6 +26,14 @@ impl ControllerMachine {
         self.check_feature(Some(Feature::ClusterConfig))?;
         let event = Event::ClusterConfigAltered { set, unset };
         Ok(propose(&[event], Response::Done))
+    }
+
+    pub(super) fn bind_bucket(&self, identity: Uuid) -> Decided {
+        if self.view().bucket().is_some() {
+            return Ok(self.unchanged(Response::Done));
+        }
+        self.check_feature(Some(Feature::Remote))?;
+        Ok(propose(&[Event::BucketBound { identity }], Response::Done))
     }
 
     pub(super) fn set_maintenance(&self, broker: BrokerId, enabled: bool) -> Decided {

@@ -41,6 +41,16 @@ pub struct Partition {
     pub error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compaction: Option<Compaction>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remote: Option<Remote>,
+}
+
+/// What object storage holds of a partition.
+#[derive(Debug, Serialize)]
+pub struct Remote {
+    pub end_offset: u64,
+    pub bytes: u64,
+    pub local_start_offset: u64,
 }
 
 /// What the cleaner of a partition's leader says.
@@ -112,6 +122,11 @@ impl From<PartitionDescription> for Partition {
             high_watermark: partition.end.0,
             log_bytes: partition.log_bytes,
             error: partition.error.map(|error| error.message),
+            remote: partition.remote.map(|remote| Remote {
+                end_offset: remote.end.0,
+                bytes: remote.bytes,
+                local_start_offset: remote.local_start.0,
+            }),
             compaction: compaction.map(|status| Compaction {
                 code: status.code,
                 message: status.message,

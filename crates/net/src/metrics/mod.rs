@@ -11,6 +11,7 @@ mod compaction;
 mod logins;
 mod peers;
 mod records;
+mod remote;
 mod requests;
 mod scrub;
 mod transactions;
@@ -23,6 +24,7 @@ use highwater_consensus::Instruments;
 pub(crate) use logins::Logins;
 pub use peers::Peers;
 pub use records::Records;
+pub use remote::Remote;
 pub(crate) use requests::OpenStream;
 pub use requests::Requests;
 pub use scrub::Scrub;
@@ -44,6 +46,8 @@ pub struct Metrics {
     pub compaction: Compaction,
     /// Scrubbing and repairs.
     pub scrub: Scrub,
+    /// Object storage.
+    pub remote: Remote,
     /// The shards, the journal and checkpoints.
     pub raft: Instruments,
     /// The other brokers.
@@ -69,6 +73,7 @@ impl Metrics {
             transactions,
             compaction: Compaction::new(catalog),
             scrub: Scrub::new(catalog),
+            remote: Remote::new(catalog),
             raft,
             peers,
             logins: Logins::new(catalog),

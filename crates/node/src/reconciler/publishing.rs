@@ -48,7 +48,8 @@ impl Reconciler {
                 });
                 let partition = known.cloned().unwrap_or_else(|| {
                     let (shared, reader) = (Arc::clone(&running.shared), running.reader.clone());
-                    let log = PartitionLog::new(Arc::clone(&shared), reader.clone(), None);
+                    let tier = self.parts.tier.clone();
+                    let log = PartitionLog::new(Arc::clone(&shared), reader.clone(), tier);
                     Arc::new(HostedPartition {
                         topic: Arc::clone(&name),
                         index,

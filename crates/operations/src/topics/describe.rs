@@ -51,10 +51,20 @@ pub struct PartitionDescription {
     /// Where the committed records end, if that is before the high watermark.
     pub end_of_records: Option<Offset>,
     pub log_bytes: u64,
+    pub remote: Option<RemoteDescription>,
     /// Why the log that is here cannot be used, or its offsets are not those of the partition.
     pub error: Option<ApiError>,
     /// The replica that this broker has, or should.
     pub replica: Option<LocalReplica>,
+}
+
+/// What object storage holds of a partition.
+#[derive(Clone, Copy, Debug)]
+pub struct RemoteDescription {
+    pub end: Offset,
+    pub bytes: u64,
+    /// The first offset on this broker's disk.
+    pub local_start: Offset,
 }
 
 /// The state of a replica on this broker.
@@ -269,9 +279,19 @@ fn describe(
         high_watermark: offset(|here| here.shared.high_watermark()),
         end_of_records: None,
         log_bytes: here.map_or(0, |here| here.log.size().bytes),
+        remote: here.and_then(remote),
         error: (has_failed.then(quarantined)).or_else(|| leader.is_none().then(leaderless)),
         replica: None,
     }
+}
+
+fn remote(here: &HostedPartition) -> Option<RemoteDescription> {
+    let (start, remote) = (here.log.start(), here.shared.remote());
+    (remote.end() > start).then(|| RemoteDescription {
+        end: remote.end(),
+        bytes: remote.bytes(start),
+        local_start: here.log.start_on_disk(),
+    })
 }
 
 /// The replica that is assigned to this broker.

@@ -21,6 +21,10 @@ const RETENTION_PARTS: u64 = 4;
 /// partition may have. Only cleaning removes them, and a full index refuses new transactions.
 const ABORTED_PARTS: usize = 4;
 
+const NEEDS_REMOTE: &str = "this replica reads its oldest records from object storage, which is \
+                            not compacted. Trim those, copy the topic into a new compacted one, \
+                            or set cleanup.policy back to delete";
+
 /// One look at a compacted log.
 #[derive(Clone, Debug)]
 pub struct Survey {
@@ -35,6 +39,7 @@ pub struct Survey {
     rewritable_below: RaftIndex,
     aborted: Arc<AbortedIndex>,
     max_aborted: usize,
+    needs_remote: bool,
 }
 
 /// A segment, and by when its first and its last record were appended.
@@ -88,6 +93,7 @@ impl Survey {
             rewritable_below: RaftIndex(u64::MAX),
             aborted: Arc::clone(&shared.transactions().aborted),
             max_aborted: Limits::default().max_aborted,
+            needs_remote: shared.needs_remote(),
         }
     }
 
@@ -108,6 +114,8 @@ impl Survey {
             high_watermark: state.next_offset,
             expired_below: state.delete_horizon.expired_below(),
             rewritable_below,
+            needs_remote: self.needs_remote
+                || state.transactions.view().moved_below > state.log_start,
             ..self
         }
     }
@@ -165,6 +173,10 @@ impl Survey {
     }
 
     pub(super) fn plan(&self) -> Result<Plan, Activity> {
+        // A pass must see every record from the log start on, and know which are aborted.
+        if self.needs_remote {
+            return Err(Activity::Blocked(NEEDS_REMOTE.to_owned()));
+        }
         let policy = self.config.compaction;
         let live = || {
             self.segments

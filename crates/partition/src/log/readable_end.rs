@@ -8,8 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use highwater_proto::batch::{BatchHeader, Records};
 use highwater_storage::{Batches, Error, Frame, Offset};
 
-use super::{PartitionLog, SEARCH_BYTES, has_records};
-use crate::AbortedIndex;
+use super::{PartitionLog, ReadError, SEARCH_BYTES, has_records};
 
 /// The last search of a partition, with and without aborted records. The next one reads only what
 /// was appended since, however long an aborted transaction is.
@@ -27,21 +26,21 @@ impl PartitionLog {
     /// Whether the offset before `end` may hold no committed record. Never waits for the disk:
     /// where it would have to, there may be a gap.
     pub fn may_end_in_gap(&self, end: Offset) -> bool {
-        self.may_end_in_gap_by(end, |last| self.read_cached(last, end, 0))
+        self.may_end_in_gap_by(end, |last| self.local.read_cached(last, end, 0))
     }
 
-    /// The same with a way to `read` the frame of the last offset. One that is trimmed or damaged
-    /// is no gap: a reader does not wait there.
+    /// The same with a way to `read` the frame of the last offset. One that is trimmed, evicted or
+    /// damaged is no gap: a reader does not wait there.
     fn may_end_in_gap_by(
         &self,
         end: Offset,
         read: impl FnOnce(Offset) -> Result<Option<Batches>, Error>,
     ) -> bool {
         let is_skip = |found: Batches| found.frames.iter().any(|one| !has_records(one));
-        let aborted = &self.shared.transactions().aborted;
+        let known = self.shared.transactions();
         end.0.checked_sub(1).map(Offset).is_some_and(|last| {
-            last < self.local.cleaned().clean_offset
-                || !aborted.overlapping(last..end).is_empty()
+            last < self.local.cleaned().clean_offset.max(known.moved_below)
+                || !known.aborted.overlapping(last..end).is_empty()
                 || read(last).is_ok_and(|found| found.is_none_or(is_skip))
         })
     }
@@ -53,7 +52,9 @@ impl PartitionLog {
         if self.shared.last_stable_offset() != end || !self.may_end_in_gap(end) {
             return end;
         }
-        let readable = self.readable_end(true, max_decompressed_bytes);
+        let readable = self
+            .without_tier()
+            .readable_end(true, max_decompressed_bytes);
         readable.map_or(end, |readable| readable.min(end))
     }
 
@@ -66,25 +67,22 @@ impl PartitionLog {
         &self,
         committed_only: bool,
         max_decompressed_bytes: usize,
-    ) -> Result<Offset, Error> {
+    ) -> Result<Offset, ReadError> {
         let shared = &self.shared;
         let mut last = shared.searches.0[usize::from(committed_only)]
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        let (end, aborted) = match committed_only {
-            true => (
-                shared.last_stable_offset(),
-                shared.transactions().aborted.clone(),
-            ),
-            false => (shared.high_watermark(), Default::default()),
+        let end = match committed_only {
+            true => shared.last_stable_offset(),
+            false => shared.high_watermark(),
         };
         let (start, log_version) = (self.start(), self.local.cleaned().version);
-        if !self.may_end_in_gap_by(end, |last| self.read(last, end, 0).map(Some)) {
+        if !self.may_end_in_gap_by(end, |last| self.local.read(last, end, 0).map(Some)) {
             return Ok(end.max(start));
         }
         let known = last.filter(|known| known.log_version == log_version);
         let from = known.map_or(start, |known| known.end.max(start));
-        let found = match search_backwards(self, &aborted, from..end)? {
+        let found = match search_backwards(self, committed_only, from..end)? {
             Some(batch) => {
                 end_of_records(&batch, max_decompressed_bytes).or(Some(batch.next_offset()))
             }
@@ -102,13 +100,13 @@ impl PartitionLog {
 /// A log is read forwards, so this looks at ever longer stretches before the end.
 fn search_backwards(
     log: &PartitionLog,
-    aborted: &AbortedIndex,
+    committed_only: bool,
     offsets: Range<Offset>,
-) -> Result<Option<Frame>, Error> {
+) -> Result<Option<Frame>, ReadError> {
     let (mut upto, mut length) = (offsets.end, 1_u64);
     while upto > offsets.start {
         let from = Offset(upto.0.saturating_sub(length)).max(offsets.start);
-        if let Some(last) = last_batch(log, aborted, from..upto)? {
+        if let Some(last) = last_batch(log, committed_only, from..upto)? {
             return Ok(Some(last));
         }
         (upto, length) = (from, length.saturating_mul(2));
@@ -118,18 +116,24 @@ fn search_backwards(
 
 fn last_batch(
     log: &PartitionLog,
-    aborted: &AbortedIndex,
+    committed_only: bool,
     mut offsets: Range<Offset>,
-) -> Result<Option<Frame>, Error> {
-    let aborted = aborted.overlapping(offsets.clone());
-    let is_hidden = |header: BatchHeader| header.control || aborted.contains(&header);
-    let is_read = |frame: &Frame| {
-        has_records(frame) && !BatchHeader::parse(&frame.payload).is_ok_and(is_hidden)
-    };
+) -> Result<Option<Frame>, ReadError> {
     let mut last = None;
     while !offsets.is_empty() {
-        let frames = log.read(offsets.start, offsets.end, SEARCH_BYTES)?.frames;
-        offsets.start = frames.last().map_or(offsets.end, Frame::next_offset);
+        let known = match committed_only {
+            true => log.aborted_from(offsets.start)?,
+            false => None,
+        };
+        let (aborted, upto) = known.unwrap_or_else(|| (Default::default(), offsets.end));
+        let (from, upto) = (offsets.start, upto.min(offsets.end));
+        let frames = log.read(from, upto, SEARCH_BYTES)?.frames;
+        offsets.start = frames.last().map_or(upto, Frame::next_offset);
+        let aborted = aborted.overlapping(from..offsets.start);
+        let is_hidden = |header: BatchHeader| header.control || aborted.contains(&header);
+        let is_read = |frame: &Frame| {
+            has_records(frame) && !BatchHeader::parse(&frame.payload).is_ok_and(is_hidden)
+        };
         last = frames.into_iter().rfind(is_read).or(last);
     }
     Ok(last)

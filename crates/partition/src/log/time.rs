@@ -4,9 +4,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use highwater_proto::batch::{self, BadBatch, BatchHeader, TimestampType};
-use highwater_storage::{Error, Frame, FrameKind, Offset};
+use highwater_storage::{Frame, FrameKind, Offset};
 
-use super::{PartitionLog, SEARCH_BYTES};
+use super::{PartitionLog, ReadError, SEARCH_BYTES};
+use crate::remote::Span;
 
 /// A record and its timestamp in milliseconds since the Unix epoch; -1: it has none.
 pub type RecordTime = (Offset, i64);
@@ -16,7 +17,7 @@ pub type RecordTime = (Offset, i64);
 pub enum SearchError {
     /// The log cannot be read there.
     #[error(transparent)]
-    Read(#[from] Error),
+    Read(#[from] ReadError),
     /// The stored bytes are not a valid batch.
     #[error(transparent)]
     Header(#[from] batch::Error),
@@ -43,7 +44,7 @@ impl PartitionLog {
     }
 
     /// The first record among the offsets `held` that is dated `timestamp_ms` or later, and its
-    /// timestamp. Blocks. The local segments have an index of times; the tier is scanned.
+    /// timestamp. Blocks.
     ///
     /// # Errors
     /// See [`SearchError`].
@@ -59,14 +60,36 @@ impl PartitionLog {
                 offset >= held.start && time >= timestamp_ms
             }),
         };
-        if let Some(found) = self.find_in_batches(self.tiered(&held), find)? {
-            return Ok(Some(found));
+        let mut next = held.start;
+        loop {
+            let mut tiered = self.tiered(&(next..held.end));
+            let is_late = |span: &Span| span.max_timestamp_ms >= timestamp_ms;
+            let first_late = |offsets: &Range<Offset>| self.first_span(offsets, is_late, |_| false);
+            while let Some(block) = first_late(&tiered).map_err(ReadError::from)? {
+                let offsets =
+                    block.offsets.start.max(tiered.start)..block.offsets.end.min(held.end);
+                if let Some(found) = self.find_in_batches(offsets, find)? {
+                    return Ok(Some(found));
+                }
+                tiered.start = block.offsets.end;
+            }
+            next = next.max(tiered.end);
+            let local = self.local.offset_for_timestamp(timestamp_ms, held.end);
+            // Segments may have been evicted since the tier was searched.
+            if self.tiered(&(next..held.end)).is_empty() {
+                return match local.map_err(ReadError::from)? {
+                    // The search continues if the records with such late timestamps are trimmed.
+                    Some((base, _)) => self.find_in_batches(base.max(next)..held.end, find),
+                    None => Ok(None),
+                };
+            }
         }
-        match self.local.offset_for_timestamp(timestamp_ms, held.end)? {
-            // The search continues if the records with such late timestamps are trimmed.
-            Some((base, _)) => self.find_in_batches(base.max(held.start)..held.end, find),
-            None => Ok(None),
-        }
+    }
+
+    /// A time by which the record at `offset` was in the log, if a leader has noted one.
+    pub fn appended_by(&self, offset: Offset) -> Option<i64> {
+        let marked = self.shared.marks().appended_by(offset.plus(1));
+        marked.map(|time| time.0)
     }
 
     /// The largest timestamp of the records with the offsets `held`. Blocks.
@@ -77,7 +100,7 @@ impl PartitionLog {
         &self,
         held: Range<Offset>,
         max_decompressed_bytes: usize,
-    ) -> Result<Option<i64>, Error> {
+    ) -> Result<Option<i64>, ReadError> {
         let time_of = |frame: &Frame| {
             if frame.base_offset >= held.start || frame.kind != FrameKind::Batch {
                 return Some(frame.max_timestamp_ms);
@@ -97,10 +120,21 @@ impl PartitionLog {
                 largest = largest.max(frames.iter().filter_map(time_of).max());
                 offsets.start = frames.last().map_or(offsets.end, Frame::next_offset);
             }
-            Ok::<_, Error>(largest)
+            Ok::<_, ReadError>(largest)
         };
-        let mut largest = scan(self.tiered(&held))?;
-        for segment in self.local.segments() {
+        // The segments first, so that none is missed which is evicted meanwhile.
+        let (segments, mut largest) = (self.local.segments(), None);
+        let mut tiered = self.tiered(&held);
+        let is_whole =
+            |span: &Span| span.offsets.start >= held.start && span.offsets.end <= held.end;
+        while let Some(span) = self.first_span(&tiered, |_| true, is_whole)? {
+            largest = largest.max(match is_whole(&span) {
+                true => Some(span.max_timestamp_ms),
+                false => scan(tiered.start..span.offsets.end.min(held.end))?,
+            });
+            tiered.start = span.offsets.end;
+        }
+        for segment in segments {
             let offsets = segment.base_offset.max(held.start)..segment.next_offset.min(held.end);
             // The segment's own maximum may be that of a trimmed or uncommitted record.
             let is_whole = offsets == (segment.base_offset..segment.next_offset);

@@ -7,6 +7,7 @@ use highwater_proto::transaction::Marker;
 use highwater_storage::Offset;
 
 use crate::producers::ProducerSummary;
+use crate::remote::Object;
 use crate::transactions::OpenTransaction;
 
 /// A request to a partition's leader.
@@ -70,6 +71,9 @@ pub enum Command {
         /// When the clock was verified.
         trusted: Timestamp,
     },
+    /// Record an object that this term's leader has written and read back. One that does not fit
+    /// the recorded ones changes nothing.
+    RecordObject(Box<Object>),
     /// List the producers that are remembered.
     ListProducers,
 }
@@ -126,6 +130,8 @@ pub enum Response {
     },
     /// The time is noted, or need not be.
     TimeNoted,
+    /// The object is recorded, or never will be. The state says which.
+    ObjectSettled,
     /// The producers of committed batches, by id.
     Producers(Vec<ProducerSummary>),
 }

@@ -582,9 +582,9 @@ fn producers_go_on_behind_a_hole_whose_loss_was_accepted() {
 fn a_snapshot_of_another_version_is_refused() {
     let mut snapshot = Leader::new().machine.snapshot().to_vec();
     assert_eq!(snapshot[..2], [0x08, 1]);
-    snapshot[1] = 3;
+    snapshot[1] = 4;
     let error = PartitionMachine::new(&snapshot, LIMITS).err().unwrap();
-    assert!(error.to_string().contains("version 3"), "{error}");
+    assert!(error.to_string().contains("version 4"), "{error}");
 }
 
 #[test]
@@ -596,6 +596,7 @@ fn events_and_snapshot_have_their_bytes() {
         are_evicted: false,
         marker: None,
         noted: Some(Timestamp(9)),
+        recorded: None,
     };
     #[rustfmt::skip]
     assert_eq!(events.encode()[..], [

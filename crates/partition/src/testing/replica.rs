@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use highwater_consensus::Rewritable;
-use highwater_consensus::machine::{CommittedEntry, Decision, EntryKind, Machine, Timestamp};
+use bytes::Bytes;
+use highwater_consensus::machine::{CommittedEntry, Decision, EntryKind, Machine, Role, Timestamp};
+use highwater_consensus::{GroupId, Rewritable};
 use highwater_proto::batch::{self, BatchBuilder, BatchHeader, Compression, NewRecord, Records};
 use highwater_proto::transaction::{Marker, Outcome, Producer};
 use highwater_storage::fs::SimFs;
@@ -15,13 +16,13 @@ use highwater_storage::{
 use highwater_topic::{CleanupPolicy, TopicConfig};
 
 use crate::compaction::{Activity, Error, Pass, PassLimits, Step, Survey};
+use crate::remote::{Cut, Name, Object, SimBucket, page};
 use crate::retention::SegmentAges;
 use crate::{
     Command, FirstSequence, Limits, PartitionLog, PartitionReplica, PartitionShared, Tier, testing,
 };
 
 const SEGMENT_BYTES: u64 = 8 << 10;
-const TERM: Term = Term(1);
 
 pub(crate) struct Replica {
     pub(crate) fs: SimFs,
@@ -32,6 +33,7 @@ pub(crate) struct Replica {
     pub(crate) codec: Compression,
     pub(crate) now_ms: i64,
     pub(crate) is_clock_trusted: bool,
+    term: Term,
     store: Arc<Store>,
     machine: PartitionReplica,
 }
@@ -49,6 +51,15 @@ impl Replica {
     }
 
     pub(crate) fn open(fs: SimFs, config: Arc<TopicConfig>, seed: u64) -> Self {
+        Self::open_with(fs, config, seed, Limits::default())
+    }
+
+    pub(crate) fn open_with(
+        fs: SimFs,
+        config: Arc<TopicConfig>,
+        seed: u64,
+        limits: Limits,
+    ) -> Self {
         let storage = Config {
             journal_file_bytes: 64 << 10,
             first_segment_bytes: SEGMENT_BYTES,
@@ -72,7 +83,7 @@ impl Replica {
         let mut replica = Self {
             machine: PartitionReplica::new(
                 &applied.snapshot,
-                Limits::default(),
+                limits,
                 Arc::default(),
                 Arc::clone(&shared),
             )
@@ -86,18 +97,77 @@ impl Replica {
             codec: Compression::None,
             now_ms: 0,
             is_clock_trusted: true,
+            term: log.hard_state().term.max(Term(1)),
             fs,
             log,
             shared,
             store,
         };
+        replica.machine.log_opened(replica.log.log_start());
+        replica.machine.publish();
         (applied.index.0 + 1..=replica.log.last_index().0)
             .for_each(|index| replica.apply(RaftIndex(index)));
         replica
     }
 
-    pub(crate) fn partition_log(&self, tier: Option<Box<dyn Tier>>) -> PartitionLog {
+    pub(crate) fn partition_log(&self, tier: Option<Arc<dyn Tier>>) -> PartitionLog {
         PartitionLog::new(Arc::clone(&self.shared), self.log.reader(), tier)
+    }
+
+    /// Serves in a term, in which its next entries are written.
+    pub(crate) fn lead(&mut self, term: Term) {
+        self.term = term;
+        let serving = true;
+        self.machine.role_changed(Role::Leader { term, serving });
+    }
+
+    /// The name of its next object.
+    pub(crate) fn next_name(&self) -> Name {
+        let number = self.shared.remote().next_number(self.term);
+        Name {
+            folder: "cluster/topics/t/0".into(),
+            group: GroupId(7),
+            term: self.term,
+            number,
+            random: 0xabc + number,
+        }
+    }
+
+    /// The next chunk, if a stable record waits.
+    pub(crate) fn cut(&self, chunk_bytes: u64) -> Option<(Object, Bytes)> {
+        let (shared, upto) = (&self.shared, Offset(u64::MAX));
+        let from = shared.remote().next_place(shared.log_start());
+        let cut = Cut::read(shared, &self.log.reader(), from, upto, chunk_bytes);
+        Some(cut.unwrap()?.encode(self.next_name()).unwrap())
+    }
+
+    /// Whether the state takes the object.
+    pub(crate) fn record(&mut self, object: &Object) -> bool {
+        let before = self.shared.remote();
+        self.execute(Command::RecordObject(Box::new(object.clone())));
+        self.shared.remote() != before
+    }
+
+    /// Records all stable records, in chunks of that size and pages of three.
+    pub(crate) fn upload(&mut self, bucket: &SimBucket, chunk_bytes: u64) {
+        self.lead(self.term);
+        loop {
+            let remote = self.shared.remote();
+            let page = remote.full_run(3).map(|run| page(self.next_name(), run));
+            let Some((object, bytes)) = page.or_else(|| self.cut(chunk_bytes)) else {
+                return;
+            };
+            bucket.set(&object, Some(bytes));
+            assert!(self.record(&object), "{object}");
+        }
+    }
+
+    /// Deletes the segments that chunks cover.
+    pub(crate) fn evict(&mut self) {
+        self.roll();
+        self.log.set_log_start(self.shared.remote().end());
+        self.machine.log_opened(self.log.log_start());
+        self.checkpoint();
     }
 
     pub(crate) fn now(&self) -> Timestamp {
@@ -135,11 +205,11 @@ impl Replica {
         let (index, base_offset) = (self.log.last_index().next(), self.log.next_offset());
         let frame = NewFrame {
             index,
-            term: TERM,
+            term: self.term,
             kind: FrameKind::Lost,
             offset_count,
             max_timestamp_ms: -1,
-            payload: bytes::Bytes::new(),
+            payload: Bytes::new(),
         };
         let mut turn = self.store.turn();
         self.log.append(&mut turn, &[frame]).unwrap();
@@ -210,7 +280,7 @@ impl Replica {
         checkpoint.sync_segments().unwrap();
         let applied = AppliedState {
             index: self.log.last_index(),
-            term: TERM,
+            term: self.term,
             snapshot: self.machine.snapshot(),
             ..AppliedState::default()
         };
@@ -228,9 +298,8 @@ impl Replica {
 
     /// The records of the wanted batches, with their offsets.
     pub(crate) fn records(&self, is_wanted: impl Fn(&BatchHeader) -> bool) -> Vec<(u64, String)> {
-        let text = |bytes: Option<bytes::Bytes>| {
-            String::from_utf8(bytes.unwrap_or_default().into()).unwrap()
-        };
+        let text =
+            |bytes: Option<Bytes>| String::from_utf8(bytes.unwrap_or_default().into()).unwrap();
         let read = self
             .log
             .reader()
@@ -300,7 +369,7 @@ impl Replica {
             let index = self.log.last_index().next();
             let frame = NewFrame {
                 index,
-                term: TERM,
+                term: self.term,
                 kind,
                 offset_count,
                 max_timestamp_ms,
@@ -310,7 +379,7 @@ impl Replica {
             self.log.set_hard_state(
                 &mut turn,
                 HardState {
-                    term: TERM,
+                    term: self.term,
                     vote: 1,
                     commit: index,
                 },
@@ -330,7 +399,7 @@ impl Replica {
         self.machine
             .apply(&CommittedEntry {
                 index,
-                term: TERM,
+                term: self.term,
                 kind,
                 base_offset: frame.base_offset,
                 data: frame.payload,

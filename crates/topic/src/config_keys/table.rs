@@ -17,7 +17,6 @@ const ELECTION: &str = "Stored only: a leader always has every acknowledged reco
 const FILES: &str = "Stored only: the broker manages segment files and indexes by itself.";
 const FLUSH: &str = "If it is set, every batch is synced, also with `write.caching`.";
 const THROTTLE: &str = "Stored only: replication is not throttled by topic.";
-const TIERED: &str = "Stored only: there is no tiered storage, all records stay on the brokers.";
 
 /// A config that Kafka does not have. Descriptions list it only if it is set.
 pub static OWNER: Key = Key {
@@ -355,35 +354,12 @@ pub(super) static KAFKA_ONLY: &[Key] = &[
         THROTTLE,
     ),
     stored_only(
-        "local.retention.bytes",
-        Some("log.local.retention.bytes"),
-        Kind::Long(-2),
-        "-2",
-        TIERED,
-    ),
-    stored_only(
-        "local.retention.ms",
-        Some("log.local.retention.ms"),
-        Kind::Long(-2),
-        "-2",
-        TIERED,
-    ),
-    stored_only(
         "preallocate",
         Some("log.preallocate"),
         Kind::Flag,
         "false",
         FILES,
     ),
-    stored_only("remote.log.copy.disable", None, Kind::Flag, "false", TIERED),
-    stored_only(
-        "remote.log.delete.on.disable",
-        None,
-        Kind::Flag,
-        "false",
-        TIERED,
-    ),
-    stored_only("remote.storage.enable", None, Kind::Flag, "false", TIERED),
     stored_only(
         "segment.index.bytes",
         Some("log.index.size.max.bytes"),

@@ -159,6 +159,13 @@ impl InMachine {
         }
     }
 
+    pub(crate) fn offloaded_in(&self, machine: &GroupMachine, snapshot: &[u8]) -> Offset {
+        match self.bug {
+            Some(Bug::EvictedBeforeRecorded) => machine.next_offset().unwrap_or_default(),
+            _ => machine.offloaded_in(snapshot),
+        }
+    }
+
     pub(crate) fn role_changed(&self) {
         self.is_loading.set(true);
     }

@@ -152,7 +152,7 @@ impl World {
             return None;
         }
         let hosted = process.hosted().get(&group)?;
-        let (start, end) = (hosted.shared.log_start(), best.next_offset);
+        let (start, end) = (self.log_of(hosted).start_on_disk(), best.next_offset);
         let frames = hosted.reader.read(start, end, u64::MAX).ok()?.frames;
         let inspected = &mut self.management.recoveries.inspected;
         let inspection = inspected.entry((group, best.replica)).or_default();

@@ -88,6 +88,12 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
     counts += clean(seeds(1, 6).chain(KEPT_SCHEMAS), &schemas);
     let ends = with(|it| it.asks_for_ends = true);
     counts += clean(seeds(1, 4).chain([RARE_ENDS]).chain(KEPT_ENDS), &ends);
+    let tiered = with(|it| it.tiers = true);
+    counts += clean(seeds(3, 10), &tiered);
+    counts += clean(
+        seeds(1, 2),
+        &with(|it| (it.tiers, it.recovered) = (true, true)),
+    );
     // Few seeds get there, and which ones changes with the simulator.
     for (counter, options) in [
         (Counter::RepairedWhileFilling, &usual),
@@ -100,6 +106,7 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
         (Counter::RecoveriesAmidMoves, &recovered),
         (Counter::RereadRegistries, &schemas),
         (Counter::ReplacedLeadersAsked, &ends),
+        (Counter::TailCopies, &tiered),
     ] {
         for seed in 100..500 {
             if counts[counter] > 0 {

@@ -53,6 +53,9 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::SchemaAppendedAnywhere, Check::SchemaIdGivenOnce, 0),
     (Bug::SchemasFromOwnReplica, Check::SchemaChangesHold, 1),
     (Bug::EndNotConfirmed, Check::EndIsCurrent, 7),
+    (Bug::NoReadBack, Check::NoAckedLoss, 1),
+    (Bug::EvictedBeforeRecorded, Check::KeptForItsTime, 0),
+    (Bug::CopiedWithGap, Check::KeptForItsTime, 25),
 ];
 
 #[test]

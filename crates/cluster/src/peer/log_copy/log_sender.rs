@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use highwater_consensus::{GroupId, LogCopyProgress, ReplicaId, Source, SourceRefusal};
 use highwater_proto::internal::v1::{CleanedLog, SeedBeginning, SeedRequest, SeedResponse};
-use highwater_storage::{Error as StorageError, RaftIndex};
+use highwater_storage::{Error as StorageError, Offset, RaftIndex};
 use raft::eraftpb::Entry;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::Stream;
@@ -39,6 +39,7 @@ struct Giving {
     to: ReplicaId,
     next: RaftIndex,
     upto: RaftIndex,
+    offloaded: Offset,
     source: Source,
     has_begun: bool,
     /// Bytes that the other broker has or was sent.
@@ -67,14 +68,21 @@ pub(in crate::peer) async fn give(
     if upto.0 == 0 || upto.0 == u64::MAX || request.next_index > upto.0 + 1 {
         return Err(Status::invalid_argument("there are no such indexes"));
     }
-    let source = find(&*groups, group, asked, to, upto).await?;
+    let offloaded = Offset(request.offloaded_below);
+    let mut source = find(&*groups, group, asked, to, upto, offloaded).await?;
     let done_bytes = Arc::new(AtomicU64::new(request.staged_bytes));
-    let signs = tokio::spawn(give_signs(
-        Arc::clone(&groups),
-        (group, to),
-        Arc::clone(&done_bytes),
-        source.total_bytes(),
-    ));
+    let signs_of = |source: &Source| {
+        let (groups, done_bytes) = (Arc::clone(&groups), Arc::clone(&done_bytes));
+        let giving = give_signs(groups, (group, to), done_bytes, source.total_bytes());
+        AbortOnDropHandle::new(tokio::spawn(giving))
+    };
+    if request.reads_bucket && offloaded > source.begins().offset {
+        let _signs = signs_of(&source);
+        let tail = shared.bucket.found_below(group, offloaded).await;
+        let skipping = tokio::task::spawn_blocking(move || source.without_offloaded(tail));
+        source = (skipping.await).map_err(|_| Status::internal("reading the log panicked"))?;
+    }
+    let signs = signs_of(&source);
     let begins = source.begins();
     let resumes = request.cleaned_version == begins.cleaned.version;
     let giving = Giving {
@@ -85,10 +93,11 @@ pub(in crate::peer) async fn give(
         asked,
         to,
         upto,
+        offloaded,
         source,
         has_begun: false,
         done_bytes,
-        _signs: AbortOnDropHandle::new(signs),
+        _signs: signs,
         _permit: permit,
     };
     Ok(ahead(stream::try_unfold(giving, Giving::next_piece)))
@@ -141,8 +150,9 @@ async fn find(
     asked: ReplicaId,
     to: ReplicaId,
     upto: RaftIndex,
+    offloaded: Offset,
 ) -> Result<Source, Status> {
-    let found = groups.source(group, asked, to, upto).await;
+    let found = groups.source(group, asked, to, upto, offloaded).await;
     let refusal = match found {
         Ok(Ok(source)) => return Ok(source),
         Ok(Err(refusal)) => refusal,
@@ -199,7 +209,7 @@ impl Giving {
     /// Continues from the new log start after a concurrent trim.
     async fn begin_later(mut self) -> Result<Option<(SeedResponse, Self)>, Status> {
         let (group, asked, to) = (self.group, self.asked, self.to);
-        self.source = find(&*self.groups, group, asked, to, self.upto).await?;
+        self.source = find(&*self.groups, group, asked, to, self.upto, self.offloaded).await?;
         let begins = self.source.begins().index;
         if begins <= self.next {
             // The log was compacted, or lacks them. The other broker asks again.

@@ -209,6 +209,8 @@ impl Pulls {
             upto_index: pull.upto().0,
             staged_bytes: receiving.bytes(),
             cleaned_version: receiving.cleaned().version,
+            offloaded_below: pull.offloaded_below().0,
+            reads_bucket: self.peers.reads_bucket(),
         };
         let opened = tokio::time::timeout(SILENCE, client.seed(request)).await;
         let opened = opened.map_err(|_| again("the source does not answer"))?;

@@ -74,6 +74,7 @@ impl Groups for Recorder {
         _replica: ReplicaId,
         _to: ReplicaId,
         _upto: RaftIndex,
+        _offloaded: highwater_storage::Offset,
     ) -> Asked<'_, Result<Source, SourceRefusal>> {
         Box::pin(async { Err(RaftError::ShardBusy) })
     }

@@ -178,10 +178,8 @@ async fn a_broker_pulls_frames_for_its_own_replicas_only() {
             group_id: group.0,
             from_replica_id: own.0,
             to_replica_id: others.0,
-            next_index: 0,
             upto_index: 9,
-            staged_bytes: 0,
-            cleaned_version: 0,
+            ..Default::default()
         };
         change(&mut request);
         let mut client = PeerServiceClient::new(channel(&a).await);

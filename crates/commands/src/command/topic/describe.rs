@@ -82,19 +82,39 @@ fn text_of(topic: &Topic) -> String {
         .iter()
         .filter_map(|one| Some((one.partition, one.compaction.as_ref()?)));
     let compaction = compaction::text(compacted);
+    let remote = remote_text(topic);
     let moves = if topic.moves.is_empty() {
         String::new()
     } else {
         format!("\n{}{}", section("MOVES"), moving_table(&topic.moves))
     };
     format!(
-        "{}{summary}\n{}{}\n{}{}{compaction}{moves}",
+        "{}{summary}\n{}{}\n{}{}{remote}{compaction}{moves}",
         section("SUMMARY"),
         section("CONFIGS"),
         configs_table(topic),
         section("PARTITIONS"),
         partitions_table(topic),
     )
+}
+
+/// Empty unless object storage holds records of the topic.
+fn remote_text(topic: &Topic) -> String {
+    if topic.partitions.iter().all(|it| it.remote.is_none()) {
+        return String::new();
+    }
+    let mut table = Table::new(["PARTITION", "UPLOADED BELOW", "SIZE", "ON DISK FROM"]);
+    for partition in &topic.partitions {
+        if let Some(remote) = &partition.remote {
+            table.row([
+                &partition.partition,
+                &remote.end_offset,
+                &human_bytes(remote.bytes),
+                &remote.local_start_offset,
+            ]);
+        }
+    }
+    format!("\n{}{table}", section("OBJECT STORAGE"))
 }
 
 fn configs_table(topic: &Topic) -> Table {

@@ -129,6 +129,7 @@ impl Cluster {
             replica: leader,
             to,
             upto,
+            offloaded: highwater_storage::Offset(0),
             answer,
         });
         let said = self.turn(from)?;

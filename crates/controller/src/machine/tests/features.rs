@@ -163,6 +163,24 @@ fn configuration_and_maintenance_need_level_5_and_outlast_a_snapshot() {
 }
 
 #[test]
+fn a_bucket_needs_level_7_and_is_bound_once() {
+    let [first, second] = [1, 2].map(uuid::Uuid::from_u128);
+    let bind = |identity| Command::BindBucket { identity };
+    assert_eq!(
+        Command::decode(bind(first).encode().unwrap()),
+        Ok(bind(first))
+    );
+    let mut controller = mixed();
+    let refusal = controller.refusal_of(bind(first));
+    assert!(matches!(refusal, Error::FeatureNotEnabled { .. }));
+    controller.done(raise(7, &[10, 20]));
+    controller.done(bind(first));
+    controller.handle(bind(second)).unwrap();
+    let restored = snapshot::decode(&controller.machine.snapshot()).unwrap();
+    assert_eq!(restored.bucket(), Some(first));
+}
+
+#[test]
 fn a_run_id_stands_in_for_a_dropped_level_until_the_broker_restarts() {
     let mut controller = mixed();
     controller.handle(start(2, 21, 0)).unwrap();

@@ -1,0 +1,199 @@
+//! Object storage.
+
+use std::path::{Path, PathBuf};
+
+use http::Uri;
+
+use super::auth::safe_url;
+use super::check::Check;
+use super::setting::settings;
+
+settings! {
+    /// Object storage.
+    pub struct RemoteConfig {
+        /// The cluster's bucket, the same on every broker: `s3://BUCKET/PREFIX`, `gs://...`,
+        /// `az://CONTAINER/PREFIX`, or a directory that all brokers share; empty: none.
+        pub url: String = String::new();
+        /// Whether topics that do not set `remote.storage.enable` are uploaded.
+        pub enable_by_default: bool = true;
+        /// URL of the service, such as that of a MinIO; empty: the cloud's own.
+        pub endpoint: String = String::new();
+        /// Region of an S3 bucket; empty: that of `AWS_REGION`, or `us-east-1`.
+        pub region: String = String::new();
+        /// PEM file with the authorities of the service; empty: those that the machine trusts.
+        pub ca: PathBuf = PathBuf::new();
+        /// With `environment`, credentials must be in the cloud's usual variables. With `instance`,
+        /// the broker may also ask the metadata service of its machine or container.
+        pub credentials: String = "environment".to_owned();
+        /// Size of the objects that records are uploaded in. Each is one request.
+        pub chunk_bytes: u64 = 16 << 20, in 1 << 10..=256 << 20;
+        /// Longest wait of a record for its chunk to fill. A smaller one is uploaded then.
+        pub upload_interval_ms: u64 = 3_600_000, in 1..=365 * 86_400_000;
+        /// Memory for uploads. A chunk takes twice its size, because it is read back.
+        pub upload_memory_bytes: u64 = 128 << 20, in 1 << 20..=1 << 40;
+        /// Bytes per second that this broker uploads while records arrive; 0: no limit.
+        pub upload_bytes_per_second: u64 = 0, in 0..=1 << 40;
+        /// Memory for what is read from the bucket. With less, readers take turns.
+        pub cache_bytes: u64 = 256 << 20, in 1 << 20..=1 << 40;
+        /// Requests to the bucket at a time. Half of them are kept for uploads and checks.
+        pub max_requests: usize = 64, in 2..=4_096;
+        /// How long a request may take, with the transfer of a whole chunk.
+        pub request_timeout_ms: u64 = 60_000, in 10..=3_600_000;
+        /// Interval between looks for records to upload or evict.
+        pub check_ms: u64 = 1_000, in 10..=60_000;
+    }
+}
+
+/// Where a bucket is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Location<'a> {
+    Cloud {
+        cloud: Cloud,
+        bucket: &'a str,
+        /// What the names of all objects begin with; it may be empty.
+        prefix: &'a str,
+    },
+    Directory(&'a Path),
+}
+
+/// The protocol of a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cloud {
+    S3,
+    Gcs,
+    Azure,
+}
+
+impl RemoteConfig {
+    /// `None` without a valid URL.
+    pub fn location(&self) -> Option<Location<'_>> {
+        let Some((scheme, rest)) = self.url.split_once(':').filter(|(it, _)| !it.contains('/'))
+        else {
+            // Anything else may be a bucket without its scheme.
+            let is_path = ["/", "./", "../"].iter().any(|it| self.url.starts_with(it));
+            return is_path.then(|| Location::Directory(Path::new(&self.url)));
+        };
+        let rest = rest.strip_prefix("//")?;
+        let cloud = match scheme {
+            "file" => {
+                return rest
+                    .starts_with('/')
+                    .then(|| Location::Directory(Path::new(rest)));
+            }
+            "s3" => Cloud::S3,
+            "gs" => Cloud::Gcs,
+            "az" => Cloud::Azure,
+            _ => return None,
+        };
+        let rest = rest.trim_end_matches('/');
+        let is_word = |word: &str| {
+            let is_plain = |it: u8| it.is_ascii_alphanumeric() || b"._-=".contains(&it);
+            !matches!(word, "" | "." | "..") && word.bytes().all(is_plain)
+        };
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        rest.split('/').all(is_word).then_some(Location::Cloud {
+            cloud,
+            bucket,
+            prefix,
+        })
+    }
+
+    /// Whether credentials may come from a metadata service.
+    pub fn asks_instance(&self) -> bool {
+        self.credentials == "instance"
+    }
+
+    /// Whether topics are uploaded unless they say otherwise.
+    pub fn is_default(&self) -> bool {
+        self.enable_by_default && !self.url.is_empty()
+    }
+
+    pub(super) fn check(&self, check: &mut Check, is_insecure: bool) {
+        // Such a URL may hold a secret.
+        let shown = |url: &str| match url.contains(['@', '?']) {
+            true => "a URL with `@` or `?`".to_owned(),
+            false => format!("{url:?}"),
+        };
+        check.that(
+            "remote.url",
+            shown(&self.url),
+            self.url.is_empty() || self.location().is_some(),
+            "empty, a directory that begins with `/` or `./`, or a URL such as s3://bucket/prefix, \
+             with s3, gs or az, whose names have only letters, digits and `._-=`",
+        );
+        let is_plain = |url: Uri| url.scheme_str() == Some("http");
+        let is_allowed = safe_url(&self.endpoint).is_some()
+            || is_insecure && self.endpoint.parse().is_ok_and(is_plain);
+        check.that(
+            "remote.endpoint",
+            shown(&self.endpoint),
+            self.endpoint.is_empty() || is_allowed && !self.endpoint.contains(['@', '?']),
+            "empty, or an https URL without a password (http on loopback, or with `insecure`)",
+        );
+        check.that(
+            "remote.credentials",
+            // Someone may take it for the place of the secret.
+            "something else",
+            self.credentials == "environment" || self.asks_instance(),
+            "`environment` or `instance`",
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_names_a_bucket_or_a_directory_and_a_mistyped_one_neither() {
+        let cloud = |cloud, bucket, prefix| Location::Cloud {
+            cloud,
+            bucket,
+            prefix,
+        };
+        let directory = |path| Location::Directory(Path::new(path));
+        for (url, expected) in [
+            ("s3://b/prod/eu/", Some(cloud(Cloud::S3, "b", "prod/eu"))),
+            ("gs://b.c", Some(cloud(Cloud::Gcs, "b.c", ""))),
+            ("az://b/", Some(cloud(Cloud::Azure, "b", ""))),
+            ("/mnt/a:b", Some(directory("/mnt/a:b"))),
+            ("./bucket", Some(directory("./bucket"))),
+            ("bucket/prod", None),
+            ("file:///mnt/b", Some(directory("/mnt/b"))),
+            ("", None),
+            ("s3:/b", None),
+            ("s3://", None),
+            ("s3://b//c", None),
+            ("s3://b/../c", None),
+            ("s3://key:secret@b", None),
+            ("https://b.example", None),
+            ("file://host/b", None),
+        ] {
+            let config = RemoteConfig {
+                url: url.to_owned(),
+                ..RemoteConfig::default()
+            };
+            assert_eq!(config.location(), expected, "{url}");
+        }
+    }
+
+    #[test]
+    fn plain_http_needs_loopback_or_insecure_and_no_error_shows_a_secret() {
+        let problems = |endpoint: &str, insecure| {
+            let mut config = crate::Config {
+                insecure,
+                ..Default::default()
+            };
+            config.remote.endpoint = endpoint.to_owned();
+            config.validate().err().map(|error| error.to_string())
+        };
+        assert_eq!(problems("http://127.0.0.1:9000", false), None);
+        assert_eq!(problems("http://minio:9000", true), None);
+        assert!(problems("http://minio:9000", false).is_some());
+        assert!(
+            !problems("http://a:hush@minio", true)
+                .unwrap()
+                .contains("hush")
+        );
+    }
+}

@@ -1,0 +1,314 @@
+//! The task that keeps this broker's partitions in object storage.
+//!
+//! It looks at every partition in turn, and starts a job where a leader has records to [`upload`],
+//! or a replica has some to [`evict`]. No job starts unless the [`identity`] shows that the bucket
+//! is the cluster's.
+
+mod evict;
+mod findings;
+mod identity;
+mod upload;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_cluster::ControllerClient;
+use highwater_cluster::peer::{Peers, Throttle};
+use highwater_config::Config;
+use highwater_consensus::{ShardOperation, Shards};
+use highwater_controller::ClusterView;
+use highwater_machines::{GroupMachine, Hosted, HostedPartition};
+use highwater_net::health::Health;
+use highwater_net::metrics;
+use highwater_partition::retention::SegmentAges;
+use highwater_remote::{Bucket, Error};
+use highwater_storage::{LogId, Offset};
+use highwater_topic::TopicConfig;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::{self, JoinSet};
+use tokio::time::Instant;
+use tracing::debug;
+
+use self::findings::Troubles;
+use self::identity::Standing;
+use self::upload::Waiting;
+use super::tasks::every;
+
+/// The most looks that a job waits after failures. Each failed upload may leave objects behind.
+const LONGEST_BACKOFF: u32 = 256;
+/// Looks from one checkpoint for evicted segments to the next.
+const LOOKS_BETWEEN_CHECKPOINTS: u32 = 30;
+
+/// The task's dependencies.
+pub(super) struct Parts {
+    pub(super) config: Arc<Config>,
+    /// `None` without a `remote.url`.
+    pub(super) bucket: Option<Arc<Bucket>>,
+    pub(super) shards: Shards<GroupMachine>,
+    pub(super) hosted: Arc<Hosted>,
+    pub(super) cluster: Arc<ClusterView>,
+    pub(super) controller: ControllerClient,
+    pub(super) peers: Peers,
+    pub(super) health: Arc<Health>,
+    pub(super) metrics: metrics::Remote,
+}
+
+/// What the jobs share.
+struct Jobs {
+    parts: Arc<Parts>,
+    bucket: Arc<Bucket>,
+    /// Partitions that upload at a time.
+    turns: Semaphore,
+    /// KiB for chunks on their way.
+    memory: Arc<Semaphore>,
+    throttle: Throttle,
+}
+
+/// What is remembered of a replica between looks.
+#[derive(Default)]
+struct Tracked {
+    ages: SegmentAges,
+    waiting: Waiting,
+    upload: Slot,
+    evict: Slot,
+}
+
+/// One kind of job of a replica.
+#[derive(Default)]
+struct Slot {
+    is_running: bool,
+    /// Failures in a row.
+    failures: u32,
+    /// Looks to let pass.
+    backoff: u32,
+    /// When the first of those failures was, and what the last one said.
+    failed: Option<(Instant, String)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Upload,
+    Evict,
+}
+
+/// The replicas and their jobs.
+struct Offloading {
+    jobs: Arc<Jobs>,
+    tracked: HashMap<LogId, Tracked>,
+    /// An upload ends with the bytes that it left waiting, if it knows them.
+    running: JoinSet<Result<Option<upload::Rest>, Error>>,
+    owners: HashMap<task::Id, (LogId, Kind)>,
+    /// Whether evicted segments may wait for a checkpoint.
+    has_evicted: bool,
+    /// Looks until the next may be asked for.
+    checkpoint_in: u32,
+}
+
+impl Parts {
+    /// Works until it is dropped.
+    pub(super) async fn run(self) {
+        let parts = Arc::new(self);
+        let (told, standing) = watch::channel(Standing::Unbound);
+        tokio::join!(parts.check_identity(told), parts.look_after(standing));
+    }
+
+    fn period(&self) -> Duration {
+        Duration::from_millis(self.config.remote.check_ms)
+    }
+
+    async fn look_after(self: &Arc<Self>, mut standing: watch::Receiver<Standing>) {
+        // A cluster without a bucket pays nothing.
+        drop(standing.wait_for(|it| *it != Standing::Unbound).await);
+        let mut offloading = self.bucket.clone().map(|it| Offloading::new(self, it));
+        let (mut looks, mut troubles) = (every(self.period()), Troubles::default());
+        loop {
+            looks.tick().await;
+            let standing = standing.borrow().clone();
+            let mut failed = None;
+            if let Some(offloading) = &mut offloading {
+                offloading.look(standing == Standing::Found).await;
+                failed = offloading.oldest_failure();
+            }
+            troubles.report(self, &standing, failed);
+        }
+    }
+}
+
+impl Offloading {
+    fn new(parts: &Arc<Parts>, bucket: Arc<Bucket>) -> Self {
+        let config = &parts.config.remote;
+        let jobs = Arc::new(Jobs {
+            parts: Arc::clone(parts),
+            bucket,
+            turns: Semaphore::new(config.max_requests / 2),
+            memory: Semaphore::new(upload::kib(config.upload_memory_bytes) as usize).into(),
+            throttle: Throttle::new(config.upload_bytes_per_second),
+        });
+        parts.peers.set_bucket_check(Arc::<Jobs>::downgrade(&jobs));
+        Self {
+            jobs,
+            tracked: HashMap::new(),
+            running: JoinSet::new(),
+            owners: HashMap::new(),
+            has_evicted: false,
+            checkpoint_in: 0,
+        }
+    }
+
+    async fn look(&mut self, has_bucket: bool) {
+        self.conclude();
+        let parts = Arc::clone(&self.jobs.parts);
+        self.checkpoint_in = self.checkpoint_in.saturating_sub(1);
+        if self.has_evicted && self.checkpoint_in == 0 {
+            parts.shards.request_checkpoint();
+            (self.has_evicted, self.checkpoint_in) = (false, LOOKS_BETWEEN_CHECKPOINTS);
+        }
+        let (hosted, mut before) = (parts.hosted.load(), std::mem::take(&mut self.tracked));
+        let shortage = evict::for_room(&parts, &hosted);
+        let mut waiting_bytes = 0;
+        for here in hosted.iter() {
+            tokio::task::coop::consume_budget().await;
+            let is_tiered = here
+                .shared
+                .config()
+                .is_tiered(parts.config.remote.enable_by_default);
+            let has_lost = here.shared.lost_object().is_some();
+            let log = here.reader.id();
+            let known = before.remove(&log);
+            if !is_tiered && !has_lost && known.as_ref().is_none_or(Tracked::is_idle) {
+                continue;
+            }
+            let mut tracked = known.unwrap_or_default();
+            let (mut unwanted, mut upload) = (Offset(0), None);
+            if is_tiered {
+                let for_room = shortage.get(&log).copied();
+                unwanted = evict::unwanted(&parts, here, &mut tracked.ages, for_room);
+                waiting_bytes += tracked.waiting.observe(here);
+                upload = tracked.waiting.due(&parts, here, unwanted);
+            }
+            let below = unwanted.min(here.shared.remote().end());
+            let evicts = below > here.shared.evicted_below().max(here.shared.log_start());
+            if tracked.upload.is_free(upload.is_some(), has_bucket)
+                && let Some(due) = upload
+            {
+                let job = Arc::clone(&self.jobs).upload(Arc::clone(here), due);
+                self.start((log, Kind::Upload), &mut tracked.upload, job);
+            }
+            if tracked.evict.is_free(evicts || has_lost, has_bucket) {
+                let (jobs, here) = (Arc::clone(&self.jobs), Arc::clone(here));
+                let is_urgent = shortage.contains_key(&log);
+                let job = async move { jobs.evict(&here, below, is_urgent).await.map(|()| None) };
+                self.start((log, Kind::Evict), &mut tracked.evict, job);
+            }
+            self.tracked.insert(log, tracked);
+        }
+        parts.metrics.waiting_bytes.set(waiting_bytes.cast_signed());
+    }
+
+    fn start(
+        &mut self,
+        owner: (LogId, Kind),
+        slot: &mut Slot,
+        job: impl Future<Output = Result<Option<upload::Rest>, Error>> + Send + 'static,
+    ) {
+        slot.is_running = true;
+        self.owners.insert(self.running.spawn(job).id(), owner);
+    }
+
+    /// Takes note of the jobs that have ended.
+    fn conclude(&mut self) {
+        while let Some(ended) = self.running.try_join_next_with_id() {
+            let (id, outcome) =
+                ended.unwrap_or_else(|panic| (panic.id(), Err(unavailable(&panic))));
+            let Some((log, kind)) = self.owners.remove(&id) else {
+                continue;
+            };
+            let Some(tracked) = self.tracked.get_mut(&log) else {
+                continue;
+            };
+            let slot = match kind {
+                Kind::Upload => &mut tracked.upload,
+                Kind::Evict => &mut tracked.evict,
+            };
+            match outcome {
+                Ok(rest) => {
+                    *slot = Slot::default();
+                    self.has_evicted |= matches!(kind, Kind::Evict);
+                    tracked.waiting.note(rest);
+                }
+                Err(error) => {
+                    debug!(%log, ?kind, %error, "a job of object storage failed");
+                    slot.fail(&error);
+                }
+            }
+        }
+    }
+
+    /// Since when a job or a load keeps failing, and why.
+    fn oldest_failure(&self) -> Option<(Instant, String)> {
+        let slots = self.tracked.values().flat_map(|it| [&it.upload, &it.evict]);
+        let of_jobs = slots.filter_map(|slot| slot.failed.as_ref()).min().cloned();
+        let of_load = self.jobs.bucket.failing_load();
+        let of_load = of_load.map(|(since, reason)| (since.into(), reason));
+        of_jobs.into_iter().chain(of_load).min()
+    }
+}
+
+impl Tracked {
+    fn is_idle(&self) -> bool {
+        !self.upload.is_running && !self.evict.is_running
+    }
+}
+
+impl Slot {
+    /// Whether a job that `is_wanted` may start at this look.
+    fn is_free(&mut self, is_wanted: bool, has_bucket: bool) -> bool {
+        if !is_wanted && !self.is_running {
+            *self = Self::default();
+        }
+        // A bucket that comes back is used at once.
+        self.backoff = if has_bucket {
+            self.backoff.saturating_sub(1)
+        } else {
+            0
+        };
+        is_wanted && has_bucket && !self.is_running && self.backoff == 0
+    }
+
+    fn fail(&mut self, error: &Error) {
+        self.is_running = false;
+        self.failures = self.failures.saturating_add(1);
+        self.backoff = 2_u32.saturating_pow(self.failures).min(LONGEST_BACKOFF);
+        let since = self
+            .failed
+            .take()
+            .map_or_else(Instant::now, |(since, _)| since);
+        // The other errors have findings of their own.
+        if let Error::Unavailable(reason) = error {
+            self.failed = Some((since, reason.clone()));
+        }
+    }
+}
+
+/// The size at which a topic's segments end. Eviction removes whole ones, as retention does.
+pub(super) fn max_segment_bytes(config: &Config, topic: &TopicConfig) -> u64 {
+    let remote = &config.remote;
+    match !remote.url.is_empty() && topic.is_tiered(remote.enable_by_default) {
+        true => topic
+            .max_segment_bytes()
+            .min(topic.local().max_segment_bytes()),
+        false => topic.max_segment_bytes(),
+    }
+}
+
+/// Sends an operation that the next look repeats if it is lost.
+fn operate(here: &HostedPartition, operation: ShardOperation<GroupMachine>) {
+    if let Err(error) = here.shards.operate(here.group, operation) {
+        debug!(partition = ?here, %error, "a shard is too busy for object storage");
+    }
+}
+
+fn unavailable(reason: impl ToString) -> Error {
+    Error::Unavailable(reason.to_string())
+}

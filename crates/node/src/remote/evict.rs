@@ -1,0 +1,246 @@
+//! A replica deletes the segments that its limits do not keep, once it has itself found their
+//! records in the bucket.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join_all};
+use highwater_cluster::peer::BucketCheck;
+use highwater_consensus::{GroupId, ReplicaId, ShardOperation};
+use highwater_machines::{HostedPartition, HostedPartitions};
+use highwater_partition::remote::{Footer, Object};
+use highwater_partition::retention::{Appended, SegmentAges, new_log_start, should_roll};
+use highwater_partition::{LostObject, PartitionRole};
+use highwater_remote::Error;
+use highwater_storage::{DamageKind, LogId, Offset, SegmentInfo};
+use tracing::{debug, info};
+
+use super::{Jobs, Parts, operate};
+
+/// Looks for which a segment stays open, however low `local.retention.ms` is.
+const LOOKS_OF_A_SEGMENT: u64 = 10;
+/// Footers of one partition that are read at a time.
+const FOOTERS_AT_ONCE: usize = 32;
+/// How long a log copy waits for its source to find the chunks that it leaves out.
+const COPY_CHECK: Duration = Duration::from_secs(15);
+/// A disk is short once less than this many times its floor is free.
+const SHORT_AT_FLOORS: u64 = 2;
+
+/// If the disk runs short, the offset below which each of the largest replicas should evict.
+pub(super) fn for_room(parts: &Parts, hosted: &HostedPartitions) -> HashMap<LogId, Offset> {
+    let space = parts.health.store().space();
+    let wanted = (space.floor_bytes * SHORT_AT_FLOORS).saturating_sub(space.free_bytes);
+    let wanted = if space.refusing {
+        wanted.max(space.floor_bytes).max(1)
+    } else {
+        wanted
+    };
+    let mut chosen = HashMap::new();
+    if wanted == 0 {
+        return chosen;
+    }
+    // The more of its log follows a segment, the sooner it goes.
+    let mut segments: Vec<(u64, LogId, SegmentInfo, bool)> = Vec::new();
+    for here in hosted.iter().filter(|here| can_evict(parts, here)) {
+        let (stable, uploaded) = (here.shared.last_stable_offset(), here.shared.remote().end());
+        let mut bytes = 0;
+        for segment in here.reader.segments().into_iter().rev() {
+            bytes += segment.bytes;
+            let is_uploaded = segment.next_offset <= uploaded;
+            if segment.base_offset < segment.next_offset.min(stable) {
+                segments.push((bytes, here.reader.id(), segment, is_uploaded));
+            }
+        }
+    }
+    segments.sort_unstable_by_key(|(bytes, ..)| std::cmp::Reverse(*bytes));
+    // Segments whose upload may not come must not keep those that can leave now.
+    let mut wanted = [wanted; 2];
+    for (_, log, segment, is_uploaded) in segments {
+        let wanted = &mut wanted[usize::from(is_uploaded)];
+        if *wanted > 0 {
+            chosen.insert(log, segment.next_offset);
+            *wanted = wanted.saturating_sub(segment.bytes);
+        }
+    }
+    chosen
+}
+
+fn can_evict(parts: &Parts, here: &HostedPartition) -> bool {
+    let shared = &here.shared;
+    (shared.config()).is_tiered(parts.config.remote.enable_by_default)
+        && shared.role() != PartitionRole::Quarantined
+        && shared.lost_object().is_none()
+        && here.reader.is_as_proposed(shared.log_start())
+}
+
+/// The offset below which a replica should keep no segment: by its topic's local limits, because
+/// of `for_room`, or because a segment is damaged. Closes the active segment if that is among them.
+pub(super) fn unwanted(
+    parts: &Parts,
+    here: &HostedPartition,
+    ages: &mut SegmentAges,
+    for_room: Option<Offset>,
+) -> Offset {
+    let shared = &here.shared;
+    let (config, uploaded) = (shared.config(), shared.remote().end());
+    // Other replicas may have evicted what a repair would fetch from them.
+    let damaged = here.reader.damaged_ranges().into_iter();
+    let damaged = damaged.filter(|it| it.kind != DamageKind::Refilled);
+    let damaged = damaged
+        .map(|it| it.missing.to_offset)
+        .filter(|end| *end <= uploaded)
+        .max();
+    let forced = damaged.max(for_room);
+    if forced.is_none() && !config.tiering.has_local_limit() {
+        return Offset(0);
+    }
+    let (committed, stable) = (shared.high_watermark(), shared.last_stable_offset());
+    let (segments, now) = (here.reader.segments(), parts.peers.clock().now());
+    if let Some(now) = now {
+        ages.observe(&segments, committed, now);
+    }
+    let mut local = config.local();
+    let least_ms = parts.config.remote.check_ms * LOOKS_OF_A_SEGMENT;
+    local.segment_ms = local
+        .retention_ms
+        .map_or(u64::MAX, |limit| limit.max(least_ms));
+    let marks = &shared.marks();
+    let appended = Appended { ages, marks };
+    let last_forced = forced.and_then(|end| segments.iter().rfind(|it| it.base_offset < end));
+    if now.is_some_and(|now| should_roll(&segments, appended, &local, now))
+        || last_forced.is_some_and(|last| !last.sealed)
+    {
+        operate(here, ShardOperation::Roll { group: here.group });
+    }
+    let by_limits = new_log_start(&segments, appended, &local, now, shared.log_start(), stable);
+    let forced = forced.max(last_forced.map(|last| last.next_offset));
+    by_limits.max(forced).unwrap_or_default().min(stable)
+}
+
+impl Jobs {
+    /// Evicts below an offset, as far as the objects are in the bucket. Unless it `is_urgent`, it
+    /// lets log copies finish first.
+    pub(super) async fn evict(
+        &self,
+        here: &Arc<HostedPartition>,
+        below: Offset,
+        is_urgent: bool,
+    ) -> Result<(), Error> {
+        let shared = &here.shared;
+        let from = shared.evicted_below().max(shared.log_start());
+        let mut lost = None;
+        if let Some(known) = shared.lost_object() {
+            match self.bucket.verify(&known.object).await {
+                Ok(()) => shared.set_lost_object(None),
+                Err(Error::Lost(_)) if self.write_again(here, &known.object).await => {}
+                Err(Error::Lost(still)) => lost = Some(still),
+                Err(error) => return Err(error),
+            }
+        }
+        let blocking = lost.as_ref().map(|lost| &lost.object.span.offsets);
+        let blocking = blocking.filter(|offsets| offsets.end > from);
+        let below = blocking.map_or(below, |offsets| offsets.start.min(below));
+        if from < below && (is_urgent || !is_copied(here).await) {
+            let mut found = from;
+            let outcome = self.find(here, &mut found, below).await;
+            if found > from {
+                let (replica, below) = (ReplicaId(here.reader.id().0), found);
+                debug!(partition = ?here, %below, "records are evicted");
+                operate(here, ShardOperation::Evict { replica, below });
+            }
+            outcome?;
+        }
+        lost.map_or(Ok(()), |lost| Err(Error::Lost(lost)))
+    }
+
+    /// Reads the footers of the objects from `found` to `below`, and advances `found` over them up
+    /// to the first that fails.
+    async fn find(
+        &self,
+        here: &Arc<HostedPartition>,
+        found: &mut Offset,
+        below: Offset,
+    ) -> Result<(), Error> {
+        let mut unread = here.shared.remote().objects().to_vec();
+        loop {
+            unread.retain(|it| it.span.overlaps(&(*found..below)));
+            let Some(first) = unread.first() else {
+                return Ok(());
+            };
+            if first.level > 0 {
+                let page = self.footer(here, first).await?;
+                unread.splice(..1, page.objects);
+                continue;
+            }
+            let chunks = unread.iter().take_while(|it| it.level == 0);
+            let reads =
+                Vec::from_iter(chunks.take(FOOTERS_AT_ONCE).map(|it| self.footer(here, it)));
+            for (chunk, footer) in unread.iter().zip(join_all(reads).await) {
+                footer?;
+                *found = chunk.span.offsets.end.min(below);
+            }
+        }
+    }
+
+    /// A chunk that is lost is written again if it can be, and noted otherwise.
+    async fn footer(&self, here: &Arc<HostedPartition>, object: &Object) -> Result<Footer, Error> {
+        match self.bucket.footer(object).await {
+            Err(Error::Lost(_)) if self.write_again(here, object).await => {
+                self.bucket.footer(object).await
+            }
+            Err(Error::Lost(lost)) => {
+                here.shared.set_lost_object(Some(LostObject::clone(&lost)));
+                Err(Error::Lost(lost))
+            }
+            other => other,
+        }
+    }
+
+    /// Writes a lost chunk again, if this replica's log gives the same bytes.
+    async fn write_again(&self, here: &Arc<HostedPartition>, lost: &Object) -> bool {
+        if lost.level > 0 {
+            return false;
+        }
+        let Ok(Some(cut)) = self
+            .cut(here, lost.span.start(), lost.span.offsets.end)
+            .await
+        else {
+            return false;
+        };
+        let is_back = self.write(cut, lost.name.clone(), Some(lost)).await.is_ok();
+        if is_back {
+            info!(partition = ?here, object = %lost, "a lost object was written again");
+            if here
+                .shared
+                .lost_object()
+                .is_some_and(|known| known.object == *lost)
+            {
+                here.shared.set_lost_object(None);
+            }
+        }
+        is_back
+    }
+}
+
+impl BucketCheck for Jobs {
+    fn found_below(self: Arc<Self>, group: GroupId, below: Offset) -> BoxFuture<'static, Offset> {
+        Box::pin(async move {
+            let hosted = self.parts.hosted.load();
+            let here = hosted.iter().find(|it| it.group == group).cloned();
+            let Some(here) = here.filter(|here| can_evict(&self.parts, here)) else {
+                return Offset(0);
+            };
+            let mut found = here.shared.evicted_below().max(here.shared.log_start());
+            // Whatever is not found in time is copied.
+            drop(tokio::time::timeout(COPY_CHECK, self.find(&here, &mut found, below)).await);
+            found.min(below)
+        })
+    }
+}
+
+/// Whether another replica copies this one's log. It would have to begin again.
+async fn is_copied(here: &HostedPartition) -> bool {
+    let status = here.shards.status(here.group).await.ok().flatten();
+    status.is_some_and(|status| status.followers.iter().any(|it| it.log_copy.is_some()))
+}

@@ -1,0 +1,115 @@
+//! Gives the cluster its bucket, and checks that this broker has the same one.
+//!
+//! The active controller's broker writes an object with a random name, and the controller's log
+//! records that name. It is never written again: a bucket without it is another one, or was
+//! emptied.
+
+use std::time::Duration;
+
+use highwater_consensus::machine::Role;
+use highwater_controller::{ClusterImage, Command, Feature};
+use highwater_remote::{Bucket, Error};
+use tokio::sync::watch;
+use tracing::info;
+use uuid::Uuid;
+
+use super::Parts;
+
+/// Looks from one check of the identity to the next, while all is well.
+const LOOKS_BETWEEN_CHECKS: u32 = 10;
+/// How long a check may take. Other requests may carry whole chunks, and get longer.
+const CHECK_LIMIT: Duration = Duration::from_secs(10);
+
+/// How this broker stands to the cluster's bucket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// The cluster has none, as far as this broker has heard.
+    Unbound,
+    Found,
+    /// It does not answer, or the cluster cannot take it, for this reason.
+    Unavailable(String),
+    /// The broker has none, or one without this identity.
+    Mismatch(Uuid),
+}
+
+impl Parts {
+    /// Tells `standing` until it is dropped.
+    pub(super) async fn check_identity(&self, standing: watch::Sender<Standing>) {
+        let mut images = self.cluster.watch();
+        let proposed = Uuid::new_v4();
+        loop {
+            let image = images.borrow_and_update().clone();
+            let found = match (image.bucket(), &self.bucket) {
+                (Some(identity), Some(bucket)) => match confirm(bucket, identity).await {
+                    Ok(()) => Standing::Found,
+                    Err(Error::Mismatch) => Standing::Mismatch(identity),
+                    Err(error) => Standing::Unavailable(error.to_string()),
+                },
+                (Some(identity), None) => Standing::Mismatch(identity),
+                (None, Some(bucket)) if self.is_wanted(&image) => {
+                    let bound = self.bind(bucket, &image, proposed).await;
+                    bound.map_or_else(Standing::Unavailable, |()| Standing::Unbound)
+                }
+                (None, _) => {
+                    standing.send_replace(Standing::Unbound);
+                    match images.changed().await {
+                        Ok(()) => continue,
+                        Err(_) => return,
+                    }
+                }
+            };
+            let is_found = found == Standing::Found;
+            self.peers.set_reads_bucket(is_found);
+            standing.send_replace(found);
+            let looks = if is_found { LOOKS_BETWEEN_CHECKS } else { 1 };
+            tokio::time::sleep(self.period() * looks).await;
+        }
+    }
+
+    fn is_wanted(&self, image: &ClusterImage) -> bool {
+        self.config.remote.enable_by_default || image.topics().any(|it| it.config.is_tiered(false))
+    }
+
+    /// Only the active controller's broker can.
+    async fn bind(
+        &self,
+        bucket: &Bucket,
+        image: &ClusterImage,
+        identity: Uuid,
+    ) -> Result<(), String> {
+        if !matches!(self.cluster.role(), Some(Role::Leader { .. })) {
+            let reason = "the cluster has not taken it yet, which needs the same remote.url on \
+                          the active controller's broker, and this version on all brokers";
+            return Err(reason.to_owned());
+        }
+        let controller = &self.controller;
+        controller
+            .check_support(Feature::Remote)
+            .await
+            .map_err(|error| error.message)?;
+        let cluster = image.cluster_id().unwrap_or_default();
+        let text =
+            format!("Highwater cluster {cluster} knows its bucket by this object. Keep it.\n");
+        // First, so that a bucket that does not work leaves the way back to an older version open.
+        bucket
+            .write_identity(identity, text)
+            .await
+            .map_err(|error| error.to_string())?;
+        controller
+            .require(Feature::Remote)
+            .await
+            .map_err(|error| error.message)?;
+        let bound = controller.ask(Command::BindBucket { identity }).await;
+        bound.map_err(|error| error.message)?;
+        info!(
+            url = self.config.remote.url,
+            "the cluster has object storage"
+        );
+        Ok(())
+    }
+}
+
+async fn confirm(bucket: &Bucket, identity: Uuid) -> Result<(), Error> {
+    let answer = tokio::time::timeout(CHECK_LIMIT, bucket.confirm(identity)).await;
+    answer.unwrap_or_else(|_| Err(super::unavailable(format!("no answer in {CHECK_LIMIT:?}"))))
+}

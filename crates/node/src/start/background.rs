@@ -1,0 +1,159 @@
+//! Starts the background tasks of a node that serves.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_cluster::Coordination;
+use highwater_cluster::peer::Throttle;
+use highwater_net::health::Health;
+use highwater_proto::BrokerId;
+use tokio_util::sync::CancellationToken;
+
+use super::Running;
+use crate::cleaner::Cleaner;
+use crate::leadership::Handovers;
+use crate::reassignment::Reassigner;
+use crate::replica_repair::{RangeRepairs, ReplicaRepair};
+use crate::room::Room;
+use crate::scrubber::Scrubber;
+use crate::timekeeping::Timekeeping;
+use crate::transaction_upkeep::TransactionUpkeep;
+use crate::{auth_comparison, balancing, group_upkeep, note_removal, remote, strangers, upkeep};
+
+impl Running {
+    pub(super) fn look_after_replicas(
+        &self,
+        health: &Arc<Health>,
+        coordination: &Arc<Coordination>,
+    ) {
+        let handovers = Handovers {
+            shards: self.shards.clone(),
+            cluster: Arc::clone(&self.cluster),
+            hosted: Arc::clone(&self.hosted),
+            peers: self.peers.clone(),
+        };
+        self.tasks.spawn(handovers.run());
+        self.tasks
+            .spawn(balancing::run(self.controller.clone(), self.disk_survey()));
+        self.tasks.spawn(group_upkeep::run(
+            self.controller.live_config().clone(),
+            Arc::clone(&self.hosted),
+            Arc::clone(coordination),
+            Arc::clone(&self.clock),
+        ));
+        let reassigner = Reassigner {
+            shards: self.shards.clone(),
+            cluster: Arc::clone(&self.cluster),
+            hosted: Arc::clone(&self.hosted),
+            peers: self.peers.clone(),
+            controller: self.controller.clone(),
+        };
+        self.tasks.spawn(reassigner.run());
+        let replica_repair = ReplicaRepair {
+            me: BrokerId(self.config.broker_id),
+            shards: self.shards.clone(),
+            cluster: Arc::clone(&self.cluster),
+            hosted: Arc::clone(&self.hosted),
+            peers: self.peers.clone(),
+            controller: self.controller.clone(),
+            health: Arc::clone(health),
+        };
+        self.look_for_damage(replica_repair.clone());
+        self.tasks.spawn(replica_repair.run());
+        self.tasks.spawn(upkeep::run(
+            Arc::clone(&self.config),
+            Arc::clone(&self.hosted),
+            Arc::clone(health),
+            self.shards.clone(),
+            Arc::clone(&self.clock),
+        ));
+    }
+
+    fn look_for_damage(&self, replicas: ReplicaRepair) {
+        let scrubber = Scrubber {
+            config: self.controller.live_config().clone(),
+            hosted: Arc::clone(&self.hosted),
+            metrics: self.scrub_metrics.clone(),
+        };
+        self.tasks.spawn(scrubber.run());
+        self.tasks.spawn_until(|stop| {
+            let repairs = RangeRepairs {
+                replicas,
+                metrics: self.scrub_metrics.clone(),
+                stop,
+            };
+            repairs.run()
+        });
+    }
+
+    pub(super) fn look_after_transactions(&self) {
+        let upkeep = Arc::new(TransactionUpkeep {
+            steps: self.transaction_steps(),
+            clock: Arc::clone(&self.clock),
+            metrics: self.transaction_metrics.clone(),
+        });
+        self.tasks.spawn(Arc::clone(&upkeep).run());
+        self.tasks
+            .spawn(upkeep.clean_up(self.config.transactions.id_expiration_ms));
+    }
+
+    pub(super) fn start_cleaner(&self, throttle: Arc<Throttle>) {
+        let cleaner = Cleaner {
+            config: Arc::clone(&self.config),
+            hosted: Arc::clone(&self.hosted),
+            shards: self.shards.clone(),
+            store: Arc::clone(&self.store),
+            controller: self.controller.clone(),
+            peers: self.peers.clone(),
+            metrics: self.compaction_metrics.clone(),
+            throttle,
+        };
+        self.tasks.spawn_until(|stop| cleaner.run(stop));
+    }
+
+    pub(super) fn look_after_broker(&self, health: &Arc<Health>, removed: &CancellationToken) {
+        self.tasks.spawn(note_removal(
+            Arc::clone(&self.config),
+            self.peers.clone(),
+            Arc::clone(&self.cluster),
+            Arc::clone(health),
+            removed.clone(),
+        ));
+        self.tasks
+            .spawn(strangers::tell(self.peers.clone(), Arc::clone(health)));
+        self.tasks
+            .spawn(auth_comparison::run(self.peers.clone(), Arc::clone(health)));
+        let room = Room {
+            period: Duration::from_millis(u64::from(self.config.upkeep.disk_check_ms)),
+            health: Arc::clone(health),
+            shards: self.shards.clone(),
+            peers: self.peers.clone(),
+        };
+        self.tasks.spawn_until(|stop| room.run(stop));
+        let (store, hosted) = (Arc::clone(&self.store), Arc::clone(&self.hosted));
+        let trimming = crate::trim_ahead::run(store, hosted, self.peers.clone());
+        self.tasks.spawn(trimming);
+        let timekeeping = Timekeeping {
+            clock: Arc::clone(&self.clock),
+            store: Arc::clone(&self.store),
+            health: Arc::clone(health),
+            peers: self.peers.clone(),
+        };
+        self.tasks.spawn_until(|stop| timekeeping.run(stop));
+    }
+
+    pub(super) fn look_after_bucket(&self, health: &Arc<Health>) {
+        let remote = remote::Parts {
+            config: Arc::clone(&self.config),
+            bucket: self.bucket.clone(),
+            shards: self.shards.clone(),
+            hosted: Arc::clone(&self.hosted),
+            cluster: Arc::clone(&self.cluster),
+            controller: self.controller.clone(),
+            peers: self.peers.clone(),
+            health: Arc::clone(health),
+            metrics: self.remote_metrics.clone(),
+        };
+        self.tasks.spawn(remote.run());
+    }
+}

@@ -1,0 +1,111 @@
+//! The end of an object.
+//!
+//! ```text
+//!   +----------------------+--------------+--------------+---------+--------+
+//!   | frames, in blocks;   | footer:      | footer bytes | its     | "HWR1" |
+//!   | none in a page       | RemoteFooter | u32          | CRC-32C |        |
+//!   +----------------------+--------------+--------------+---------+--------+
+//! ```
+//!
+//! Numbers are little-endian. Brokers take the footer's place and CRC from what lists the object;
+//! the last 12 bytes let a tool read an object by itself.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_proto::internal::v1 as wire;
+use prost::Message;
+
+use super::object::{self, Name, Object, Span};
+use crate::AbortedIndex;
+
+const VERSION: u32 = 1;
+const MAGIC: [u8; 4] = *b"HWR1";
+
+/// What an object says of itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Footer {
+    /// Of a chunk: the runs of its frames that are loaded together.
+    pub blocks: Vec<Span>,
+    /// Of a chunk: the aborted transactions that overlap it.
+    pub aborted: Arc<AbortedIndex>,
+    /// Of a page: the objects that it lists.
+    pub objects: Vec<Object>,
+}
+
+/// The page that lists a run of objects, and its bytes.
+///
+/// # Panics
+/// Unless the run is from [`Remote::full_run`](super::Remote::full_run).
+pub fn page(name: Name, run: &[Object]) -> (Object, Bytes) {
+    let footer = Footer {
+        objects: run.to_vec(),
+        ..Footer::default()
+    };
+    footer.finish(name, Vec::new())
+}
+
+impl Footer {
+    /// Reads the bytes at [`Object::footer_range`].
+    ///
+    /// # Errors
+    /// Why they are not that object's footer.
+    pub fn decode(object: &Object, bytes: &[u8]) -> Result<Self, String> {
+        if crc_fast::crc32_iscsi(bytes) != object.footer_crc {
+            return Err("its footer does not match its CRC".to_owned());
+        }
+        let wire = wire::RemoteFooter::decode(bytes).map_err(|error| error.to_string())?;
+        if wire.version != VERSION {
+            return Err(format!("version {} is not known", wire.version));
+        }
+        let blocks = wire.blocks.into_iter().map(Span::decode);
+        let footer = Self {
+            blocks: blocks.collect::<Result<_, _>>()?,
+            aborted: Arc::new(AbortedIndex::decode(&wire.aborted)?),
+            objects: object::decode_list(wire.objects)?,
+        };
+        let is_own = wire.path == object.to_string()
+            && footer.summary() == Some((object.level, object.span.clone()));
+        match is_own {
+            true => Ok(footer),
+            false => Err("its footer is that of another object".to_owned()),
+        }
+    }
+
+    /// The level and the span of its object; `None` if no object has such a footer.
+    fn summary(&self) -> Option<(u32, Span)> {
+        let Some(first) = self.objects.first() else {
+            return Some((0, Span::of_all(&self.blocks)?));
+        };
+        let span = Span::of_all(self.objects.iter().map(|it| &it.span))?;
+        let is_even = self.objects.iter().all(|it| it.level == first.level);
+        (is_even && self.blocks.is_empty()).then_some((first.level + 1, span))
+    }
+
+    /// Appends itself to the `frames` of its blocks.
+    pub(super) fn finish(&self, name: Name, mut frames: Vec<u8>) -> (Object, Bytes) {
+        let (level, span) = self.summary().expect("its parts follow each other");
+        let mut object = Object {
+            name,
+            level,
+            span,
+            footer_bytes: 0,
+            footer_crc: 0,
+        };
+        let footer = wire::RemoteFooter {
+            version: VERSION,
+            path: object.to_string(),
+            blocks: self.blocks.iter().map(Span::encode).collect(),
+            aborted: self.aborted.encode(),
+            objects: object::encode_list(&self.objects),
+        };
+        let footer = footer.encode_to_vec();
+        object.footer_bytes = u32::try_from(footer.len()).expect("it is smaller than the state");
+        object.footer_crc = crc_fast::crc32_iscsi(&footer);
+        let numbers = [object.footer_bytes, object.footer_crc].map(u32::to_le_bytes);
+        for part in [&footer[..], numbers.as_flattened(), &MAGIC] {
+            frames.extend_from_slice(part);
+        }
+        (object, frames.into())
+    }
+}

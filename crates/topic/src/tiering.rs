@@ -1,0 +1,66 @@
+//! What a topic keeps in object storage, and what on the brokers' disks.
+
+use crate::TopicConfig;
+
+/// Kafka's value for a local limit that is the same as that of retention.
+const AS_RETENTION: i64 = -2;
+
+/// Kafka's topic configs for tiered storage. They act only in a cluster with a bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tiering {
+    /// `remote.storage.enable`; `None`: as the brokers' configuration says.
+    pub is_enabled: Option<bool>,
+    /// `remote.log.copy.disable`.
+    pub is_copy_disabled: bool,
+    /// `remote.log.delete.on.disable`.
+    pub deletes_on_disable: bool,
+    /// `local.retention.ms`; negative: records stay on the brokers while they are retained.
+    pub local_ms: i64,
+    /// `local.retention.bytes`, likewise.
+    pub local_bytes: i64,
+}
+
+impl Default for Tiering {
+    fn default() -> Self {
+        Self {
+            is_enabled: None,
+            is_copy_disabled: false,
+            deletes_on_disable: false,
+            local_ms: AS_RETENTION,
+            local_bytes: AS_RETENTION,
+        }
+    }
+}
+
+impl Tiering {
+    /// Whether a local limit is set.
+    pub fn has_local_limit(&self) -> bool {
+        self.local_ms >= 0 || self.local_bytes >= 0
+    }
+
+    /// Whether uploaded records beyond the local limits are deleted instead of evicted.
+    pub fn trims_uploaded(&self) -> bool {
+        self.is_enabled == Some(false) && self.deletes_on_disable
+    }
+}
+
+impl TopicConfig {
+    /// Whether records are uploaded and may leave the brokers' disks. `by_default` holds for a
+    /// topic that does not say.
+    pub fn is_tiered(&self, by_default: bool) -> bool {
+        let tiering = &self.tiering;
+        tiering.is_enabled.unwrap_or(by_default)
+            && !tiering.is_copy_disabled
+            && !self.cleanup.compact
+    }
+
+    /// The same configuration with the local limits in place of those of retention.
+    #[must_use]
+    pub fn local(&self) -> Self {
+        let mut local = self.clone();
+        local.cleanup.delete = true;
+        local.retention_ms = self.tiering.local_ms.try_into().ok();
+        local.retention_bytes = self.tiering.local_bytes.try_into().ok();
+        local
+    }
+}
