@@ -75,7 +75,7 @@ pub(crate) trait Clients {
 
     /// The values of a partition, from whichever broker leads it.
     async fn values(&self, topic: &str, partition: u32) -> Vec<String> {
-        self.ask(async |client| client.fetch(topic, partition).await)
+        self.ask(async |client| client.fetch(topic, partition, 0).await)
             .await
     }
 }
@@ -259,10 +259,16 @@ impl Client {
         }
     }
 
-    async fn fetch(&self, topic: &str, partition: u32) -> Result<Vec<String>, ApiError> {
+    pub(crate) async fn fetch(
+        &self,
+        topic: &str,
+        partition: u32,
+        offset: u64,
+    ) -> Result<Vec<String>, ApiError> {
         let request = v1::FetchRequest {
             partitions: vec![v1::FetchPartition {
                 partition: Some(named(topic, partition)),
+                offset,
                 ..Default::default()
             }],
             max_bytes: 1 << 20,

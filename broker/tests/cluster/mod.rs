@@ -1,10 +1,11 @@
 //! Several brokers as one cluster, in one process, over real connections.
 
 mod balancing;
-mod brokers;
+pub(crate) mod brokers;
 mod compaction;
 mod founding;
 mod groups;
 mod members;
 mod moves;
+mod object_storage;
 mod replication;

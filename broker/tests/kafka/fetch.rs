@@ -11,7 +11,7 @@ use crate::kafka::connection::Connection;
 use crate::kafka::records::*;
 
 /// Offset and timestamp.
-async fn offset_at(client: &mut Connection, timestamp: i64) -> (i64, i64) {
+pub(super) async fn offset_at(client: &mut Connection, timestamp: i64) -> (i64, i64) {
     let partitions = vec![ListOffsetsPartition {
         timestamp,
         ..Default::default()

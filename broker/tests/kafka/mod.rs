@@ -7,6 +7,7 @@ mod connection;
 mod fetch;
 mod groups;
 mod metadata;
+pub(crate) mod object_storage;
 mod old_logs;
 mod produce;
 mod records;

@@ -212,6 +212,27 @@ async fn fetch_stops_at_an_open_transaction_and_lists_the_aborted_ones() {
 }
 
 #[tokio::test]
+async fn a_bucket_holds_more_aborted_transactions_than_a_partition_may() {
+    let bucket = tempfile::tempdir().unwrap();
+    let builder = records::builder().configure(|config| {
+        config.remote.url = bucket.path().to_str().unwrap().to_owned();
+        (config.remote.check_ms, config.transactions.max_aborted) = (10, 4);
+    });
+    let (broker, _) = records::start(builder, &[]).await;
+    let mut producer = Producer::new(&broker).await;
+    for number in 0..12 {
+        let offset = eventually(async || producer.send(12, 0).await.ok()).await;
+        assert_eq!(offset, 2 * number);
+        producer.end(5, false).await;
+    }
+    for first_offset in (0..24).step_by(2) {
+        let found = producer.fetch(first_offset, 1).await;
+        let first = found.aborted_transactions.unwrap().remove(0);
+        assert_eq!(first.first_offset, first_offset);
+    }
+}
+
+#[tokio::test]
 async fn refusals_have_the_codes_of_their_versions() {
     use ErrorCode::*;
     let (broker, mut producer) = start().await;

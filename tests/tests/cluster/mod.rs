@@ -19,6 +19,7 @@ mod groups;
 mod identity;
 mod kill;
 mod moves;
+mod object_storage;
 mod partition;
 mod range_repair;
 mod recover;

@@ -10,10 +10,12 @@ use std::io::{Read as _, Seek as _, SeekFrom};
 use std::process::Command;
 
 use highwater_client::{Client, Offset, Record, StartOffset};
+use highwater_kit::cluster::Cluster;
 use highwater_kit::wait_for;
 use rustix::process::Signal;
 
 use crate::cluster::group_processes::{Member, addresses};
+use crate::cluster::object_storage::with_bucket;
 use crate::cluster::scene::{BROKERS, Scene, rounds};
 
 const WORKERS: u32 = 3;
@@ -35,6 +37,10 @@ impl Workers {
         for topic in topics {
             scene.topic(topic, PARTITIONS);
         }
+        Self::start_in(scene, job)
+    }
+
+    fn start_in(scene: Scene, job: &'static str) -> Self {
         let client = scene
             .runtime
             .block_on(Client::connect(&addresses(&scene)))
@@ -165,7 +171,24 @@ impl Workers {
 
 #[test]
 fn no_transfer_is_torn_lost_or_seen_before_its_commit() {
-    let mut bank = Workers::start("transfer", &["accounts"]);
+    check_bank(&mut Workers::start("transfer", &["accounts"]));
+}
+
+#[test]
+fn transfers_stay_whole_while_their_records_are_evicted() {
+    let bucket = tempfile::tempdir().unwrap();
+    let setup = with_bucket(bucket.path().to_str().unwrap());
+    let scene = Scene::around(Cluster::started(&setup, BROKERS).unwrap());
+    scene.topic_with(
+        "accounts",
+        PARTITIONS,
+        BROKERS,
+        &[("local.retention.ms", "0")],
+    );
+    check_bank(&mut Workers::start_in(scene, "transfer"));
+}
+
+fn check_bank(bank: &mut Workers) {
     // Partitions are read one after the other, so a view may have only half of a new transfer.
     let (mut seen, mut positions) = (BTreeMap::new(), [0; PARTITIONS as usize]);
     for round in 0..rounds() {

@@ -1,0 +1,32 @@
+"""Records that only the bucket has."""
+
+from pathlib import Path
+
+from harness.brokers import Highwater
+from harness.java import tool
+from harness.processes import wait_for
+from harness.rdkafka import Client, values
+
+
+def test_clients_read_evicted_transactions_at_both_isolation_levels(tmp_path: Path) -> None:
+    (tmp_path / "bucket").mkdir()
+    settings = {"remote.url": tmp_path / "bucket", "remote.check_ms": 20}
+    with Highwater(tmp_path, settings=settings) as broker:
+        broker.cli("topic create t -c local.retention.ms=0")
+        client = Client(broker.bootstrap)
+        client.transact("t", ["first", "aborted", "second"])
+
+        def is_evicted() -> bool:
+            partition = broker.cli_json("topic describe t")[0]["partitions"][0]
+            return bool(partition.get("remote", {}).get("local_start_offset") == 4)
+
+        wait_for("the eviction", is_evicted)
+        assert values(client.read("t")) == ["first", "second"]
+        uncommitted = client.read("t", {"isolation.level": "read_uncommitted"})
+        assert values(uncommitted) == ["first", "aborted", "second"]
+        assert broker.cli("consume t -o start -e").split() == ["first", "second"]
+        arguments = (
+            "--topic t --partition 0 --offset 0 --max-messages 2 --isolation-level read_committed"
+        )
+        read = tool("consumer.ConsoleConsumer", broker.bootstrap, arguments)
+        assert read.split()[:2] == ["first", "second"]

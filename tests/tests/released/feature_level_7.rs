@@ -1,0 +1,38 @@
+//! Data directories of feature level 7 with their bucket, opened by today's broker.
+//!
+//! The topic `t` has the values 0 to 39 in a chunk each, of which a page lists 32. Then come an
+//! aborted transaction that only its chunk knows, a committed one, and a record that is not
+//! uploaded. One directory was left by `kill -9`; the other is the same after a start and an
+//! orderly stop.
+
+use highwater_client::{Client, StartOffset};
+
+use crate::data::{builder, unpacked};
+
+#[tokio::test]
+async fn a_directory_of_feature_level_7_reads_its_bucket() {
+    for name in ["feature-level-7-killed", "feature-level-7-stopped"] {
+        let data = unpacked(name);
+        let url = data.path().join("bucket").to_str().unwrap().to_owned();
+        let builder = builder(&data).configure(|config| config.remote.url = url);
+        let broker = builder.start().await.unwrap();
+        let client = Client::connect(broker.address()).await.unwrap();
+        assert_eq!(client.admin().cluster().await.unwrap().feature_level, 7);
+        let consumer = client.consumer().topic("t", StartOffset::Earliest);
+        let (mut consumer, mut values) = (consumer.build().await.unwrap(), Vec::new());
+        while let Some(record) = consumer.next_until_end().await.unwrap() {
+            let value = String::from_utf8(record.value.unwrap().into()).unwrap();
+            values.push(value.trim().to_owned());
+        }
+        let last = ["committed", "tail"].map(str::to_owned);
+        let expected = (0..40).map(|it| it.to_string()).chain(last);
+        assert_eq!(values, Vec::from_iter(expected));
+        let remote = client.admin().topic("t").await.unwrap().partitions[0].remote;
+        assert_eq!(
+            remote.map(|it| (it.end.0, it.local_start.0)),
+            Some((43, 43))
+        );
+        drop((consumer, client));
+        broker.shutdown().await;
+    }
+}
