@@ -12,6 +12,7 @@ mod mirror;
 mod parts;
 mod peer;
 mod records;
+mod remote;
 mod schema;
 mod storage;
 mod streams;
@@ -86,6 +87,7 @@ targets! {
     storage::journal, journal_seeds, 16;
     storage::checkpoint, checkpoint_seeds, 16;
     storage::small_file, small_file_seeds, 16;
+    remote::bucket_object, seeds, 4;
     mirror::import_checkpoint, seeds, 1;
     schema::avro, avro_seeds, 64;
     schema::protobuf, protobuf_seeds, 64;

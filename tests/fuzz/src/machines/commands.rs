@@ -76,6 +76,10 @@ pub(crate) fn partition_seeds() -> Vec<Vec<u8>> {
             producer_ids: vec![stamp.id.0],
             evicted: true,
         })),
+        event(Event::ObjectRecorded(wire::ObjectRecorded {
+            object: Some(crate::remote::chunk()),
+            moves_aborted: true,
+        })),
         event(Event::LogStartSet(wire::LogStartSet { offset: 2 })),
     ];
     history(entries, |_: &PartitionMachine, entry| vec![entry])
@@ -131,6 +135,7 @@ pub(crate) fn controller_seeds() -> Vec<Vec<u8>> {
             validate_only: false,
         }),
         Command::CancelMoves(controller::CancelMoves::default()),
+        Command::BindBucket { identity: TOPIC.0 },
         Command::SetMaintenance {
             broker,
             enabled: true,
