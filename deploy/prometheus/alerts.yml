@@ -49,6 +49,14 @@ groups:
           summary: "{{ $value }} ranges of stored data on {{ $labels.instance }} are damaged"
           description: "They could not be fetched from other replicas. `highwater cluster health` says why, and what to do."
 
+      - alert: HighwaterObjectStorageFails
+        expr: highwater_remote_findings > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the cluster's bucket, or misses objects in it"
+          description: "Evicted records may be unreadable, and new ones stay on the disk. `highwater cluster health` says why, and what to do."
+
       # Each broker reports on the whole cluster, so one remaining broker is enough.
       - alert: HighwaterPartitionsWithoutLeader
         expr: max by (cluster, job) (highwater_partitions_without_leader) > 0

@@ -271,3 +271,10 @@ tests:
         exp_samples:
           - { labels: '{alertname="HighwaterBrokerDown", job="one"}', value: 1 }
           - { labels: '{alertname="HighwaterNoController", job="one"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      - { series: 'highwater_remote_findings{cluster="bad", job="j", instance="a"}', values: '0 1x8' }
+      - { series: 'highwater_remote_findings{cluster="good", job="j", instance="a"}', values: '0x3 1 0x4' }
+    promql_expr_test:
+      - { expr: 'count by (cluster) (ALERTS{alertname="HighwaterObjectStorageFails", alertstate="firing"})', eval_time: 5m, exp_samples: *bad }
