@@ -120,8 +120,8 @@ fn a_search_by_time_descends_through_the_pages_once() {
     let (replica, bucket, log) = offloaded();
     assert_eq!(replica.shared.remote().objects()[0].level, 2);
     let before = bucket.reads();
-    let found = log.find_time(log.committed(), 77, MOST).unwrap();
-    assert_eq!(found, Some((Offset(154), 77)));
+    let found = log.find_time(log.committed(), 76, MOST).unwrap();
+    assert_eq!(found, Some((Offset(152), 76)));
     // Two pages and a footer, to find the block and to read it. A cache keeps them in between.
     assert_eq!(bucket.reads() - before, 2 * 3 + 1);
 }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_storage::Frame;
 use highwater_storage::mutex::lock;
+use highwater_storage::sync::Mutex;
 
 use super::{Footer, Object, Span, decode_block};
 use crate::{PartitionShared, Tier, TierError};
