@@ -12,6 +12,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::{AddAssign, SubAssign};
 
+use crate::error::{Error, Result};
 use crate::exact_sum::{VisitSum, as_float};
 use crate::{Stored, Time, Value};
 
@@ -30,6 +31,20 @@ pub trait Aggregate<V>: Send + Sync + 'static {
     fn merge(&self, state: &mut Self::State, later: Self::State);
     /// The result. It is only asked of a state that holds at least one value.
     fn finish(&self, state: &Self::State) -> Self::Output;
+
+    /// False if `finish` has nothing to give for the state.
+    #[doc(hidden)]
+    fn has_result(&self, _state: &Self::State) -> bool {
+        true
+    }
+}
+
+/// Refuses a stored state that no value has gone into.
+pub(crate) fn check_stored<V, A: Aggregate<V>>(aggregate: &A, state: &A::State) -> Result<()> {
+    match aggregate.has_result(state) {
+        true => Ok(()),
+        false => Err(Error::Incompatible("an aggregate holds no value".into())),
+    }
 }
 
 /// An aggregate that values can leave again, as [`Table::regroup`](crate::Table::regroup) needs.
@@ -110,6 +125,9 @@ impl<V: Value + Stored, F: Fn(V, V) -> V + Send + Sync + 'static> Aggregate<V> f
     }
     fn finish(&self, state: &Vec<V>) -> V {
         state[0].clone()
+    }
+    fn has_result(&self, state: &Vec<V>) -> bool {
+        !state.is_empty()
     }
 }
 
@@ -231,6 +249,9 @@ where
     }
     fn finish(&self, state: &Option<N>) -> N {
         state.clone().expect("the state holds a value")
+    }
+    fn has_result(&self, state: &Option<N>) -> bool {
+        state.is_some()
     }
 }
 
@@ -446,6 +467,9 @@ macro_rules! tuple_aggregate {
             }
             fn finish(&self, state: &Self::State) -> Self::Output {
                 ($(self.$index.finish(&state.$index),)*)
+            }
+            fn has_result(&self, state: &Self::State) -> bool {
+                $(self.$index.has_result(&state.$index))&&*
             }
         }
 

@@ -4,6 +4,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::RESULTS;
+use crate::aggregate::check_stored;
 use crate::error::Result;
 use crate::state::{Cache, Persist, Store};
 use crate::task::{Event, Pass, Setup, Step};
@@ -121,6 +122,7 @@ impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A
         let mut out = Vec::new();
         while let Some((time, _, key)) = pass.fire(keys, Time::MAX) {
             let entry = self.states.get(pass.store, &key)?;
+            entry.map_or(Ok(()), |(_, state)| check_stored(&*self.aggregate, state))?;
             let event = Event::computed(key, (), time);
             let finish = || Ok(entry.map(|(_, state)| self.aggregate.finish(state)));
             out.extend(pass.attempt(&event, finish)?.map(|row| event.with(row)));

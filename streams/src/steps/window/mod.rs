@@ -17,6 +17,7 @@ pub use self::definition::{Calendar, Session, Sliding, Tumbling, Windowed, Windo
 use self::fixed::{FixedWindows, Grid};
 use self::session::Sessions;
 use super::{LATE, RESULTS, stateless};
+use crate::aggregate::check_stored;
 use crate::error::{Error, Result};
 use crate::state::{Persist, Store};
 use crate::task::{Event, Pass, Setup, Step};
@@ -134,6 +135,7 @@ impl<K: Key, V, A: Aggregate<V>> Results<K, V, A> {
         state: &A::State,
         is_final: bool,
     ) -> Result<()> {
+        check_stored(&*self.aggregate, state)?;
         let event = Event::computed(key, (), end.plus(-1));
         if let Some(value) = pass.attempt(&event, || Ok(self.aggregate.finish(state)))? {
             self.events.push(event.with(Windowed {
