@@ -127,20 +127,24 @@ fn check(fs: &Arc<MemoryFs>) -> bool {
     is_whole
 }
 
-/// Whatever is read is in order. Returns whether all could be read.
+/// Whatever is read is in order, or reported. Returns whether all could be read.
 fn check_reads(log: &Log) -> bool {
     let reader = log.reader();
     let entries = log.read(log.first_index(), log.last_index().next(), u64::MAX);
     let batches = reader.read(log.log_start(), log.next_offset(), u64::MAX);
     let batches = batches.map(|batches| batches.frames);
+    // A start cuts off no segment that repeats offsets. It reports the log as damaged.
+    let reason = log.damage().map(|damage| damage.reason.clone());
+    let repeats = reason.is_some_and(|reason| reason.contains("the one before it ends at"));
     for frames in [&entries, &batches].into_iter().flatten() {
         for pair in frames.windows(2) {
             assert!(pair[0].index < pair[1].index, "{pair:?}");
-            assert!(pair[0].next_offset() <= pair[1].base_offset, "{pair:?}");
+            let follows = pair[0].next_offset() <= pair[1].base_offset;
+            assert!(follows || repeats, "{pair:?}");
         }
     }
     if let Ok(Some((offset, _))) = reader.offset_for_timestamp(1_003, Offset(u64::MAX)) {
-        assert!(offset < log.next_offset());
+        assert!(offset < log.next_offset() || repeats);
     }
     let mut scrub = reader.scrub(log.first_index());
     let mut steps = 0;
