@@ -30,7 +30,9 @@ def end_transactions(broker: Highwater) -> None:
 def test_both_protocols_read_the_same(tmp_path: Path, name: str) -> None:
     (tmp_path / "data-1").mkdir()
     run("tar", "-xzf", DATA / f"{name}.tar.gz", "-C", tmp_path / "data-1")
-    with Highwater(tmp_path, settings=SETTINGS) as broker:
+    bucket = tmp_path / "data-1/bucket"
+    remote = {"remote.url": bucket} if bucket.exists() else {}
+    with Highwater(tmp_path, settings={**SETTINGS, **remote}) as broker:
         client = Client(broker.bootstrap)
         topics = [topic["topic"] for topic in broker.cli_json("topic list")]
         assert topics
