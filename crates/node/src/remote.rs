@@ -22,7 +22,7 @@ use highwater_machines::{GroupMachine, Hosted, HostedPartition};
 use highwater_net::health::Health;
 use highwater_net::metrics;
 use highwater_partition::retention::SegmentAges;
-use highwater_remote::{Bucket, Error};
+use highwater_remote::{Bucket, Error, unavailable};
 use highwater_storage::{LogId, Offset};
 use highwater_topic::TopicConfig;
 use tokio::sync::{Semaphore, watch};
@@ -117,6 +117,11 @@ impl Parts {
         Duration::from_millis(self.config.remote.check_ms)
     }
 
+    fn is_tiered(&self, here: &HostedPartition) -> bool {
+        let by_default = self.config.remote.enable_by_default;
+        here.shared.config().is_tiered(by_default)
+    }
+
     async fn look_after(self: &Arc<Self>, mut standing: watch::Receiver<Standing>) {
         // A cluster without a bucket pays nothing.
         drop(standing.wait_for(|it| *it != Standing::Unbound).await);
@@ -169,10 +174,7 @@ impl Offloading {
         let mut waiting_bytes = 0;
         for here in hosted.iter() {
             tokio::task::coop::consume_budget().await;
-            let is_tiered = here
-                .shared
-                .config()
-                .is_tiered(parts.config.remote.enable_by_default);
+            let is_tiered = parts.is_tiered(here);
             let has_lost = here.shared.lost_object().is_some();
             let log = here.reader.id();
             let known = before.remove(&log);
@@ -188,7 +190,7 @@ impl Offloading {
                 upload = tracked.waiting.due(&parts, here, unwanted);
             }
             let below = unwanted.min(here.shared.remote().end());
-            let evicts = below > here.shared.evicted_below().max(here.shared.log_start());
+            let evicts = below > evict::kept_from(here);
             if tracked.upload.is_free(upload.is_some(), has_bucket)
                 && let Some(due) = upload
             {
@@ -307,8 +309,4 @@ fn operate(here: &HostedPartition, operation: ShardOperation<GroupMachine>) {
     if let Err(error) = here.shards.operate(here.group, operation) {
         debug!(partition = ?here, %error, "a shard is too busy for object storage");
     }
-}
-
-fn unavailable(reason: impl ToString) -> Error {
-    Error::Unavailable(reason.to_string())
 }

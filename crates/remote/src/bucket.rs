@@ -356,6 +356,7 @@ impl Client {
     }
 }
 
-fn unavailable(reason: impl ToString) -> Error {
+/// A failure that may pass.
+pub fn unavailable(reason: impl ToString) -> Error {
     Error::Unavailable(reason.to_string())
 }

@@ -12,6 +12,6 @@ mod http_client;
 mod slots;
 mod store;
 
-pub use bucket::{Bucket, Error};
+pub use bucket::{Bucket, Error, unavailable};
 pub use cache::Cache;
 pub use store::Unusable;

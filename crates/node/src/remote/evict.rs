@@ -66,9 +66,14 @@ pub(super) fn for_room(parts: &Parts, hosted: &HostedPartitions) -> HashMap<LogI
     chosen
 }
 
+/// The first offset that a replica has neither trimmed nor evicted.
+pub(super) fn kept_from(here: &HostedPartition) -> Offset {
+    here.shared.evicted_below().max(here.shared.log_start())
+}
+
 fn can_evict(parts: &Parts, here: &HostedPartition) -> bool {
     let shared = &here.shared;
-    (shared.config()).is_tiered(parts.config.remote.enable_by_default)
+    parts.is_tiered(here)
         && shared.role() != PartitionRole::Quarantined
         && shared.lost_object().is_none()
         && here.reader.is_as_proposed(shared.log_start())
@@ -128,7 +133,7 @@ impl Jobs {
         is_urgent: bool,
     ) -> Result<(), Error> {
         let shared = &here.shared;
-        let from = shared.evicted_below().max(shared.log_start());
+        let from = kept_from(here);
         let mut lost = None;
         if let Some(known) = shared.lost_object() {
             match self.bucket.verify(&known.object).await {
@@ -231,7 +236,7 @@ impl BucketCheck for Jobs {
             let Some(here) = here.filter(|here| can_evict(&self.parts, here)) else {
                 return Offset(0);
             };
-            let mut found = here.shared.evicted_below().max(here.shared.log_start());
+            let mut found = kept_from(&here);
             // Whatever is not found in time is copied.
             drop(tokio::time::timeout(COPY_CHECK, self.find(&here, &mut found, below)).await);
             found.min(below)

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::Parts;
 use super::identity::Standing;
 
-/// Looks for which the bucket may fail before that is a finding.
+/// A bucket that fails for so many looks is a finding.
 const PATIENT_LOOKS: u32 = 10;
 /// Partitions whose lost objects are named.
 const MOST_NAMED: usize = 20;

@@ -147,8 +147,7 @@ impl Jobs {
                     break;
                 }
             }
-            let is_tiered =
-                (here.shared.config()).is_tiered(self.parts.config.remote.enable_by_default);
+            let is_tiered = self.parts.is_tiered(&here);
             if count < CHUNKS_IN_TURN || here.shared.remote().end() == before || !is_tiered {
                 return Ok(rest);
             }
@@ -232,7 +231,7 @@ impl Jobs {
             .map_err(unavailable)?;
         let (chunk, bytes) = encoded.map_err(unavailable)?;
         if expected.is_some_and(|expected| *expected != chunk) {
-            return Err(unavailable("the log no longer gives the same chunk"));
+            return Err(unavailable("the log gives another chunk than the lost one"));
         }
         self.bucket.upload(&chunk, bytes).await?;
         Ok(chunk)
