@@ -33,7 +33,10 @@ fn holds_end(end: &SegmentEnd) -> bool {
 
 fn holds_segment(spec: &SegmentSpec, end: &SegmentEnd) -> bool {
     let is_in_file = (spec.start().position..=spec.file_bytes).contains(&end.position);
-    holds_spec(spec) && holds_end(end) && (spec.is_head() || is_in_file)
+    holds_spec(spec)
+        && holds_end(end)
+        && end.can_follow(&spec.start())
+        && (spec.is_head() || is_in_file)
 }
 
 /// Whether a store can have written this entry of a checkpoint.

@@ -216,11 +216,13 @@ impl LogReplay {
             self.has_strays |= generation >= self.next_generation;
             return;
         };
-        if end.position > segment.spec.file_bytes {
+        let known = segment.synced.last().unwrap_or(&segment.durable);
+        let is_new = end.position > known.position;
+        if end.position > segment.spec.file_bytes || is_new && !end.can_follow(known) {
             self.misfit = Some(format!(
-                "group {group} of the journal names frames beyond a file"
+                "group {group} of the journal names frames that its file cannot hold"
             ));
-        } else if end.position > segment.synced.last().unwrap_or(&segment.durable).position {
+        } else if is_new {
             segment.synced.push(end);
             // Where caching is turned off, the record does not stand for the log's newest frames.
             if !self.was_cached {

@@ -84,6 +84,11 @@ impl SegmentEnd {
         }
     }
 
+    /// Whether frames that end at `earlier` can go on to here.
+    pub(crate) fn can_follow(&self, earlier: &Self) -> bool {
+        self.next_index >= earlier.next_index && self.next_offset >= earlier.next_offset
+    }
+
     /// Whether `frame` is the one that comes here.
     pub(crate) fn continues_with(&self, frame: &FrameHeader) -> bool {
         frame.kind.continues_at(frame.index, self.next_index)
