@@ -144,9 +144,11 @@ impl Log {
         purpose: Purpose,
     ) -> Result<()> {
         let mut all = self.head_frames();
+        // A repair may have given a head frames that stand for lost records.
+        let held: u64 = all.iter().map(|frame| u64::from(frame.offset_count)).sum();
         all.extend_from_slice(frames);
         let mut headers = Vec::with_capacity(all.len());
-        let mut offset = self.next_offset; // Heads hold no records.
+        let mut offset = Offset(self.next_offset.0.saturating_sub(held));
         for frame in &all {
             let header = FrameHeader::new(frame, offset).expect("checked when it came");
             offset = header.next_offset();
