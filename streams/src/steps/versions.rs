@@ -26,9 +26,12 @@ pub(super) struct Versions<K, R> {
 impl<K: Key, R: Stored> Versions<K, R> {
     /// The numbers are those of its three caches.
     pub(super) fn new(setup: &Setup<'_>, [newest, older, ends]: [u8; 3]) -> Self {
+        let is_page = |times: &Vec<Time>, rows: &Vec<Option<R>>| {
+            times.len() == rows.len() && times.is_sorted()
+        };
         Self {
-            newest: Cache::new(setup, newest),
-            older: Cache::paired(setup, older),
+            newest: Cache::new(setup, newest).checking(is_page),
+            older: Cache::paired(setup, older).checking(is_page),
             ends: Cache::new(setup, ends),
         }
     }
