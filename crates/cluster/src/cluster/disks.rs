@@ -7,11 +7,11 @@ use futures::future::try_join_all;
 use highwater_consensus::GroupId;
 use highwater_controller::wire::encode_cluster_id;
 use highwater_controller::{Absence, BalancePlan, ClusterImage, ClusterView, Disks};
-use highwater_machines::Hosted;
+use highwater_machines::{Hosted, HostedPartition};
 use highwater_net::ConnectionInfo;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, BrokerId, Reason};
-use highwater_storage::Store;
+use highwater_storage::{Offset, Store};
 use tonic::{Code, Request, Response, Status};
 use wire::disk_service_client::DiskServiceClient;
 use wire::disk_service_server::DiskService;
@@ -102,17 +102,29 @@ impl DiskSurvey {
     async fn describe(&self) -> Result<wire::DescribeDiskResponse, ApiError> {
         let (store, hosted) = (Arc::clone(&self.store), self.hosted.load());
         blocking(move || {
-            let logs = hosted
-                .replicas()
-                .map(|it| (it.group.0, it.log.size().bytes));
-            let ((group_ids, log_bytes), space) = (logs.unzip(), store.space());
+            let (space, mut uploaded_bytes) = (store.space(), 0);
+            let logs = hosted.replicas().map(|here| {
+                let (all, uploaded) = (here.log.size().bytes, uploaded_on_disk(here));
+                uploaded_bytes += uploaded;
+                (here.group.0, all.saturating_sub(uploaded))
+            });
+            let (group_ids, log_bytes) = logs.unzip();
             wire::DescribeDiskResponse {
-                free_bytes: space.free_bytes.saturating_sub(space.floor_bytes),
+                free_bytes: (space.free_bytes + uploaded_bytes).saturating_sub(space.floor_bytes),
                 group_ids,
                 log_bytes,
             }
         })
         .await
+    }
+}
+
+/// Bytes that count as free: a disk that runs short evicts them, and a new replica copies none.
+fn uploaded_on_disk(here: &HostedPartition) -> u64 {
+    let uploaded = Offset(0)..here.shared.remote().end();
+    match !uploaded.is_empty() && here.shared.config().is_tiered(true) {
+        true => here.reader.estimated_bytes(uploaded),
+        false => 0,
     }
 }
 
