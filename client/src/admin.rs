@@ -47,6 +47,9 @@ use crate::{Error, Isolation};
 ///   [`trust_clock`](Self::trust_clock).
 /// - Recovery: [`lost_partitions`](Self::lost_partitions),
 ///   [`recover_partition`](Self::recover_partition), [`scrub`](Self::scrub).
+/// - Backup: [`backup_status`](Self::backup_status), [`points`](Self::points),
+///   [`request_point`](Self::request_point), [`verify_point`](Self::verify_point),
+///   [`restore`](Self::restore), [`release_hold`](Self::release_hold).
 ///
 /// Calls that only read are repeated until they succeed or the request timeout has passed. Calls
 /// that change something are repeated only if the failed attempt certainly had no effect.
@@ -98,6 +101,7 @@ mod raw;
 mod reassignment;
 mod records;
 mod recovery;
+mod remote;
 mod scrub;
 mod slow_log;
 mod topic;
@@ -122,6 +126,10 @@ use leadership::prevailing_view;
 pub use moves::Moves;
 pub use raw::RawAdmin;
 pub use reassignment::{CopyProgress, OngoingMove, PlannedMove, Reassignment};
+pub use remote::{
+    BackupStatus, LostRecords, Point, Release, Restore, RestorePlan, RestoreProgress,
+    RestoredTopic, VerifiedPoint,
+};
 pub use scrub::{DamagedRange, ScrubReport};
 pub use slow_log::SlowOperation;
 pub use topic::{

@@ -98,6 +98,10 @@ pub use admin::{
     TopicDescription, TopicPlacement, TopicSummary, Topology, TransactionDescription,
     TransactionState,
 };
+pub use admin::{
+    BackupStatus, LostRecords, Point, Release, Restore, RestorePlan, RestoreProgress,
+    RestoredTopic, VerifiedPoint,
+};
 #[doc(hidden)] // For our own tools.
 pub use admin::{GROUPS_TOPIC, question};
 pub use client::{Client, ClientBuilder};

@@ -57,6 +57,14 @@ groups:
           summary: "{{ $labels.instance }} cannot use the cluster's bucket, or misses objects in it"
           description: "Evicted records may be unreadable, and new ones stay on the disk. `highwater cluster health` says why, and what to do."
 
+      - alert: HighwaterBackupIsOld
+        expr: time() - max by (cluster, job) (highwater_remote_point_timestamp_seconds > 0) > 3600
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The newest exact point of the backup is {{ $value | humanizeDuration }} old"
+          description: "A restore would lack what came later. `highwater cluster health` says why."
+
       # Each broker reports on the whole cluster, so one remaining broker is enough.
       - alert: HighwaterPartitionsWithoutLeader
         expr: max by (cluster, job) (highwater_partitions_without_leader) > 0

@@ -278,3 +278,11 @@ tests:
       - { series: 'highwater_remote_findings{cluster="good", job="j", instance="a"}', values: '0x3 1 0x4' }
     promql_expr_test:
       - { expr: 'count by (cluster) (ALERTS{alertname="HighwaterObjectStorageFails", alertstate="firing"})', eval_time: 5m, exp_samples: *bad }
+
+  - interval: 1m
+    input_series:
+      - { series: 'highwater_remote_point_timestamp_seconds{cluster="bad", job="j", instance="a"}', values: '1x70' }
+      - { series: 'highwater_remote_point_timestamp_seconds{cluster="good", job="j", instance="a"}', values: '1+60x70' }
+      - { series: 'highwater_remote_point_timestamp_seconds{cluster="none", job="j", instance="a"}', values: '0x70' }
+    promql_expr_test:
+      - { expr: 'count by (cluster) (ALERTS{alertname="HighwaterBackupIsOld", alertstate="firing"})', eval_time: 65m, exp_samples: *bad }

@@ -96,188 +96,234 @@ pub struct NameScope {
     #[prost(message, repeated, tag = "2")]
     pub denied: ::prost::alloc::vec::Vec<super::super::v1::NamePattern>,
 }
-/// A change of a group that uses Kafka's classic protocol. Needs feature level 2.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ClassicEvent {
-    /// When it was decided, in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "1")]
-    pub at_ms: i64,
-    /// What changes.
-    #[prost(oneof = "classic_event::Change", tags = "2, 3, 4, 5, 6, 7")]
-    pub change: ::core::option::Option<classic_event::Change>,
+/// Names a point: a consistent picture of a cluster in its bucket.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PointId {
+    /// UUID of the cluster that took it, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    /// Counts the points that were begun.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    /// Drawn when a broker begins to take points. A copy of the cluster draws another.
+    #[prost(fixed64, tag = "3")]
+    pub tenure: u64,
 }
-/// Nested message and enum types in `ClassicEvent`.
-pub mod classic_event {
-    /// What changes.
+/// A point whose objects stay in the bucket.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeptPoint {
+    /// Its name.
+    #[prost(message, optional, tag = "1")]
+    pub id: ::core::option::Option<PointId>,
+    /// When it was begun, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "2")]
+    pub time_ms: i64,
+    /// Whether it has every partition and group as of one moment.
+    #[prost(bool, tag = "3")]
+    pub is_exact: bool,
+    /// Counts the points that were kept.
+    #[prost(uint64, tag = "4")]
+    pub ordinal: u64,
+}
+/// The first point of a tenure.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Tenure {
+    /// Its number.
+    #[prost(uint64, tag = "1")]
+    pub first_number: u64,
+    /// As PointId.tenure.
+    #[prost(fixed64, tag = "2")]
+    pub tenure: u64,
+}
+/// A cluster whose objects this one may name and delete.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Inheritance {
+    /// Its UUID, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    /// Its points with lower numbers count as this cluster's, whoever took them.
+    #[prost(uint64, tag = "2")]
+    pub owned_below: u64,
+}
+/// Stops all deletion from the bucket.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Hold {
+    /// Why.
+    #[prost(enumeration = "HoldCause", tag = "1")]
+    pub cause: i32,
+    /// The number of the last point that was begun before it.
+    #[prost(uint64, tag = "2")]
+    pub since: u64,
+    /// The numbers of the points that it keeps.
+    #[prost(uint64, repeated, tag = "3")]
+    pub points: ::prost::alloc::vec::Vec<u64>,
+}
+/// A topic whose first replicas begin with what a point has.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicRestore {
+    /// UUID of the topic, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Its UUID in the point.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub source_topic_id: ::prost::bytes::Bytes,
+    /// How many partitions it has in the point.
+    #[prost(uint32, tag = "3")]
+    pub partitions: u32,
+    /// The number of the point.
+    #[prost(uint64, tag = "4")]
+    pub point: u64,
+    /// The number of the last point that was begun before the restore.
+    #[prost(uint64, tag = "5")]
+    pub since: u64,
+}
+/// What the controller knows of the points in the bucket. Needs feature level 8.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupState {
+    /// The number of the last point that was begun.
+    #[prost(uint64, tag = "1")]
+    pub begun: u64,
+    /// Whether the next is to be taken now.
+    #[prost(bool, tag = "2")]
+    pub is_requested: bool,
+    /// Who took which points, by number.
+    #[prost(message, repeated, tag = "3")]
+    pub tenures: ::prost::alloc::vec::Vec<Tenure>,
+    /// By number.
+    #[prost(message, repeated, tag = "4")]
+    pub kept: ::prost::alloc::vec::Vec<KeptPoint>,
+    /// By cluster id.
+    #[prost(message, repeated, tag = "5")]
+    pub inherited: ::prost::alloc::vec::Vec<Inheritance>,
+    /// Absent if there is none.
+    #[prost(message, optional, tag = "6")]
+    pub hold: ::core::option::Option<Hold>,
+    /// By topic id.
+    #[prost(message, repeated, tag = "7")]
+    pub restores: ::prost::alloc::vec::Vec<TopicRestore>,
+}
+/// The next point is to be taken now.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PointRequested {}
+/// A point with the next number is begun. No earlier one will be kept any more.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PointBegun {
+    /// As PointId.tenure.
+    #[prost(fixed64, tag = "1")]
+    pub tenure: u64,
+}
+/// The root of the point that was begun last is in the bucket.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PointKept {
+    /// The point.
+    #[prost(message, optional, tag = "1")]
+    pub point: ::core::option::Option<KeptPoint>,
+    /// The numbers of the points that are not kept any more.
+    #[prost(uint64, repeated, tag = "2")]
+    pub dropped: ::prost::alloc::vec::Vec<u64>,
+}
+/// The cluster takes the place of the one that took a point.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterRestored {
+    /// The point.
+    #[prost(message, optional, tag = "1")]
+    pub point: ::core::option::Option<KeptPoint>,
+    /// The UUIDs of the clusters whose objects it may name.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub origins: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The identity of the bucket, for a cluster that has none.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub bucket_identity: ::prost::bytes::Bytes,
+    /// The first Raft group id that the other cluster cannot have used.
+    #[prost(uint64, tag = "4")]
+    pub next_group_id: u64,
+    /// The same of producer ids.
+    #[prost(int64, tag = "5")]
+    pub next_producer_id: i64,
+    /// Whether it is a drill.
+    #[prost(bool, tag = "6")]
+    pub is_trial: bool,
+}
+/// The hold ends.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HoldReleased {
+    /// The points of others that count as this cluster's from now on.
+    #[prost(message, repeated, tag = "1")]
+    pub adopted: ::prost::alloc::vec::Vec<Inheritance>,
+}
+/// A change of the backup's state. Needs feature level 8.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupEvent {
+    /// Which.
+    #[prost(oneof = "backup_event::Event", tags = "1, 2, 3, 4, 5, 6")]
+    pub event: ::core::option::Option<backup_event::Event>,
+}
+/// Nested message and enum types in `BackupEvent`.
+pub mod backup_event {
+    /// Which.
     #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Change {
-        /// The group has another phase, generation or leader.
+    pub enum Event {
+        /// The next point is to be taken now.
+        #[prost(message, tag = "1")]
+        PointRequested(super::PointRequested),
+        /// A point is begun.
         #[prost(message, tag = "2")]
-        GenerationSet(super::ClassicGeneration),
-        /// A member id was handed out.
+        PointBegun(super::PointBegun),
+        /// A point is complete.
         #[prost(message, tag = "3")]
-        PendingAdded(super::ClassicPendingId),
-        /// A member is new, or has other properties.
+        PointKept(super::PointKept),
+        /// The cluster is restored.
         #[prost(message, tag = "4")]
-        MemberSet(super::ClassicMember),
-        /// This member sent the join or sync that the group was waiting for.
-        #[prost(string, tag = "5")]
-        ArrivedMemberId(::prost::alloc::string::String),
-        /// This member or pending id is gone.
-        #[prost(string, tag = "6")]
-        RemovedMemberId(::prost::alloc::string::String),
-        /// The leader's assignments replace all earlier ones.
-        #[prost(message, tag = "7")]
-        Assigned(super::ClassicAssignments),
+        ClusterRestored(super::ClusterRestored),
+        /// A topic that was just created is restored.
+        #[prost(message, tag = "5")]
+        TopicRestored(super::TopicRestore),
+        /// The hold ends.
+        #[prost(message, tag = "6")]
+        HoldReleased(super::HoldReleased),
     }
 }
-/// A classic group in a snapshot.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ClassicGroup {
-    /// Its generation.
-    #[prost(message, optional, tag = "1")]
-    pub generation: ::core::option::Option<ClassicGeneration>,
-    /// Its members, by id.
-    #[prost(message, repeated, tag = "2")]
-    pub members: ::prost::alloc::vec::Vec<ClassicMember>,
-    /// Ids that were handed out and have not joined yet, by id.
-    #[prost(message, repeated, tag = "3")]
-    pub pending: ::prost::alloc::vec::Vec<ClassicPendingId>,
-}
-/// What all members of a classic group have in common.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ClassicGeneration {
-    /// Number of the generation.
-    #[prost(int32, tag = "1")]
-    pub id: i32,
-    /// The step of the rebalance.
-    #[prost(enumeration = "ClassicPhase", tag = "2")]
-    pub phase: i32,
-    /// `consumer`, `connect`, or any other name.
-    #[prost(string, tag = "3")]
-    pub protocol_type: ::prost::alloc::string::String,
-    /// The protocol that the members voted for.
-    #[prost(string, tag = "4")]
-    pub protocol: ::prost::alloc::string::String,
-    /// Id of the member that computes the assignments.
-    #[prost(string, tag = "5")]
-    pub leader: ::prost::alloc::string::String,
-    /// Whether the members' assignments belong to this generation.
-    #[prost(bool, tag = "6")]
-    pub is_assigned: bool,
-    /// When the group last went from empty to having members, in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "7")]
-    pub active_since_ms: i64,
-}
-/// A member id that was handed out and has not joined yet.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ClassicPendingId {
-    /// The id.
-    #[prost(string, tag = "1")]
-    pub member_id: ::prost::alloc::string::String,
-    /// How long it is valid.
-    #[prost(uint32, tag = "2")]
-    pub session_timeout_ms: u32,
-}
-/// A member of a classic group.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ClassicMember {
-    /// Its id.
-    #[prost(string, tag = "1")]
-    pub member_id: ::prost::alloc::string::String,
-    /// Its instance id, if it is a static member.
-    #[prost(string, optional, tag = "2")]
-    pub instance_id: ::core::option::Option<::prost::alloc::string::String>,
-    /// The name of its client.
-    #[prost(string, tag = "3")]
-    pub client_id: ::prost::alloc::string::String,
-    /// The IP address of its client.
-    #[prost(string, tag = "4")]
-    pub client_host: ::prost::alloc::string::String,
-    /// How long it may be silent.
-    #[prost(uint32, tag = "5")]
-    pub session_timeout_ms: u32,
-    /// How long it may take to join again.
-    #[prost(uint32, tag = "6")]
-    pub rebalance_timeout_ms: u32,
-    /// The protocols that it supports, the preferred one first.
-    #[prost(message, repeated, tag = "7")]
-    pub protocols: ::prost::alloc::vec::Vec<ClassicProtocol>,
-    /// Its last assignment.
-    #[prost(bytes = "bytes", tag = "8")]
-    pub assignment: ::prost::bytes::Bytes,
-    /// Whether the group waits for its join or sync.
-    #[prost(bool, tag = "9")]
-    pub is_awaited: bool,
-}
-/// A protocol that a member supports.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ClassicProtocol {
-    /// Its name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The metadata that the group leader gets if this protocol is chosen.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub metadata: ::prost::bytes::Bytes,
-}
-/// The assignments of one generation.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ClassicAssignments {
-    /// By member id. Members that are left out get no bytes.
-    #[prost(message, repeated, tag = "1")]
-    pub assignments: ::prost::alloc::vec::Vec<ClassicAssignment>,
-}
-/// What the leader assigned to one member.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ClassicAssignment {
-    /// The member.
-    #[prost(string, tag = "1")]
-    pub member_id: ::prost::alloc::string::String,
-    /// Its assignment.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub assignment: ::prost::bytes::Bytes,
-}
-/// The step of a rebalance that a classic group is in.
+/// Why nothing is deleted from the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
-pub enum ClassicPhase {
-    /// Never written.
+pub enum HoldCause {
+    /// There is no hold.
     Unspecified = 0,
-    /// No members.
-    Empty = 1,
-    /// The first members wait for the initial rebalance delay.
-    Gathering = 2,
-    /// Waiting for all members to join again.
-    Preparing = 3,
-    /// Waiting for the leader's assignments.
-    Completing = 4,
-    /// The assignments are in force.
-    Stable = 5,
+    /// A log may have gone back.
+    Recovery = 1,
+    /// The cluster goes on under a new id.
+    NewClusterId = 2,
+    /// The cluster was restored.
+    Restore = 3,
+    /// The cluster was restored for a drill.
+    Trial = 4,
+    /// The cluster had its bucket at a feature level that deletes nothing.
+    Upgrade = 5,
 }
-impl ClassicPhase {
+impl HoldCause {
     /// String value of the enum field names used in the ProtoBuf definition.
     ///
     /// The values are not transformed in any way and thus are considered stable
     /// (if the ProtoBuf definition does not change) and safe for programmatic use.
     pub fn as_str_name(&self) -> &'static str {
         match self {
-            Self::Unspecified => "CLASSIC_PHASE_UNSPECIFIED",
-            Self::Empty => "CLASSIC_PHASE_EMPTY",
-            Self::Gathering => "CLASSIC_PHASE_GATHERING",
-            Self::Preparing => "CLASSIC_PHASE_PREPARING",
-            Self::Completing => "CLASSIC_PHASE_COMPLETING",
-            Self::Stable => "CLASSIC_PHASE_STABLE",
+            Self::Unspecified => "HOLD_CAUSE_UNSPECIFIED",
+            Self::Recovery => "HOLD_CAUSE_RECOVERY",
+            Self::NewClusterId => "HOLD_CAUSE_NEW_CLUSTER_ID",
+            Self::Restore => "HOLD_CAUSE_RESTORE",
+            Self::Trial => "HOLD_CAUSE_TRIAL",
+            Self::Upgrade => "HOLD_CAUSE_UPGRADE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
-            "CLASSIC_PHASE_UNSPECIFIED" => Some(Self::Unspecified),
-            "CLASSIC_PHASE_EMPTY" => Some(Self::Empty),
-            "CLASSIC_PHASE_GATHERING" => Some(Self::Gathering),
-            "CLASSIC_PHASE_PREPARING" => Some(Self::Preparing),
-            "CLASSIC_PHASE_COMPLETING" => Some(Self::Completing),
-            "CLASSIC_PHASE_STABLE" => Some(Self::Stable),
+            "HOLD_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "HOLD_CAUSE_RECOVERY" => Some(Self::Recovery),
+            "HOLD_CAUSE_NEW_CLUSTER_ID" => Some(Self::NewClusterId),
+            "HOLD_CAUSE_RESTORE" => Some(Self::Restore),
+            "HOLD_CAUSE_TRIAL" => Some(Self::Trial),
+            "HOLD_CAUSE_UPGRADE" => Some(Self::Upgrade),
             _ => None,
         }
     }
@@ -298,7 +344,7 @@ pub struct ControllerEvent {
     /// Which.
     #[prost(
         oneof = "controller_event::Event",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
     )]
     pub event: ::core::option::Option<controller_event::Event>,
 }
@@ -379,6 +425,9 @@ pub mod controller_event {
         /// The cluster has a bucket.
         #[prost(message, tag = "24")]
         BucketBound(super::BucketBound),
+        /// Points, holds or restores changed.
+        #[prost(message, tag = "25")]
+        Backup(super::BackupEvent),
     }
 }
 /// Keys of the brokers' configuration change for the whole cluster. Needs feature level 5.
@@ -765,6 +814,268 @@ impl BrokerState {
         }
     }
 }
+/// A command about the backup, for the active controller.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupCommand {
+    /// Which.
+    #[prost(oneof = "backup_command::Command", tags = "1, 2, 3, 4")]
+    pub command: ::core::option::Option<backup_command::Command>,
+}
+/// Nested message and enum types in `BackupCommand`.
+pub mod backup_command {
+    /// Which.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Command {
+        /// Take the next point now.
+        #[prost(message, tag = "1")]
+        RequestPoint(super::PointRequested),
+        /// Take the place of the cluster that took a point.
+        #[prost(message, tag = "2")]
+        RestoreCluster(super::RestoreClusterCommand),
+        /// Create a topic from a point.
+        #[prost(message, tag = "3")]
+        RestoreTopic(super::RestoreTopicCommand),
+        /// End the hold.
+        #[prost(message, tag = "4")]
+        Release(super::HoldReleased),
+    }
+}
+/// Restores all that a point has into an empty cluster.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreClusterCommand {
+    /// The point.
+    #[prost(message, optional, tag = "1")]
+    pub point: ::core::option::Option<KeptPoint>,
+    /// The controller's snapshot in it.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub image: ::prost::bytes::Bytes,
+    /// The most replicas that a partition gets.
+    #[prost(uint32, optional, tag = "3")]
+    pub max_replicas: ::core::option::Option<u32>,
+    /// Whether it is a drill.
+    #[prost(bool, tag = "4")]
+    pub is_trial: bool,
+    /// Who asks.
+    #[prost(message, optional, tag = "5")]
+    pub by: ::core::option::Option<Actor>,
+    /// Check only.
+    #[prost(bool, tag = "6")]
+    pub validate_only: bool,
+}
+/// Creates a topic whose partitions begin with what a kept point has of another.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreTopicCommand {
+    /// The number of the point.
+    #[prost(uint64, tag = "1")]
+    pub point: u64,
+    /// UUID of the topic in the point, 16 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub source_topic_id: ::prost::bytes::Bytes,
+    /// UUID of the new topic.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Its name.
+    #[prost(string, tag = "4")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of partitions in the point.
+    #[prost(uint32, tag = "5")]
+    pub partitions: u32,
+    /// Replicas of each.
+    #[prost(uint32, tag = "6")]
+    pub replication_factor: u32,
+    /// Its configs.
+    #[prost(message, repeated, tag = "7")]
+    pub configs: ::prost::alloc::vec::Vec<ConfigValue>,
+    /// Check only.
+    #[prost(bool, tag = "8")]
+    pub validate_only: bool,
+}
+/// A change of a group that uses Kafka's classic protocol. Needs feature level 2.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClassicEvent {
+    /// When it was decided, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "1")]
+    pub at_ms: i64,
+    /// What changes.
+    #[prost(oneof = "classic_event::Change", tags = "2, 3, 4, 5, 6, 7")]
+    pub change: ::core::option::Option<classic_event::Change>,
+}
+/// Nested message and enum types in `ClassicEvent`.
+pub mod classic_event {
+    /// What changes.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Change {
+        /// The group has another phase, generation or leader.
+        #[prost(message, tag = "2")]
+        GenerationSet(super::ClassicGeneration),
+        /// A member id was handed out.
+        #[prost(message, tag = "3")]
+        PendingAdded(super::ClassicPendingId),
+        /// A member is new, or has other properties.
+        #[prost(message, tag = "4")]
+        MemberSet(super::ClassicMember),
+        /// This member sent the join or sync that the group was waiting for.
+        #[prost(string, tag = "5")]
+        ArrivedMemberId(::prost::alloc::string::String),
+        /// This member or pending id is gone.
+        #[prost(string, tag = "6")]
+        RemovedMemberId(::prost::alloc::string::String),
+        /// The leader's assignments replace all earlier ones.
+        #[prost(message, tag = "7")]
+        Assigned(super::ClassicAssignments),
+    }
+}
+/// A classic group in a snapshot.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClassicGroup {
+    /// Its generation.
+    #[prost(message, optional, tag = "1")]
+    pub generation: ::core::option::Option<ClassicGeneration>,
+    /// Its members, by id.
+    #[prost(message, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<ClassicMember>,
+    /// Ids that were handed out and have not joined yet, by id.
+    #[prost(message, repeated, tag = "3")]
+    pub pending: ::prost::alloc::vec::Vec<ClassicPendingId>,
+}
+/// What all members of a classic group have in common.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClassicGeneration {
+    /// Number of the generation.
+    #[prost(int32, tag = "1")]
+    pub id: i32,
+    /// The step of the rebalance.
+    #[prost(enumeration = "ClassicPhase", tag = "2")]
+    pub phase: i32,
+    /// `consumer`, `connect`, or any other name.
+    #[prost(string, tag = "3")]
+    pub protocol_type: ::prost::alloc::string::String,
+    /// The protocol that the members voted for.
+    #[prost(string, tag = "4")]
+    pub protocol: ::prost::alloc::string::String,
+    /// Id of the member that computes the assignments.
+    #[prost(string, tag = "5")]
+    pub leader: ::prost::alloc::string::String,
+    /// Whether the members' assignments belong to this generation.
+    #[prost(bool, tag = "6")]
+    pub is_assigned: bool,
+    /// When the group last went from empty to having members, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "7")]
+    pub active_since_ms: i64,
+}
+/// A member id that was handed out and has not joined yet.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClassicPendingId {
+    /// The id.
+    #[prost(string, tag = "1")]
+    pub member_id: ::prost::alloc::string::String,
+    /// How long it is valid.
+    #[prost(uint32, tag = "2")]
+    pub session_timeout_ms: u32,
+}
+/// A member of a classic group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClassicMember {
+    /// Its id.
+    #[prost(string, tag = "1")]
+    pub member_id: ::prost::alloc::string::String,
+    /// Its instance id, if it is a static member.
+    #[prost(string, optional, tag = "2")]
+    pub instance_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// The name of its client.
+    #[prost(string, tag = "3")]
+    pub client_id: ::prost::alloc::string::String,
+    /// The IP address of its client.
+    #[prost(string, tag = "4")]
+    pub client_host: ::prost::alloc::string::String,
+    /// How long it may be silent.
+    #[prost(uint32, tag = "5")]
+    pub session_timeout_ms: u32,
+    /// How long it may take to join again.
+    #[prost(uint32, tag = "6")]
+    pub rebalance_timeout_ms: u32,
+    /// The protocols that it supports, the preferred one first.
+    #[prost(message, repeated, tag = "7")]
+    pub protocols: ::prost::alloc::vec::Vec<ClassicProtocol>,
+    /// Its last assignment.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub assignment: ::prost::bytes::Bytes,
+    /// Whether the group waits for its join or sync.
+    #[prost(bool, tag = "9")]
+    pub is_awaited: bool,
+}
+/// A protocol that a member supports.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClassicProtocol {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The metadata that the group leader gets if this protocol is chosen.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub metadata: ::prost::bytes::Bytes,
+}
+/// The assignments of one generation.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClassicAssignments {
+    /// By member id. Members that are left out get no bytes.
+    #[prost(message, repeated, tag = "1")]
+    pub assignments: ::prost::alloc::vec::Vec<ClassicAssignment>,
+}
+/// What the leader assigned to one member.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClassicAssignment {
+    /// The member.
+    #[prost(string, tag = "1")]
+    pub member_id: ::prost::alloc::string::String,
+    /// Its assignment.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub assignment: ::prost::bytes::Bytes,
+}
+/// The step of a rebalance that a classic group is in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ClassicPhase {
+    /// Never written.
+    Unspecified = 0,
+    /// No members.
+    Empty = 1,
+    /// The first members wait for the initial rebalance delay.
+    Gathering = 2,
+    /// Waiting for all members to join again.
+    Preparing = 3,
+    /// Waiting for the leader's assignments.
+    Completing = 4,
+    /// The assignments are in force.
+    Stable = 5,
+}
+impl ClassicPhase {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CLASSIC_PHASE_UNSPECIFIED",
+            Self::Empty => "CLASSIC_PHASE_EMPTY",
+            Self::Gathering => "CLASSIC_PHASE_GATHERING",
+            Self::Preparing => "CLASSIC_PHASE_PREPARING",
+            Self::Completing => "CLASSIC_PHASE_COMPLETING",
+            Self::Stable => "CLASSIC_PHASE_STABLE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CLASSIC_PHASE_UNSPECIFIED" => Some(Self::Unspecified),
+            "CLASSIC_PHASE_EMPTY" => Some(Self::Empty),
+            "CLASSIC_PHASE_GATHERING" => Some(Self::Gathering),
+            "CLASSIC_PHASE_PREPARING" => Some(Self::Preparing),
+            "CLASSIC_PHASE_COMPLETING" => Some(Self::Completing),
+            "CLASSIC_PHASE_STABLE" => Some(Self::Stable),
+            _ => None,
+        }
+    }
+}
 /// Waits for a broker to apply a change.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AwaitImageRequest {
@@ -880,7 +1191,7 @@ pub struct ExecuteRequest {
     /// Which.
     #[prost(
         oneof = "execute_request::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 21, 22, 24, 25, 26, 27, 28"
+        tags = "2, 3, 4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 21, 22, 24, 25, 26, 27, 28, 29"
     )]
     pub command: ::core::option::Option<execute_request::Command>,
 }
@@ -967,6 +1278,9 @@ pub mod execute_request {
         /// Give the cluster its bucket, unless it has one.
         #[prost(message, tag = "28")]
         BindBucket(super::BucketBound),
+        /// Ask for a point, restore from one, or end the hold.
+        #[prost(message, tag = "29")]
+        Backup(super::BackupCommand),
     }
 }
 /// Raise the feature level.
@@ -2251,6 +2565,9 @@ pub struct ControllerSnapshot {
     /// `BucketBound.identity`; empty: the cluster has no bucket.
     #[prost(bytes = "bytes", tag = "18")]
     pub bucket_identity: ::prost::bytes::Bytes,
+    /// Points, holds and restores; absent if there never were any.
+    #[prost(message, optional, tag = "19")]
+    pub backup: ::core::option::Option<BackupState>,
 }
 /// A replica that is a member of no group any more and that its broker may still hold.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4546,6 +4863,487 @@ pub mod peer_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "highwater.internal.v1.PeerService";
     impl<T> tonic::server::NamedService for PeerServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// The object of a point that is written last. Without it the point does not exist.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PointRoot {
+    /// Form of all objects of the point: 1.
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
+    /// The point.
+    #[prost(message, optional, tag = "2")]
+    pub id: ::core::option::Option<PointId>,
+    /// When it was begun, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub time_ms: i64,
+    /// Why it is not exact, for people; empty if it is.
+    #[prost(string, repeated, tag = "4")]
+    pub flaws: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The controller's snapshot.
+    #[prost(message, optional, tag = "5")]
+    pub image: ::core::option::Option<PointPart>,
+    /// The objects with its entries.
+    #[prost(message, repeated, tag = "6")]
+    pub parts: ::prost::alloc::vec::Vec<PointPart>,
+    /// The first Raft group id that the cluster had not used.
+    #[prost(uint64, tag = "7")]
+    pub next_group_id: u64,
+    /// The time from one point of the cluster to the next.
+    #[prost(uint64, tag = "8")]
+    pub interval_ms: u64,
+}
+/// An object that is read whole.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PointPart {
+    /// Its path in the bucket.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// Its size.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    /// Its CRC-32C.
+    #[prost(fixed32, tag = "3")]
+    pub crc: u32,
+}
+/// The contents of one of `PointRoot.parts`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PointEntries {
+    /// In no order.
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<PointEntry>,
+}
+/// What a point has of one partition or coordinator.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PointEntry {
+    /// UUID of the topic, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Number of the partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Its Raft group.
+    #[prost(uint64, tag = "3")]
+    pub group_id: u64,
+    /// The term of the leader that gave it.
+    #[prost(uint64, tag = "4")]
+    pub term: u64,
+    /// Whether it is a coordinator.
+    #[prost(bool, tag = "5")]
+    pub is_coordinator: bool,
+    /// A CoordinatorSnapshot without members and transactions, or a PartitionSnapshot without producers.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub state: ::prost::bytes::Bytes,
+    /// The frames that the objects in that state do not hold, in order.
+    #[prost(message, repeated, tag = "7")]
+    pub pieces: ::prost::alloc::vec::Vec<PointPiece>,
+    /// Whether compaction may have changed those frames.
+    #[prost(bool, tag = "8")]
+    pub is_cleaned: bool,
+    /// Whether they are left out, because the topic is not backed up.
+    #[prost(bool, tag = "9")]
+    pub is_left_out: bool,
+    /// The partition's epoch in the controller.
+    #[prost(uint64, tag = "10")]
+    pub epoch: u64,
+}
+/// A chunk that belongs to points and to no partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PointPiece {
+    /// The chunk.
+    #[prost(message, optional, tag = "1")]
+    pub chunk: ::core::option::Option<RemoteObject>,
+    /// The path of the object in which it lies among others; empty: it is an object of its own.
+    #[prost(string, tag = "2")]
+    pub pack: ::prost::alloc::string::String,
+    /// Where it begins in that object.
+    #[prost(uint64, tag = "3")]
+    pub position: u64,
+}
+/// Asks for a step.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TakePointStepRequest {
+    /// The broker that asks.
+    #[prost(uint32, tag = "1")]
+    pub asking_broker_id: u32,
+    /// The point, with the id of the cluster.
+    #[prost(message, optional, tag = "2")]
+    pub point: ::core::option::Option<PointId>,
+    /// The step.
+    #[prost(enumeration = "PointStep", tag = "3")]
+    pub step: i32,
+    /// The newest point that is kept, whose objects may be named again; absent if there is none.
+    #[prost(message, optional, tag = "4")]
+    pub previous: ::core::option::Option<PointId>,
+}
+/// The step is taken.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TakePointStepResponse {
+    /// The Raft groups whose captures are confirmed, or written.
+    #[prost(uint64, repeated, tag = "1")]
+    pub group_ids: ::prost::alloc::vec::Vec<u64>,
+    /// Whether a transaction may have been committed during the captures.
+    #[prost(bool, tag = "2")]
+    pub may_have_committed: bool,
+    /// The objects with the entries.
+    #[prost(message, repeated, tag = "3")]
+    pub parts: ::prost::alloc::vec::Vec<PointPart>,
+}
+/// The steps of a point, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum PointStep {
+    /// Refused.
+    Unspecified = 0,
+    /// Elect leaders where there are none, and upload what would make the point large.
+    Prepare = 1,
+    /// Make new commits of transactions wait, and wait for those under way.
+    Pause = 2,
+    /// Capture the offsets of groups.
+    CaptureGroups = 3,
+    /// Capture the partitions.
+    CapturePartitions = 4,
+    /// Let commits go on, and confirm that the captures are those of leaders.
+    Resume = 5,
+    /// Write the confirmed captures to the bucket.
+    Write = 6,
+}
+impl PointStep {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "POINT_STEP_UNSPECIFIED",
+            Self::Prepare => "POINT_STEP_PREPARE",
+            Self::Pause => "POINT_STEP_PAUSE",
+            Self::CaptureGroups => "POINT_STEP_CAPTURE_GROUPS",
+            Self::CapturePartitions => "POINT_STEP_CAPTURE_PARTITIONS",
+            Self::Resume => "POINT_STEP_RESUME",
+            Self::Write => "POINT_STEP_WRITE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "POINT_STEP_UNSPECIFIED" => Some(Self::Unspecified),
+            "POINT_STEP_PREPARE" => Some(Self::Prepare),
+            "POINT_STEP_PAUSE" => Some(Self::Pause),
+            "POINT_STEP_CAPTURE_GROUPS" => Some(Self::CaptureGroups),
+            "POINT_STEP_CAPTURE_PARTITIONS" => Some(Self::CapturePartitions),
+            "POINT_STEP_RESUME" => Some(Self::Resume),
+            "POINT_STEP_WRITE" => Some(Self::Write),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod point_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// What the active controller's broker asks of the others to take a point.
+    #[derive(Debug, Clone)]
+    pub struct PointServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl PointServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> PointServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> PointServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            PointServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Takes one step with all that the broker leads.
+        pub async fn take_point_step(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TakePointStepRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TakePointStepResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.PointService/TakePointStep",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.PointService",
+                        "TakePointStep",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod point_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with PointServiceServer.
+    #[async_trait]
+    pub trait PointService: std::marker::Send + std::marker::Sync + 'static {
+        /// Takes one step with all that the broker leads.
+        async fn take_point_step(
+            &self,
+            request: tonic::Request<super::TakePointStepRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TakePointStepResponse>,
+            tonic::Status,
+        >;
+    }
+    /// What the active controller's broker asks of the others to take a point.
+    #[derive(Debug)]
+    pub struct PointServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> PointServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for PointServiceServer<T>
+    where
+        T: PointService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.internal.v1.PointService/TakePointStep" => {
+                    #[allow(non_camel_case_types)]
+                    struct TakePointStepSvc<T: PointService>(pub Arc<T>);
+                    impl<
+                        T: PointService,
+                    > tonic::server::UnaryService<super::TakePointStepRequest>
+                    for TakePointStepSvc<T> {
+                        type Response = super::TakePointStepResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TakePointStepRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PointService>::take_point_step(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TakePointStepSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for PointServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.internal.v1.PointService";
+    impl<T> tonic::server::NamedService for PointServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -9157,6 +9157,934 @@ pub mod recovery_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A picture of a cluster in its bucket.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Point {
+    /// UUID of the cluster that took it.
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// Its number. Later points have higher ones.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    /// It has what was acknowledged before this time, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub time_ms: i64,
+    /// Whether it has all partitions and groups as of that time, with transactions whole.
+    #[prost(bool, tag = "4")]
+    pub exact: bool,
+    /// Why it is not exact, for people. DescribeRemote leaves this empty.
+    #[prost(string, repeated, tag = "5")]
+    pub flaws: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Asks for the state of the backup.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeRemoteRequest {}
+/// The state of the backup.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeRemoteResponse {
+    /// The `remote.url` of the broker that answers; empty if it has none.
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+    /// Whether the cluster uses its bucket. It begins to with its first topic that is uploaded.
+    #[prost(bool, tag = "2")]
+    pub in_use: bool,
+    /// That broker's `remote.point_interval_ms`.
+    #[prost(uint64, tag = "3")]
+    pub point_interval_ms: u64,
+    /// The points that are kept, the oldest first.
+    #[prost(message, repeated, tag = "4")]
+    pub points: ::prost::alloc::vec::Vec<Point>,
+    /// Why nothing is deleted from the bucket: `upgrade`, `recovery`, `new_cluster_id`, `restore` or `trial`; empty if there is no hold.
+    #[prost(string, tag = "5")]
+    pub hold: ::prost::alloc::string::String,
+    /// The topics that were restored and are in no exact point yet.
+    #[prost(message, repeated, tag = "6")]
+    pub restores: ::prost::alloc::vec::Vec<RestoreProgress>,
+}
+/// How far the restore of a topic is.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreProgress {
+    /// Name of the topic; `__consumer_groups` stands for the groups.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The number of the point.
+    #[prost(uint64, tag = "2")]
+    pub point: u64,
+    /// Its partitions in the point.
+    #[prost(uint32, tag = "3")]
+    pub partitions: u32,
+    /// Those of them that have a leader.
+    #[prost(uint32, tag = "4")]
+    pub ready_partitions: u32,
+}
+/// Asks for points.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListPointsRequest {
+    /// UUID of the cluster whose points are wanted; empty: those that this cluster keeps.
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// List the newest point of every cluster in the bucket instead.
+    #[prost(bool, tag = "2")]
+    pub newest_of_each: bool,
+}
+/// Points.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListPointsResponse {
+    /// The oldest first; at most the newest 200.
+    #[prost(message, repeated, tag = "1")]
+    pub points: ::prost::alloc::vec::Vec<Point>,
+}
+/// Asks for a point.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RequestPointRequest {}
+/// The request is durable.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RequestPointResponse {
+    /// Every point with a higher number has what was acknowledged before the request.
+    #[prost(uint64, tag = "1")]
+    pub after_number: u64,
+}
+/// Asks to check a point.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VerifyPointRequest {
+    /// As ListPointsRequest.cluster_id.
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// The number of the point; 0: the newest.
+    #[prost(uint64, tag = "2")]
+    pub point: u64,
+    /// Read every byte, not only the end of each object.
+    #[prost(bool, tag = "3")]
+    pub read: bool,
+    /// Where the last call stopped; absent: at the start.
+    #[prost(message, optional, tag = "4")]
+    pub position: ::core::option::Option<VerifyPosition>,
+}
+/// A place among the objects of a point.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VerifyPosition {
+    /// Counts partitions.
+    #[prost(uint64, tag = "1")]
+    pub entry: u64,
+    /// Counts the objects of that partition.
+    #[prost(uint64, tag = "2")]
+    pub object: u64,
+}
+/// What one call has checked.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VerifyPointResponse {
+    /// The point.
+    #[prost(message, optional, tag = "1")]
+    pub point: ::core::option::Option<Point>,
+    /// Objects with records.
+    #[prost(uint64, tag = "2")]
+    pub objects: u64,
+    /// Their bytes.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// Those that are absent or damaged.
+    #[prost(message, repeated, tag = "4")]
+    pub lost: ::prost::alloc::vec::Vec<LostRecords>,
+    /// Where to go on; absent if all is checked.
+    #[prost(message, optional, tag = "5")]
+    pub position: ::core::option::Option<VerifyPosition>,
+}
+/// An object that a point names and the bucket lacks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostRecords {
+    /// Name of the topic.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// The first offset in the object.
+    #[prost(uint64, tag = "3")]
+    pub start_offset: u64,
+    /// The offset after its last.
+    #[prost(uint64, tag = "4")]
+    pub end_offset: u64,
+    /// Its path in the bucket.
+    #[prost(string, tag = "5")]
+    pub path: ::prost::alloc::string::String,
+    /// What was found, for people.
+    #[prost(string, tag = "6")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// Asks for a restore. Exactly one of `cluster_id` and `topic` is set.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreRequest {
+    /// UUID of the cluster whose topics, groups, users, rules, quotas and settings this one gets.
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// The name that a topic has in one of this cluster's points.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The number of the point; 0: the newest that has what is asked for, which must be exact.
+    #[prost(uint64, tag = "3")]
+    pub point: u64,
+    /// The name of the restored topic; empty: the same.
+    #[prost(string, tag = "4")]
+    pub new_name: ::prost::alloc::string::String,
+    /// Configs of the restored topic in place of those in the point.
+    #[prost(map = "string, string", tag = "5")]
+    pub configs: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The most replicas that a partition gets; 0: as many as it had.
+    #[prost(uint32, tag = "6")]
+    pub max_replicas: u32,
+    /// Restore the cluster for a drill: it never writes to the bucket or deletes from it.
+    #[prost(bool, tag = "7")]
+    pub trial: bool,
+    /// Check only, change nothing.
+    #[prost(bool, tag = "8")]
+    pub validate_only: bool,
+}
+/// The restore is durable, and goes on by itself.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreResponse {
+    /// The point.
+    #[prost(message, optional, tag = "1")]
+    pub point: ::core::option::Option<Point>,
+    /// What is restored, by name.
+    #[prost(message, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<RestoredTopic>,
+}
+/// A topic of a restore.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoredTopic {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Its partitions.
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
+    /// Bytes of its records in the point.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// Whether it was backed up. If not, it lacks records and keeps its end offsets.
+    #[prost(bool, tag = "4")]
+    pub backed_up: bool,
+}
+/// Asks to end the hold.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseHoldRequest {
+    /// Check only, change nothing.
+    #[prost(bool, tag = "1")]
+    pub validate_only: bool,
+}
+/// The hold has ended.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReleaseHoldResponse {
+    /// As DescribeRemoteResponse.hold.
+    #[prost(string, tag = "1")]
+    pub hold: ::prost::alloc::string::String,
+    /// The points that will be deleted because of it, with the records that only they name.
+    #[prost(message, repeated, tag = "2")]
+    pub dropped: ::prost::alloc::vec::Vec<DroppedPoints>,
+}
+/// Points of one cluster that are not kept.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DroppedPoints {
+    /// UUID of the cluster.
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// How many.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+}
+/// Generated client implementations.
+pub mod remote_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The backup of a cluster in its object storage. A *point* is a picture of the cluster there.
+    #[derive(Debug, Clone)]
+    pub struct RemoteServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl RemoteServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> RemoteServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RemoteServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RemoteServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// The bucket, the points that are kept, and the restores under way.
+        pub async fn describe_remote(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeRemoteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeRemoteResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RemoteService/DescribeRemote",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.RemoteService", "DescribeRemote"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reads from the bucket which points it has.
+        pub async fn list_points(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListPointsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPointsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RemoteService/ListPoints",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.RemoteService", "ListPoints"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Has the next point taken now. DescribeRemote shows it when it is complete.
+        pub async fn request_point(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RequestPointRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RequestPointResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RemoteService/RequestPoint",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.RemoteService", "RequestPoint"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Checks the objects of a point for a few seconds. Call it again while it returns a position.
+        pub async fn verify_point(
+            &mut self,
+            request: impl tonic::IntoRequest<super::VerifyPointRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::VerifyPointResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RemoteService/VerifyPoint",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.RemoteService", "VerifyPoint"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Begins to restore a topic, or a whole cluster into this empty one. DescribeRemote shows the progress.
+        pub async fn restore(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RemoteService/Restore",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.RemoteService", "Restore"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends the hold, and takes over the points of the clusters that this one succeeds.
+        pub async fn release_hold(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReleaseHoldRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseHoldResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RemoteService/ReleaseHold",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.RemoteService", "ReleaseHold"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod remote_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with RemoteServiceServer.
+    #[async_trait]
+    pub trait RemoteService: std::marker::Send + std::marker::Sync + 'static {
+        /// The bucket, the points that are kept, and the restores under way.
+        async fn describe_remote(
+            &self,
+            request: tonic::Request<super::DescribeRemoteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeRemoteResponse>,
+            tonic::Status,
+        >;
+        /// Reads from the bucket which points it has.
+        async fn list_points(
+            &self,
+            request: tonic::Request<super::ListPointsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPointsResponse>,
+            tonic::Status,
+        >;
+        /// Has the next point taken now. DescribeRemote shows it when it is complete.
+        async fn request_point(
+            &self,
+            request: tonic::Request<super::RequestPointRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RequestPointResponse>,
+            tonic::Status,
+        >;
+        /// Checks the objects of a point for a few seconds. Call it again while it returns a position.
+        async fn verify_point(
+            &self,
+            request: tonic::Request<super::VerifyPointRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::VerifyPointResponse>,
+            tonic::Status,
+        >;
+        /// Begins to restore a topic, or a whole cluster into this empty one. DescribeRemote shows the progress.
+        async fn restore(
+            &self,
+            request: tonic::Request<super::RestoreRequest>,
+        ) -> std::result::Result<tonic::Response<super::RestoreResponse>, tonic::Status>;
+        /// Ends the hold, and takes over the points of the clusters that this one succeeds.
+        async fn release_hold(
+            &self,
+            request: tonic::Request<super::ReleaseHoldRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseHoldResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The backup of a cluster in its object storage. A *point* is a picture of the cluster there.
+    #[derive(Debug)]
+    pub struct RemoteServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> RemoteServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for RemoteServiceServer<T>
+    where
+        T: RemoteService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.RemoteService/DescribeRemote" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeRemoteSvc<T: RemoteService>(pub Arc<T>);
+                    impl<
+                        T: RemoteService,
+                    > tonic::server::UnaryService<super::DescribeRemoteRequest>
+                    for DescribeRemoteSvc<T> {
+                        type Response = super::DescribeRemoteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeRemoteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RemoteService>::describe_remote(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeRemoteSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.RemoteService/ListPoints" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListPointsSvc<T: RemoteService>(pub Arc<T>);
+                    impl<
+                        T: RemoteService,
+                    > tonic::server::UnaryService<super::ListPointsRequest>
+                    for ListPointsSvc<T> {
+                        type Response = super::ListPointsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListPointsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RemoteService>::list_points(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListPointsSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.RemoteService/RequestPoint" => {
+                    #[allow(non_camel_case_types)]
+                    struct RequestPointSvc<T: RemoteService>(pub Arc<T>);
+                    impl<
+                        T: RemoteService,
+                    > tonic::server::UnaryService<super::RequestPointRequest>
+                    for RequestPointSvc<T> {
+                        type Response = super::RequestPointResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RequestPointRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RemoteService>::request_point(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RequestPointSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.RemoteService/VerifyPoint" => {
+                    #[allow(non_camel_case_types)]
+                    struct VerifyPointSvc<T: RemoteService>(pub Arc<T>);
+                    impl<
+                        T: RemoteService,
+                    > tonic::server::UnaryService<super::VerifyPointRequest>
+                    for VerifyPointSvc<T> {
+                        type Response = super::VerifyPointResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VerifyPointRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RemoteService>::verify_point(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = VerifyPointSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.RemoteService/Restore" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreSvc<T: RemoteService>(pub Arc<T>);
+                    impl<
+                        T: RemoteService,
+                    > tonic::server::UnaryService<super::RestoreRequest>
+                    for RestoreSvc<T> {
+                        type Response = super::RestoreResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RemoteService>::restore(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.RemoteService/ReleaseHold" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReleaseHoldSvc<T: RemoteService>(pub Arc<T>);
+                    impl<
+                        T: RemoteService,
+                    > tonic::server::UnaryService<super::ReleaseHoldRequest>
+                    for ReleaseHoldSvc<T> {
+                        type Response = super::ReleaseHoldResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReleaseHoldRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RemoteService>::release_hold(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReleaseHoldSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for RemoteServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.RemoteService";
+    impl<T> tonic::server::NamedService for RemoteServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// A schema as it is written.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SchemaDefinition {

@@ -74,6 +74,10 @@ finding_reasons! {
     RemoteBehind "REMOTE_BEHIND"
     RemoteMismatch "REMOTE_MISMATCH"
     RemoteMissing "REMOTE_MISSING"
+    RemotePointOld "REMOTE_POINT_OLD"
+    RemoteShared "REMOTE_SHARED"
+    RemoteHeld "REMOTE_HELD"
+    RemoteRestoreStuck "REMOTE_RESTORE_STUCK"
 }
 
 impl FindingReason {

@@ -47,8 +47,8 @@ pub use lock::LockWatch;
 pub use log::{
     AppliedState, Batches, Cleaned, Compaction, Damage, DamageKind, DamagedRange, ExportedFrames,
     FileOrder, HardState, Log, LogReader, LogSpec, LostTail, MAX_SNAPSHOT_BYTES, MissingFrames,
-    Preparation, RangeRepair, Refill, Refilled, Rewrite, Rewritten, Scrub, SegmentInfo, Staged,
-    StagedFrom, Staging, Unsynced,
+    PinnedLog, Preparation, RangeRepair, Refill, Refilled, Rewrite, Rewritten, Scrub, SegmentInfo,
+    Staged, StagedFrom, Staging, Unsynced,
 };
 pub use new_cluster_id::{NewClusterId, Part};
 pub use random::SplitMix64;

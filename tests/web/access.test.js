@@ -49,6 +49,7 @@ const MATRIX = {
   "GET /cluster/slowlog": [REFUSED, REFUSED, OK],
   "GET /cluster/clients": [REFUSED, REFUSED, OK],
   "GET /cluster/moves": [REFUSED, REFUSED, OK],
+  "GET /remote": [REFUSED, REFUSED, OK],
   "GET /transactions": [EMPTY, EMPTY, EMPTY],
   "GET /transactions/{owner}": [REFUSED, REFUSED, NOT_FOUND],
   "POST /transactions/{owner}/abort": [REFUSED, REFUSED, NOT_FOUND],

@@ -114,6 +114,7 @@ test("each page shows real data, accessibly, on a phone and on a desk", async (t
     ["dead", `apps/${name}/dead`, "None"],
     ["brokers", "cluster", "zone-c"],
     ["moves", "cluster/moves", "No partition is being moved"],
+    ["backup", "cluster/backup", "highwater remote status"],
     ["clients", "cluster/clients", "billing"],
     ["transactions", "cluster/transactions", "highwater transaction list"],
     ["slow-log", "cluster/slow-log", "highwater cluster slowlog"],

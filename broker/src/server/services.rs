@@ -185,6 +185,12 @@ impl Services<'_> {
             placement: self.placement(),
             recovery: self.recovery(),
             scrubbing: self.scrubbing(),
+            backups: ops::Backups {
+                config: Arc::clone(self.config),
+                controller: self.node.controller.clone(),
+                partitions: self.partitions.clone(),
+                bucket: self.node.bucket.clone(),
+            },
         }
     }
 }

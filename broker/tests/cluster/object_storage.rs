@@ -29,18 +29,6 @@ async fn filled(replicas: u32, configs: &[(&str, &str)]) -> (Cluster, TempDir, V
     for id in 1..=3 {
         cluster.until_up(id).await;
     }
-    // A broker that has not found the bucket yet copies whole logs.
-    until("a check of the bucket by each", async || {
-        let pages = cluster.pages("/metrics").await;
-        let reads = pages
-            .lines()
-            .filter_map(|it| it.strip_prefix("highwater_remote_reads_total "));
-        reads
-            .filter(|count| count.parse::<u64>().unwrap() > 2)
-            .count()
-            == 3
-    })
-    .await;
     let request = v1::CreateTopicRequest {
         name: "t".to_owned(),
         replication_factor: replicas,
@@ -49,6 +37,18 @@ async fn filled(replicas: u32, configs: &[(&str, &str)]) -> (Cluster, TempDir, V
     };
     let mut admin = AdminServiceClient::new(cluster.client(1).channel);
     admin.create_topic(request).await.unwrap();
+    // A broker that has not found the bucket yet copies whole logs.
+    until("a check of the bucket by each", async || {
+        let pages = cluster.pages("/metrics").await;
+        let reads = pages
+            .lines()
+            .filter_map(|it| it.strip_prefix("highwater_remote_reads_total "));
+        reads
+            .filter(|count| count.parse::<u64>().unwrap() > 3)
+            .count()
+            == 3
+    })
+    .await;
     let mut values = Vec::new();
     while values.len() < RECORDS.try_into().unwrap() {
         let value = format!("{:1000}", values.len());

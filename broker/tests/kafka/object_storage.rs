@@ -9,6 +9,7 @@ use highwater_kit::{eventually, until};
 use highwater_proto::batch::{BatchHeader, Compression};
 use highwater_proto::v1;
 use tempfile::TempDir;
+use v1::remote_service_client::RemoteServiceClient;
 
 use crate::cluster::brokers::Client;
 use crate::kafka::connection::Connection;
@@ -42,6 +43,13 @@ impl Scene {
         });
         let (broker, mut client) = start(builder, &[("retention.ms", "-1")]).await;
         assert_eq!(offset_at(&mut client, LATEST_TIERED).await.0, -1);
+        // The next is taken in five minutes, so none is written while a test changes the bucket.
+        let mut remote = RemoteServiceClient::new(Client::of(&broker).channel);
+        until("the first point", async || {
+            let described = remote.describe_remote(v1::DescribeRemoteRequest {}).await;
+            !described.unwrap().into_inner().points.is_empty()
+        })
+        .await;
         for at in 0..BATCHES {
             let times = [10 * at, 10 * at + 5];
             let batch = batch_of(&[b'x'; 600], &times, Compression::None, None);

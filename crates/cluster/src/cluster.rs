@@ -35,4 +35,6 @@ pub use transaction_commands::{COMPLETION_WAIT, NumberHook, SentCommand, ask_abo
 pub use transaction_completion::settle_later;
 pub use transaction_remnants::{Traces, remnants_in};
 pub use transaction_steps::TransactionSteps;
-pub use watermarks::{MAX_QUESTIONS, Watermarks, high_watermark, measure_lags, measure_lags_on};
+pub use watermarks::{
+    MAX_QUESTIONS, Watermarks, check_sender, high_watermark, measure_lags, measure_lags_on,
+};

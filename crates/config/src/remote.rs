@@ -39,6 +39,13 @@ settings! {
         pub max_requests: usize = 64, in 2..=4_096;
         /// How long a request may take, with the transfer of a whole chunk.
         pub request_timeout_ms: u64 = 60_000, in 10..=3_600_000;
+        /// Interval between the points of the backup. A restore lacks what came after its point.
+        pub point_interval_ms: u64 = 300_000, in 10..=7 * 86_400_000;
+        /// How many points back the backup reaches. The newest 12 are kept, and every 12th of the
+        /// others. Deleted and expired records stay in the bucket as long.
+        pub points_kept: u64 = 288, in 1..=10_000;
+        /// Interval between the passes that delete the objects which no kept point needs.
+        pub collect_interval_ms: u64 = 21_600_000, in 10..=30 * 86_400_000;
         /// Interval between looks for records to upload or evict.
         pub check_ms: u64 = 1_000, in 10..=60_000;
     }

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use highwater_storage::{Frame, Offset};
+use highwater_storage::{Frame, Offset, Term};
 use raft::GetEntriesContext;
-use raft::eraftpb::{ConfChangeV2, Message};
+use raft::eraftpb::{ConfChangeV2, Message, Snapshot};
 
 use super::ReplicaId;
 use super::effects::{ReadNumber, WriteNumber};
@@ -57,6 +57,8 @@ pub(super) enum Event {
     },
     /// All frames for an offered snapshot have arrived, so Raft can install it.
     LogCopied(Box<Message>),
+    /// A blank replica begins with this state, in this term or a later one.
+    Restored(Box<Snapshot>, Term),
     /// A follower is pulling the frames for a snapshot that it was sent.
     LogCopyProgress(ReplicaId, LogCopyProgress),
     /// A follower cannot get the frames for a snapshot that it was sent, and needs a later
@@ -73,6 +75,7 @@ impl Event {
             | Self::ChangeMembers(_)
             | Self::TransferLeader(_)
             | Self::ReadIndex(_)
+            | Self::Restored(..)
             | Self::LeaderLost => true,
             Self::Message(_)
             | Self::Tick

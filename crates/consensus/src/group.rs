@@ -205,6 +205,7 @@ impl Group {
                 log_start,
             } => self.send_snapshot(to, &machine, log_start),
             Event::LogCopied(offer) => self.log_copied(*offer),
+            Event::Restored(state, term) => self.restore(*state, term),
             Event::LogCopyProgress(to, progress) => self.log_copy_progressed(to, progress),
             Event::LogCopyFailed(to) => self.log_copy_failed(to),
         }

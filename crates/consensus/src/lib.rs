@@ -53,6 +53,7 @@ mod request;
 mod shard;
 mod shards;
 mod snapshot;
+mod status;
 mod storage;
 #[cfg(test)]
 mod testing;
@@ -73,11 +74,10 @@ pub use instruments::Instruments;
 pub use mailbox::{Inbox, MailboxLevel};
 pub use membership::{MemberChange, Members};
 pub use message::{Leadership, NoPeers, PeerMessage, PeerTransport};
-pub use replica::{NewFile, RepairStep, Rewritable, RewriteStep};
+pub use replica::{Beginning, NewFile, RepairStep, Rewritable, RewriteStep};
 pub use reply::{Outcome, Reply, ReplySink};
 pub use request::{
-    Acks, Answer, BuildMachine, Failure, FollowerStatus, FoundLog, LogSource, ReplicaStatus,
-    Request, ShardOperation, Started,
+    Acks, Answer, BuildMachine, FoundLog, LogSource, Request, ShardOperation, Started,
 };
 
 pub use log_copy::{
@@ -85,6 +85,7 @@ pub use log_copy::{
 };
 pub use shard::{Shard, TurnReport};
 pub use shards::{ShardThreads, Shards, ShardsSpec};
+pub use status::{Failure, FollowerStatus, ReplicaStatus};
 pub use wall_clock::{Clock, Reading, now_ms};
 
 /// A replica's identity: given once by the controller, never reused. It is the Raft id and the

@@ -312,13 +312,13 @@ pub trait Machine: Send + 'static {
         Offset(0)
     }
 
-    /// Whether some retained records are stored outside of the log as well.
-    fn has_offloaded(&self) -> bool {
-        false
+    /// The offset below which all retained records are stored outside of the log as well; 0 if
+    /// none is. A log with this state may begin there.
+    fn offloaded(&self) -> Offset {
+        Offset(0)
     }
 
-    /// The offset below which `snapshot` knows all retained records to be stored outside of the
-    /// log as well. A log with that state may begin there.
+    /// The same of another replica's snapshot.
     fn offloaded_in(&self, _snapshot: &[u8]) -> Offset {
         Offset(0)
     }

@@ -21,6 +21,7 @@ mod log_copy;
 mod next_file;
 mod quarantine;
 mod read;
+mod restore;
 mod rewrite;
 mod snapshot;
 mod start;
@@ -34,6 +35,7 @@ use std::time::Duration;
 use highwater_storage::{Log, Offset, RaftIndex, Term, Ticket, Turn};
 
 use self::capture::Captured;
+pub use self::restore::Beginning;
 use super::catch_up_scheduler::CatchUpScheduler;
 use super::counters::ShardCounters;
 use super::disk_read::DiskRead;
@@ -215,10 +217,13 @@ impl<M: Machine> GroupReplica<M> {
         self.handle(Event::MembersBack(Arc::clone(back)), |_| {})
     }
 
-    /// Whether one of `replicas` is a member of its group.
+    /// Whether one of `replicas` is a member of its group. One without members knows its leader.
     pub(super) fn has_member_in(&self, replicas: &HashSet<ReplicaId>) -> bool {
         match &self.consensus {
-            Consensus::Running(group) => group.members().all().any(|id| replicas.contains(&id)),
+            Consensus::Running(group) => {
+                let mut known = group.members().all().chain(self.leader());
+                known.any(|id| replicas.contains(&id))
+            }
             Consensus::Quarantined { .. } => false,
         }
     }
@@ -443,7 +448,7 @@ impl<M: Machine> GroupReplica<M> {
         if std::mem::take(&mut self.is_unpublished) {
             self.machine.publish();
             if let Consensus::Running(group) = &mut self.consensus {
-                group.set_has_offloaded(self.machine.has_offloaded());
+                group.set_has_offloaded(self.machine.offloaded() > highwater_storage::Offset(0));
             }
         }
     }

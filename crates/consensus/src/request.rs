@@ -12,12 +12,12 @@ use highwater_storage::{
 use tokio::sync::oneshot;
 
 use super::disk_read::FinishedRead;
-use super::failure_kind::FailureKind;
 use super::log_copy::{LogCopyProgress, Pulled, Source, SourceRefusal};
-use super::machine::{Machine, Role};
+use super::machine::Machine;
 use super::membership::{MemberChange, Members};
 use super::reply::Reply;
-use super::{Error, GroupId, RepairStep, ReplicaId, RewriteStep, SenderId};
+use super::status::ReplicaStatus;
+use super::{Beginning, Error, GroupId, RepairStep, ReplicaId, RewriteStep, SenderId};
 
 /// When a write is acknowledged. This affects neither the log contents nor replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -313,7 +313,7 @@ pub enum ShardOperation<M: Machine> {
         /// The group that may wait for it.
         group: GroupId,
     },
-    /// Starts staging frames for a [`Pull`](super::Pull).
+    /// Starts staging frames for a [`Pull`](super::Pull) or a [`Beginning`].
     Stage {
         /// The group.
         group: GroupId,
@@ -323,6 +323,13 @@ pub enum ShardOperation<M: Machine> {
         from: StagedFrom,
         /// Answered with where to write them.
         answer: Answer<Result<Staging, Error>>,
+    },
+    /// Gives a replica that knows nothing of its group the state with which the group begins.
+    Restore {
+        /// The replica.
+        replica: ReplicaId,
+        /// That state.
+        beginning: Box<Beginning>,
     },
     /// A step of compaction. It is dropped unanswered if the replica is not here.
     Rewrite {
@@ -394,69 +401,6 @@ pub struct Started {
     pub reader: LogReader,
 }
 
-/// The status of a replica.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReplicaStatus {
-    /// Which replica.
-    pub replica: ReplicaId,
-    /// Its role.
-    pub role: Role,
-    /// Why it is quarantined, when it is.
-    pub failure: Option<Failure>,
-    /// The newest term it knows.
-    pub term: Term,
-    /// The last index it knows to be committed.
-    pub commit: RaftIndex,
-    /// The last index it applied.
-    pub applied: RaftIndex,
-    /// The first index in its log.
-    pub first: RaftIndex,
-    /// The last index in its log.
-    pub last: RaftIndex,
-    /// The term of the entry there.
-    pub last_term: Term,
-    /// The offset the next record gets.
-    pub next_offset: Offset,
-    /// The members as of `applied`.
-    pub members: Members,
-    /// The entry that set the current members, or a later one; 0 if it precedes the last start.
-    pub members_since: RaftIndex,
-    /// Whether a membership change is in progress: proposed or joint.
-    pub is_changing: bool,
-    /// Whether it is quiescent: it is idle, and counts no ticks.
-    pub is_quiescent: bool,
-    /// The other members as a leader sees them, in order; empty if this replica does not lead.
-    pub followers: Vec<FollowerStatus>,
-    /// The progress of its log copy, if one is running.
-    pub log_copy: Option<LogCopyProgress>,
-}
-
-/// Why a replica is quarantined.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
-    /// What is wrong with it.
-    pub failure_kind: FailureKind,
-    /// A human-readable cause.
-    pub reason: String,
-}
-
-/// The status of a member, as seen by its leader.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FollowerStatus {
-    /// Which replica.
-    pub replica: ReplicaId,
-    /// The last index that it is known to hold durably.
-    pub matched: RaftIndex,
-    /// Whether it answers and holds what was committed an election timeout ago.
-    pub is_in_sync: bool,
-    /// The last index that it is known to have as committed.
-    pub committed: RaftIndex,
-    /// Whether it has no vote.
-    pub is_learner: bool,
-    /// The progress of its log copy, if one is running.
-    pub log_copy: Option<LogCopyProgress>,
-}
-
 impl<M: Machine> fmt::Debug for ShardOperation<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, group) = match self {
@@ -489,6 +433,7 @@ impl<M: Machine> fmt::Debug for ShardOperation<M> {
             Self::Fetched(read) => return write!(f, "Fetched({})", read.group.0),
             Self::Rewrite { replica, .. } => return write!(f, "Rewrite({})", replica.0),
             Self::TrimAhead { replica, .. } => return write!(f, "TrimAhead({})", replica.0),
+            Self::Restore { replica, .. } => return write!(f, "Restore({})", replica.0),
             Self::Evict { replica, .. } => return write!(f, "Evict({})", replica.0),
             Self::Fail { replica, .. } => return write!(f, "Fail({})", replica.0),
             Self::Repair { replica, .. } => return write!(f, "Repair({})", replica.0),

@@ -30,7 +30,8 @@ use super::mailbox::Inbox;
 use super::message::{Leadership, PeerMessage};
 use super::registry::{Registry, Slot};
 use super::replica::{GroupReplica, NewFile, Released, TurnContext};
-use super::request::{Answer, ReplicaStatus};
+use super::request::Answer;
+use super::status::ReplicaStatus;
 use super::{Config, Error, GroupId};
 
 /// How long a turn relies on free disk space that an earlier one has measured. Records go into

@@ -11,6 +11,7 @@ use highwater_proto::{BrokerId, PartitionIndex, ProducerId, TopicId};
 use highwater_topic::config_keys::Overrides;
 use uuid::Uuid;
 
+use super::backup::BackupCommand;
 use super::balance::Disks;
 use super::image::{Broker, BrokerState, Listener, Start};
 
@@ -99,6 +100,8 @@ pub enum Command {
         /// Random. The bucket has an object that is named after it.
         identity: Uuid,
     },
+    /// Take a point, restore from one, or end the hold.
+    Backup(BackupCommand),
     /// Change users, access rules or quotas.
     AlterPolicy {
         /// The change.

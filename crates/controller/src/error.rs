@@ -140,6 +140,12 @@ pub enum Error {
         /// The rule.
         problem: String,
     },
+    /// A point, a restore or a release is refused.
+    #[error("{problem}")]
+    Backup {
+        /// Why, and what to do.
+        problem: String,
+    },
     /// There is no change of replicas to undo.
     #[error("no change of replicas is under way that could be cancelled")]
     NothingToCancel,
@@ -291,6 +297,7 @@ impl Error {
             | Self::StillHolds { .. }
             | Self::CannotDrain { .. }
             | Self::CannotRecover { .. }
+            | Self::Backup { .. }
             | Self::MovedByDraining { .. }
             | Self::Rebuilt { .. } => Reason::PolicyViolation,
             Self::UnknownPartition { .. } => Reason::UnknownTopicOrPartition,

@@ -12,6 +12,7 @@ use prost::Message;
 use uuid::Uuid;
 use wire::controller_event::Event as WireEvent;
 
+use super::backup::BackupEvent;
 use super::codec::variants;
 use super::feature::{FIRST_FEATURE_LEVEL, Feature, is_known_version};
 use super::image::{Broker, BrokerState, Topic};
@@ -104,6 +105,8 @@ pub(super) enum Event {
     MaintenanceSet { broker: BrokerId, enabled: bool },
     /// The cluster has a bucket from now on.
     BucketBound { identity: Uuid },
+    /// Points, holds or restores changed.
+    Backup(BackupEvent),
 }
 
 impl Event {
@@ -120,6 +123,7 @@ impl Event {
             Self::ClusterConfigAltered { .. } => Feature::ClusterConfig.level(),
             Self::MaintenanceSet { .. } => Feature::Maintenance.level(),
             Self::BucketBound { .. } => Feature::Remote.level(),
+            Self::Backup(_) => Feature::Backup.level(),
             _ => FIRST_FEATURE_LEVEL,
         }
     }
@@ -205,6 +209,7 @@ variants! {
         ClusterConfigAltered { set: set, unset: unset } as ClusterConfigAltered;
         MaintenanceSet { broker: broker_id, enabled: enabled } as MaintenanceSet;
         BucketBound { identity: identity } as BucketBound;
+        Backup(event);
     }
 }
 

@@ -16,7 +16,7 @@ use highwater_topic::config_keys::{
 };
 
 /// The highest level that this program understands.
-pub const LATEST_FEATURE_LEVEL: u32 = 7;
+pub const LATEST_FEATURE_LEVEL: u32 = 8;
 
 /// Something that older brokers would misread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +48,8 @@ pub enum Feature {
     Schemas,
     /// A bucket, and partitions that have objects in it.
     Remote,
+    /// Points of the cluster in that bucket, and restores from them.
+    Backup,
 }
 
 impl Feature {
@@ -82,6 +84,7 @@ impl Feature {
             Self::ClusterConfig | Self::Maintenance => 5,
             Self::Schemas => 6,
             Self::Remote => 7,
+            Self::Backup => 8,
         }
     }
 }
@@ -102,6 +105,7 @@ impl fmt::Display for Feature {
             Self::Maintenance => "maintenance",
             Self::Schemas => "the schema registry",
             Self::Remote => "object storage",
+            Self::Backup => "a backup in object storage",
         })
     }
 }

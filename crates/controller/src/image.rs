@@ -4,6 +4,7 @@
 //! when they change while an older image still holds them, so a change costs in proportion to its
 //! topic, not to the cluster.
 
+mod backup;
 mod broker;
 mod check;
 mod events;
@@ -23,6 +24,7 @@ use highwater_storage::RaftIndex;
 use highwater_topic::config_keys::Overrides;
 use uuid::Uuid;
 
+use super::backup::Backup;
 use super::feature::Feature;
 use super::name::folded;
 use super::partition::{Partition, RemovedReplica, ReplicaAssignment};
@@ -71,6 +73,7 @@ pub struct ClusterImage {
     cluster_config: Arc<Overrides>,
     maintenance: Arc<BTreeSet<BrokerId>>,
     bucket: Option<Uuid>,
+    backup: Arc<Backup>,
 }
 
 impl Default for ClusterImage {
@@ -99,13 +102,14 @@ impl Default for ClusterImage {
             cluster_config: Arc::default(),
             maintenance: Arc::default(),
             bucket: None,
+            backup: Arc::default(),
         }
     }
 }
 
 impl ClusterImage {
-    /// Grows with each change of brokers, topics, policy, configuration, cluster id or feature
-    /// level; equal versions are equal metadata.
+    /// Grows with each change of brokers, topics, policy, configuration, backup, cluster id or
+    /// feature level; equal versions are equal metadata.
     pub fn version(&self) -> u64 {
         self.metadata_version.0
     }
@@ -113,6 +117,19 @@ impl ClusterImage {
     /// Its bytes in a snapshot; equal images give equal bytes.
     pub fn snapshot(&self) -> bytes::Bytes {
         super::snapshot::encode(self)
+    }
+
+    /// The image in such bytes.
+    ///
+    /// # Errors
+    /// [`BadSnapshot`](crate::BadSnapshot) when no known version wrote them.
+    pub fn decode(snapshot: &[u8]) -> Result<Self, crate::BadSnapshot> {
+        super::snapshot::decode(snapshot)
+    }
+
+    /// The first Raft group id that was never used.
+    pub fn next_group(&self) -> GroupId {
+        self.next.group
     }
 
     /// The cluster; `None` before it is founded.
@@ -309,6 +326,7 @@ impl ClusterImage {
             cluster_config: Arc::new(parts.cluster_config),
             maintenance: Arc::new(parts.maintenance),
             bucket: parts.bucket,
+            backup: Arc::new(parts.backup),
             ..Self::default()
         };
         for topic in &parts.topics {
@@ -336,6 +354,7 @@ pub(super) struct Parts {
     pub(super) cluster_config: Overrides,
     pub(super) maintenance: BTreeSet<BrokerId>,
     pub(super) bucket: Option<Uuid>,
+    pub(super) backup: Backup,
 }
 
 fn no_topic(id: TopicId) -> String {

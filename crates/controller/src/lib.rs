@@ -9,6 +9,7 @@
 //! Everything random (topic ids) and every time comes in with the command. Ids of groups, replicas
 //! and producers are counted and never reused, even after a deletion.
 
+pub mod backup;
 mod balance;
 mod codec;
 mod command;

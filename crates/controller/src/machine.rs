@@ -1,6 +1,7 @@
 //! The controller's state machine.
 
 mod assignment;
+mod backup;
 mod brokers;
 mod cancelling;
 mod draining;
@@ -107,7 +108,7 @@ impl ControllerMachine {
                 level,
                 capable_runs,
             } => self.raise_feature_level(level, &capable_runs),
-            Command::CreateTopic(command) => self.create_topic(command, disks),
+            Command::CreateTopic(command) => self.create_topic(command, disks, None),
             Command::AlterTopic(command) => self.alter_topic(command),
             Command::AddPartitions(command) => self.add_partitions(&command, disks),
             Command::DeleteTopic(command) => self.delete_topic(&command),
@@ -152,6 +153,7 @@ impl ControllerMachine {
             Command::AlterClusterConfig { set, unset } => self.alter_cluster_config(set, unset),
             Command::SetMaintenance { broker, enabled } => self.set_maintenance(broker, enabled),
             Command::BindBucket { identity } => self.bind_bucket(identity),
+            Command::Backup(command) => self.decide_backup(command, disks),
         }
     }
 

@@ -15,6 +15,7 @@ use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::{BrokerId, PartitionIndex, TopicId};
 use highwater_topic::TopicConfig;
 
+use super::backup::Backup;
 use super::delta::Delta;
 use super::image::{ClusterImage, DeletedTopic, Topic};
 use super::partition::Partition;
@@ -97,7 +98,7 @@ pub struct StartReplica {
     pub is_coordinator: bool,
     /// Its Raft group.
     pub group: GroupId,
-    /// The group's first voters.
+    /// The group's first voters. None if it is restored: its replicas start blank.
     pub founders: Vec<ReplicaId>,
     /// The configuration in force.
     pub config: Arc<TopicConfig>,
@@ -185,7 +186,7 @@ pub fn reconcile(
     }
     plan.delete_removed(new, me, present);
     for topic in scope.topics(new) {
-        plan.keep(old, topic, me, present);
+        plan.keep(old, new.backup(), topic, me, present);
     }
     for location in present.keys() {
         let deleted = new.deleted_topic(location.topic_id);
@@ -245,6 +246,7 @@ impl Plan {
     fn keep(
         &mut self,
         old: Option<&ClusterImage>,
+        backup: &Backup,
         topic: &Topic,
         me: BrokerId,
         present: &BTreeMap<Location, Presence>,
@@ -272,7 +274,10 @@ impl Plan {
                 topic_name: topic.name.clone(),
                 is_coordinator: topic.is_internal(),
                 group,
-                founders: partition.founders.clone(),
+                founders: match backup.restore_of(topic.id, index) {
+                    Some(_) => Vec::new(),
+                    None => partition.founders.clone(),
+                },
                 config: Arc::clone(&topic.config),
             };
             if partition.is_in_unclean_recovery() {

@@ -11,6 +11,7 @@ use highwater_proto::{BrokerId, ProducerId};
 use highwater_storage::RaftIndex;
 use prost::Message;
 
+use super::codec::Codec;
 use super::encoding::{
     decode_broker, decode_overrides, decode_removed, decode_retired, decode_topic, decode_uuid,
     encode_broker, encode_overrides, encode_removed, encode_retired, encode_topic, encode_uuid,
@@ -55,6 +56,7 @@ pub(super) fn encode(image: &ClusterImage) -> Bytes {
             .map(|broker| broker.id.0)
             .collect(),
         bucket_identity: image.bucket().map(encode_uuid).unwrap_or_default(),
+        backup: image.backup().encode(),
         was_founded_balancing: image.was_founded_balancing,
         policy_index: image.policy_index().0,
         policy: Some(image.policy().snapshot())
@@ -105,6 +107,7 @@ fn image_of(snapshot: &[u8]) -> Result<ClusterImage, String> {
         metadata_version: RaftIndex(snapshot.metadata_version),
         cluster_id: optional(&snapshot.cluster_id)?,
         bucket: optional(&snapshot.bucket_identity)?,
+        backup: Codec::decode(snapshot.backup)?,
         feature_level: snapshot.feature_level,
         was_founded_balancing: snapshot.was_founded_balancing,
         next: NextIds {
@@ -193,6 +196,7 @@ mod tests {
         let parts = Parts {
             was_founded_balancing: false,
             bucket: None,
+            backup: Default::default(),
             cluster_config: Default::default(),
             maintenance: Default::default(),
             metadata_version: RaftIndex(90),

@@ -142,6 +142,7 @@ variants! {
         AlterClusterConfig { set: set, unset: unset } as ClusterConfigAltered;
         SetMaintenance { broker: broker_id, enabled: enabled } as MaintenanceSet;
         BindBucket { identity: identity } as BucketBound;
+        Backup(command);
         !Found;
         !ChangeClusterId;
         !Fork;

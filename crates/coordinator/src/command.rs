@@ -45,6 +45,8 @@ pub enum Command {
         /// The broker's current topic metadata.
         catalog: Arc<Catalog>,
     },
+    /// A step of a point of the backup.
+    Point(PointStep),
     /// List all groups.
     List,
     /// List the committed offsets of all groups.
@@ -81,6 +83,23 @@ pub enum Command {
         trusted: Timestamp,
         /// The broker's current topic metadata.
         catalog: Arc<Catalog>,
+    },
+}
+
+/// What a point of the backup asks of a coordinator, in this order.
+#[derive(Clone, Copy, Debug)]
+pub enum PointStep {
+    /// Make new commits of transactions wait. Repeat it until those under way are complete.
+    Pause {
+        /// Arrival time on the leader's monotonic clock.
+        at: Duration,
+    },
+    /// Give the committed offsets.
+    Capture,
+    /// End a pause.
+    Resume {
+        /// When it began.
+        since: Duration,
     },
 }
 
@@ -258,6 +277,20 @@ pub enum Response {
     Group(Box<GroupView>),
     /// All groups, by id.
     Groups(Vec<GroupSummary>),
+    /// Commits of transactions wait.
+    Paused {
+        /// Since when, on the leader's monotonic clock.
+        since: Duration,
+        /// Whether none is under way.
+        is_quiet: bool,
+    },
+    /// A snapshot with the offsets, and without members and transactions.
+    Captured(bytes::Bytes),
+    /// Commits go on.
+    Resumed {
+        /// Whether they have waited all the time.
+        has_lasted: bool,
+    },
     /// The committed offsets of all groups.
     AllOffsets(Vec<(Arc<str>, TopicIdPartition, CommittedOffset)>),
 }

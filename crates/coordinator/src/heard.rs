@@ -28,6 +28,8 @@ pub(super) enum SoftUpdate {
     TimersRestarted(Duration),
     /// Whether the wall clock can be trusted for the timestamps of commits and member removals.
     ClockIsTrusted(bool),
+    /// Commits of transactions wait since this time, or with `None` go on.
+    Paused(Option<Duration>),
     /// A member renewed its session with a heartbeat or, in a classic group, another request.
     Heard {
         group: Arc<str>,

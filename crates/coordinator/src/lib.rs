@@ -55,7 +55,7 @@ pub use assignor::Assignor;
 pub use catalog::{Catalog, CatalogTopic};
 pub use command::{
     Command, Commit, CommitItem, DeleteOffsets, ExpiredMember, Expiry, FetchOffsets, Heartbeat,
-    HeartbeatKind, KafkaCommit, Response,
+    HeartbeatKind, KafkaCommit, PointStep, Response,
 };
 pub use consumer::dialect::{Dialect, Omitted};
 pub use error::Error;
@@ -65,7 +65,7 @@ pub use leader_notes::RemovedMember;
 pub use machine::{CoordinatorMachine, Limits};
 pub use offsets::CommittedOffset;
 pub use published::CoordinatorView;
-pub use replica::CoordinatorReplica;
+pub use replica::{CoordinatorReplica, PAUSE_LIMIT};
 pub use snapshot::BadSnapshot;
 pub use subscription::Subscription;
 pub use tasks::{Stage, TaskId, Tasks};

@@ -1,6 +1,7 @@
 //! The coordinator's state machine.
 
 mod kafka;
+mod point;
 mod proposals;
 mod retention;
 mod transaction_cleanup;
@@ -234,8 +235,8 @@ impl CoordinatorMachine {
                 catalog,
                 ..
             } => Ok(self.expire_offsets(retention_ms, &catalog, now)),
-            // Ticks need the leader's timers; without them nothing expires.
-            Command::Tick { .. } => Ok(answer_now(Response::Done)),
+            // These need the leader's timers; without them nothing expires or waits.
+            Command::Tick { .. } | Command::Point(_) => Ok(answer_now(Response::Done)),
         }
     }
 

@@ -2,6 +2,7 @@
 //! requests that wait for a group to change.
 
 mod description;
+mod pause;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use highwater_consensus::machine::{
 use highwater_storage::{LazySnapshot, RaftIndex};
 
 use self::description::removed_classic;
+pub use self::pause::PAUSE_LIMIT;
 use super::classic::deadlines::Deadlines;
 use super::classic::group::{Change as ClassicChange, ClassicGroup};
 use super::classic::{self, Action};
@@ -45,6 +47,8 @@ pub struct CoordinatorReplica {
     must_restart: bool,
     /// Whether the wall clock can be trusted, according to the last tick.
     trusts_clock: bool,
+    /// Since when commits of transactions wait for a point.
+    paused_since: Option<Duration>,
     /// Groups that changed since the last publication.
     changed: Vec<Arc<str>>,
     /// The group ids and transaction keys whose watchers the next publication wakes.
@@ -70,6 +74,7 @@ impl CoordinatorReplica {
             notes: LeaderNotes::default(),
             must_restart: true,
             trusts_clock: false,
+            paused_since: None,
             changed: Vec::new(),
             to_wake: Vec::new(),
             view,
@@ -311,6 +316,10 @@ impl Machine for CoordinatorReplica {
             }
             Command::Classic(request) => self.classic_request(request, dated, heard),
             Command::KafkaCommit(commit) => self.kafka_commit(commit, dated, heard),
+            Command::Point(step) => Ok(self.point_step(step, dated, heard)),
+            Command::Transaction(command) if self.must_wait(&command) => {
+                Err(crate::transaction::Error::Concurrent.into())
+            }
             Command::ExpireOffsets { .. } => self.machine.decide(command, now),
             command => self.machine.decide(command, dated),
         }
@@ -325,7 +334,11 @@ impl Machine for CoordinatorReplica {
                     self.notes.forget_paused();
                     self.follow_rebalances();
                 }
-                SoftUpdate::Time(at) => self.time = self.time.max(at),
+                SoftUpdate::Time(at) => {
+                    self.time = self.time.max(at);
+                    self.set_paused(self.paused_since);
+                }
+                SoftUpdate::Paused(since) => self.set_paused(since),
                 // If no member has rejoined, the group is unchanged and gets a new deadline.
                 SoftUpdate::RebalanceTimedOut(id) => {
                     let group = self.machine.classic_group(&id);
@@ -431,6 +444,7 @@ impl Machine for CoordinatorReplica {
         let serves = matches!(role, Role::Leader { serving: true, .. });
         self.must_restart = true;
         self.trusts_clock = false;
+        self.paused_since = None;
         self.deadlines.clear();
         if !serves {
             self.sessions = Sessions::default();

@@ -20,6 +20,7 @@ mod placement;
 mod produce;
 mod produce_stream;
 mod recovery;
+mod remote;
 mod routes;
 mod schemas;
 mod scrub;

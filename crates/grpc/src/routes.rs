@@ -18,6 +18,7 @@ use v1::offsets_service_server::OffsetsService;
 use v1::placement_service_server::PlacementService;
 use v1::produce_service_server::ProduceServiceServer;
 use v1::recovery_service_server::RecoveryService;
+use v1::remote_service_server::RemoteService;
 use v1::schema_service_server::SchemaService;
 use v1::scrub_service_server::ScrubService;
 use v1::slow_log_service_server::SlowLogService;
@@ -36,6 +37,7 @@ use crate::offsets::Offsets;
 use crate::placement::Placement;
 use crate::produce::Produce;
 use crate::recovery::Recovery;
+use crate::remote::Remote;
 use crate::schemas::Schemas;
 use crate::scrub::Scrub;
 use crate::slow_log::SlowLog;
@@ -121,6 +123,14 @@ pub fn routes(operations: &Operations, stop: &CancellationToken) -> Routes {
         RecoveryService for Recovery(operations.recovery.clone()) => {
             DescribeLeaderless: describe_leaderless,
             RecoverPartition: recover_partition,
+        }
+        RemoteService for Remote(operations.backups.clone()) => {
+            DescribeRemote: describe_remote,
+            ListPoints: list_points,
+            RequestPoint: request_point,
+            VerifyPoint: verify_point,
+            Restore: restore,
+            ReleaseHold: release_hold,
         }
         UpkeepService for Upkeep(cluster(), operations.placement.clone()) => {
             Balance: balance,

@@ -268,8 +268,8 @@ impl Machine for GroupMachine {
         each!(self, machine => machine.log_start())
     }
 
-    fn has_offloaded(&self) -> bool {
-        each!(self, machine => machine.has_offloaded())
+    fn offloaded(&self) -> Offset {
+        each!(self, machine => machine.offloaded())
     }
 
     fn offloaded_in(&self, snapshot: &[u8]) -> Offset {

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use super::tasks::every;
+use super::upkeep::Expiry;
 
 /// Interval between checks. A session expires at most this much too late.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -37,7 +38,7 @@ pub(super) async fn run(
     live: LiveConfig,
     hosted: Arc<Hosted>,
     coordination: Arc<Coordination>,
-    clock: Arc<TrustedClock>,
+    expiry: Expiry,
 ) {
     let mut looks = every(INTERVAL);
     let mut told: HashMap<GroupId, Told> = HashMap::new();
@@ -60,10 +61,13 @@ pub(super) async fn run(
         }
         // A coordinator that cannot write must not delay the others.
         let looked = led.into_iter().map(|(coordinator, mut told)| {
-            let (config, coordination, clock) = (&config.groups, &coordination, &clock);
+            let (config, coordination, clock) = (&config.groups, &coordination, &expiry.clock);
+            let is_held = expiry.is_held();
             async move {
                 look(&coordinator, &mut told, coordination, clock).await;
-                forget_offsets(&coordinator, &mut told, config, coordination, clock).await;
+                if !is_held {
+                    forget_offsets(&coordinator, &mut told, config, coordination, clock).await;
+                }
                 (coordinator.partition.group, told)
             }
         });

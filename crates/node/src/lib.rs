@@ -81,6 +81,8 @@ pub struct Node {
     pub transaction_steps: TransactionSteps,
     pub disks: DiskSurvey,
     pub relay: Relay,
+    /// `None` without a `remote.url`.
+    pub bucket: Option<Arc<highwater_remote::Bucket>>,
     /// Cancelled when the cluster has removed this broker.
     removed: CancellationToken,
     /// The address of the process that took this broker's place, once one has.

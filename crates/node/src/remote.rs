@@ -3,18 +3,25 @@
 //! It looks at every partition in turn, and starts a job where a leader has records to [`upload`],
 //! or a replica has some to [`evict`]. No job starts unless the [`identity`] shows that the bucket
 //! is the cluster's.
+//!
+//! Beside that, the [`director`] has all brokers take the [`steps`] of the backup's points, and
+//! [`restore`] fills the replicas that begin with one.
 
+mod backup_findings;
+mod director;
 mod evict;
 mod findings;
 mod identity;
+mod restore;
+mod steps;
 mod upload;
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use highwater_cluster::ControllerClient;
 use highwater_cluster::peer::{Peers, Throttle};
+use highwater_cluster::{ControllerClient, Coordination};
 use highwater_config::Config;
 use highwater_consensus::{ShardOperation, Shards};
 use highwater_controller::ClusterView;
@@ -23,6 +30,7 @@ use highwater_net::health::Health;
 use highwater_net::metrics;
 use highwater_partition::retention::SegmentAges;
 use highwater_remote::{Bucket, Error, unavailable};
+use highwater_storage::mutex::lock;
 use highwater_storage::{LogId, Offset};
 use highwater_topic::TopicConfig;
 use tokio::sync::{Semaphore, watch};
@@ -31,7 +39,8 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use self::findings::Troubles;
-use self::identity::Standing;
+pub(super) use self::identity::Standing;
+pub(super) use self::steps::PointSteps;
 use self::upload::Waiting;
 use super::tasks::every;
 
@@ -52,6 +61,10 @@ pub(super) struct Parts {
     pub(super) peers: Peers,
     pub(super) health: Arc<Health>,
     pub(super) metrics: metrics::Remote,
+    pub(super) coordination: Arc<Coordination>,
+    pub(super) transactions: highwater_cluster::TransactionSteps,
+    pub(super) point_steps: PointSteps,
+    pub(super) standing: watch::Sender<Standing>,
 }
 
 /// What the jobs share.
@@ -63,6 +76,12 @@ struct Jobs {
     /// KiB for chunks on their way.
     memory: Arc<Semaphore>,
     throttle: Throttle,
+    /// The offsets below which the next point wants the records of these logs to be uploaded.
+    wanted: Mutex<HashMap<LogId, Offset>>,
+    session: tokio::sync::Mutex<Option<steps::Session>>,
+    /// `None` unless this broker directs.
+    notes: Mutex<Option<director::Notes>>,
+    restore_failure: Mutex<Option<String>>,
 }
 
 /// What is remembered of a replica between looks.
@@ -70,6 +89,7 @@ struct Jobs {
 struct Tracked {
     ages: SegmentAges,
     waiting: Waiting,
+    wanted: Offset,
     upload: Slot,
     evict: Slot,
 }
@@ -109,8 +129,7 @@ impl Parts {
     /// Works until it is dropped.
     pub(super) async fn run(self) {
         let parts = Arc::new(self);
-        let (told, standing) = watch::channel(Standing::Unbound);
-        tokio::join!(parts.check_identity(told), parts.look_after(standing));
+        tokio::join!(parts.check_identity(), parts.look_after());
     }
 
     fn period(&self) -> Duration {
@@ -122,20 +141,39 @@ impl Parts {
         here.shared.config().is_tiered(by_default)
     }
 
-    async fn look_after(self: &Arc<Self>, mut standing: watch::Receiver<Standing>) {
+    /// Whether its log is one that chunks are cut from, and that may be evicted.
+    fn can_upload(&self, here: &HostedPartition) -> bool {
+        self.is_tiered(here) && here.reader.is_as_proposed(here.shared.log_start())
+    }
+
+    async fn look_after(self: &Arc<Self>) {
         // A cluster without a bucket pays nothing.
+        let mut standing = self.standing.subscribe();
         drop(standing.wait_for(|it| *it != Standing::Unbound).await);
-        let mut offloading = self.bucket.clone().map(|it| Offloading::new(self, it));
+        match self.bucket.clone().map(|it| Offloading::new(self, it)) {
+            Some(offloading) => {
+                let jobs = Arc::clone(&offloading.jobs);
+                tokio::join!(self.look(Some(offloading)), jobs.direct(), jobs.restore());
+            }
+            None => self.look(None).await,
+        }
+    }
+
+    async fn look(&self, mut offloading: Option<Offloading>) {
         let (mut looks, mut troubles) = (every(self.period()), Troubles::default());
         loop {
             looks.tick().await;
-            let standing = standing.borrow().clone();
-            let mut failed = None;
+            let standing = self.standing.borrow().clone();
+            let (mut failed, mut of_backup) = (None, Vec::new());
             if let Some(offloading) = &mut offloading {
-                offloading.look(standing == Standing::Found).await;
+                if !self.cluster.image().backup().is_trial() {
+                    offloading.look(standing == Standing::Found).await;
+                }
+                offloading.jobs.forget_old_session();
                 failed = offloading.oldest_failure();
+                of_backup = offloading.jobs.backup_findings();
             }
-            troubles.report(self, &standing, failed);
+            troubles.report(self, &standing, failed, of_backup);
         }
     }
 }
@@ -149,7 +187,12 @@ impl Offloading {
             turns: Semaphore::new(config.max_requests / 2),
             memory: Semaphore::new(upload::kib(config.upload_memory_bytes) as usize).into(),
             throttle: Throttle::new(config.upload_bytes_per_second),
+            wanted: Mutex::default(),
+            session: tokio::sync::Mutex::default(),
+            notes: Mutex::default(),
+            restore_failure: Mutex::default(),
         });
+        parts.point_steps.jobs.get_or_init(|| Arc::downgrade(&jobs));
         parts.peers.set_bucket_check(Arc::<Jobs>::downgrade(&jobs));
         Self {
             jobs,
@@ -171,6 +214,7 @@ impl Offloading {
         }
         let (hosted, mut before) = (parts.hosted.load(), std::mem::take(&mut self.tracked));
         let shortage = evict::for_room(&parts, &hosted);
+        let wanted = std::mem::take(&mut *lock(&self.jobs.wanted));
         let mut waiting_bytes = 0;
         for here in hosted.iter() {
             tokio::task::coop::consume_budget().await;
@@ -187,7 +231,10 @@ impl Offloading {
                 let for_room = shortage.get(&log).copied();
                 unwanted = evict::unwanted(&parts, here, &mut tracked.ages, for_room);
                 waiting_bytes += tracked.waiting.observe(here);
-                upload = tracked.waiting.due(&parts, here, unwanted);
+                tracked.wanted = wanted.get(&log).copied().unwrap_or(tracked.wanted);
+                upload = tracked
+                    .waiting
+                    .due(&parts, here, unwanted.max(tracked.wanted));
             }
             let below = unwanted.min(here.shared.remote().end());
             let evicts = below > evict::kept_from(here);

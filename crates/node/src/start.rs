@@ -26,6 +26,7 @@ use highwater_partition::{Leaderships, ProducerBudget, Tier};
 use highwater_proto::BrokerId;
 use highwater_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use highwater_proto::internal::v1::disk_service_server::DiskServiceServer;
+use highwater_proto::internal::v1::point_service_server::PointServiceServer;
 use highwater_proto::internal::v1::range_service_server::RangeServiceServer;
 use highwater_proto::internal::v1::relay_service_server::RelayServiceServer;
 use highwater_proto::internal::v1::schema_log_service_server::SchemaLogServiceServer;
@@ -43,6 +44,7 @@ use super::copies::CopyCheck;
 use super::data_directory::Recovered;
 use super::engine::Engine;
 use super::reconciler::{self, Reconciler};
+use super::remote::PointSteps;
 use super::tasks::Tasks;
 use super::{
     Error, Node, auth_comparison, controller_service, due_moves, live_config, note_displacement,
@@ -51,6 +53,8 @@ use super::{
 
 /// Bytes of one step of a transaction, which may carry all offsets of a commit.
 const MAX_STEP_BYTES: usize = 64 << 20;
+/// Bytes of a command for the controller. A restore carries the image of a whole cluster.
+const MAX_COMMAND_BYTES: usize = 64 << 20;
 
 /// A node whose shards are running. A failed or cancelled start drops it, which stops everything
 /// started so far.
@@ -66,6 +70,7 @@ pub(super) struct Running {
     shards: Shards<GroupMachine>,
     store: Arc<Store>,
     bucket: Option<Arc<Bucket>>,
+    point_steps: PointSteps,
     remote_metrics: metrics::Remote,
     transaction_metrics: metrics::Transactions,
     compaction_metrics: metrics::Compaction,
@@ -128,6 +133,7 @@ impl Running {
                 },
                 live.clone(),
             ),
+            point_steps: PointSteps::new(Arc::clone(&cluster)),
             relay: Relay::new(Arc::clone(&cluster), peers.clone()),
             hosted,
             cluster,
@@ -166,7 +172,11 @@ impl Running {
         let services = self
             .peers
             .services(Arc::new(self.shards.clone()))
-            .add_service(ControllerServiceServer::new(answering))
+            .add_service(
+                ControllerServiceServer::new(answering)
+                    .max_decoding_message_size(MAX_COMMAND_BYTES),
+            )
+            .add_service(PointServiceServer::new(self.point_steps.clone()))
             .add_service(transactions)
             .add_service(schemas)
             .add_service(DiskServiceServer::new(self.disk_survey()))
@@ -290,7 +300,7 @@ impl Running {
         let coordination = Arc::new(Coordination::new(Arc::clone(&self.cluster)));
         self.look_after_replicas(&health, &coordination);
         self.look_after_transactions();
-        self.look_after_bucket(&health);
+        self.look_after_bucket(&health, &coordination);
         let compaction = Arc::new(Throttle::new(self.config.compaction.bytes_per_second));
         self.start_cleaner(Arc::clone(&compaction));
         let (controller, cluster) = (self.controller.clone(), Arc::clone(&self.cluster));
@@ -308,6 +318,7 @@ impl Running {
             transaction_steps: self.transaction_steps(),
             disks: self.disk_survey(),
             relay: self.relay,
+            bucket: self.bucket,
             hosted: self.hosted,
             coordination,
             cluster: self.cluster,

@@ -10,6 +10,7 @@ use highwater_cluster::trusted_clock::TrustedClock;
 use highwater_config::Config;
 use highwater_consensus::machine::Timestamp;
 use highwater_consensus::{Acks, GroupId, Reply, ShardOperation, Shards};
+use highwater_controller::ClusterView;
 use highwater_machines::{self as replica, GroupMachine, Hosted, HostedPartition};
 use highwater_net::health::Health;
 use highwater_partition::retention::{
@@ -38,13 +39,26 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 /// produce requests.
 const NOTES_AT_ONCE: usize = 1_000;
 
+/// What decides whether anything may expire.
+pub(super) struct Expiry {
+    pub(super) clock: Arc<TrustedClock>,
+    pub(super) cluster: Arc<ClusterView>,
+}
+
+impl Expiry {
+    /// Whether a restore holds all records and offsets: an old backup would be emptied at once.
+    pub(super) fn is_held(&self) -> bool {
+        self.cluster.image().backup().stops_expiry()
+    }
+}
+
 /// Runs until it is dropped.
 pub(super) async fn run(
     config: Arc<Config>,
     hosted: Arc<Hosted>,
     health: Arc<Health>,
     shards: Shards<GroupMachine>,
-    clock: Arc<TrustedClock>,
+    expiry: Expiry,
 ) {
     let store = health.store();
     let timer = |period_ms: u32| every(Duration::from_millis(u64::from(period_ms)));
@@ -56,14 +70,14 @@ pub(super) async fn run(
     let mut ages = HashMap::new();
     loop {
         tokio::select! {
-            _ = retention.tick() => retain(&hosted, &mut ages, &clock).await,
+            _ = retention.tick() => retain(&hosted, &mut ages, &expiry).await,
             _ = size.tick() => {
                 let written_before = std::mem::replace(&mut written_bytes, store.written_bytes());
                 if written_before != written_bytes {
-                    retain_by_size(&hosted, &mut ages, &clock).await;
+                    retain_by_size(&hosted, &mut ages, &expiry).await;
                 }
             }
-            _ = producers.tick() => expire_producers(&hosted, &clock).await,
+            _ = producers.tick() => expire_producers(&hosted, &expiry.clock).await,
             _ = idle.tick() => rest(&health, &shards).await,
         }
     }
@@ -81,18 +95,20 @@ async fn rest(health: &Arc<Health>, shards: &Shards<GroupMachine>) {
 
 /// Rolls the segments that are due, and removes those beyond the retention time or size. Records
 /// the time in the logs that are due for it.
-async fn retain(hosted: &Hosted, ages: &mut HashMap<GroupId, SegmentAges>, clock: &TrustedClock) {
+async fn retain(hosted: &Hosted, ages: &mut HashMap<GroupId, SegmentAges>, expiry: &Expiry) {
     let partitions = hosted.load();
     let mut kept = HashMap::new();
     let mut notes = 0;
     for partition in partitions.iter() {
         let mut seen = ages.remove(&partition.group).unwrap_or_default();
         // Each removal waits for its answer: the clock may have been set since the one before.
-        let now = clock.now();
+        let now = expiry.clock.now();
         if let Some(now) = now.filter(|_| notes < NOTES_AT_ONCE) {
             notes += usize::from(note_time(partition, now));
         }
-        retain_one(partition, &mut seen, now).await;
+        if !expiry.is_held() {
+            retain_one(partition, &mut seen, now).await;
+        }
         kept.insert(partition.group, seen);
     }
     *ages = kept;
@@ -117,14 +133,17 @@ fn note_time(partition: &HostedPartition, now: Timestamp) -> bool {
 async fn retain_by_size(
     hosted: &Hosted,
     ages: &mut HashMap<GroupId, SegmentAges>,
-    clock: &TrustedClock,
+    expiry: &Expiry,
 ) {
     let partitions = hosted.load();
+    if expiry.is_held() {
+        return;
+    }
     let limited =
         |partition: &&Arc<HostedPartition>| partition.shared.config().size_limit_bytes().is_some();
     for partition in partitions.iter().filter(limited) {
         let seen = ages.entry(partition.group).or_default();
-        retain_one(partition, seen, clock.now()).await;
+        retain_one(partition, seen, expiry.clock.now()).await;
     }
 }
 

@@ -9,6 +9,7 @@
 
 mod access_control;
 mod admission;
+mod backups;
 mod batch_intake;
 mod cluster;
 mod cluster_config;
@@ -46,6 +47,9 @@ mod transactions;
 
 pub use access_control::AccessControl;
 pub use admission::{Admission, AdmittedBatch, BatchRules};
+pub use backups::{
+    BackupStatus, Backups, Release, Restore, RestoreProgress, RestoredTopic, VerifiedPoint,
+};
 pub use batch_intake::CheckedBatch;
 pub use cluster::{Cluster, ClusterDescription, MetadataWatch};
 pub use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
@@ -55,6 +59,8 @@ pub use groups::{
     Asker, CommitSource, FetchedOffsets, Groups, Heartbeat, OFFSETS_TOPIC, OffsetChange,
     OffsetToCommit, Stability, Stage, TaskReport, client_host, is_about_regex,
 };
+pub use highwater_backup::{Position, Root};
+pub use highwater_controller::backup::{HoldCause, KeptPoint};
 pub use highwater_controller::{
     AddPartitions, AlterTopic, BrokerState, DeleteTopic, PartitionMove, PlannedMove,
     RecoverPartition, SetReplicationFactor, default_replication_factor,

@@ -9,8 +9,8 @@ use highwater_net::login::Authenticator;
 use highwater_net::metrics::Metrics;
 
 use crate::{
-    AccessControl, Appender, Cluster, Groups, Placement, Reader, Recovery, Schemas, Scrubbing,
-    Topics, Transactions,
+    AccessControl, Appender, Backups, Cluster, Groups, Placement, Reader, Recovery, Schemas,
+    Scrubbing, Topics, Transactions,
 };
 
 /// What the handlers of requests work with.
@@ -31,4 +31,5 @@ pub struct Operations {
     pub placement: Placement,
     pub recovery: Recovery,
     pub scrubbing: Scrubbing,
+    pub backups: Backups,
 }

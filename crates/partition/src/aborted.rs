@@ -56,6 +56,14 @@ impl AbortedIndex {
         Self::of(found.into_iter())
     }
 
+    /// The transactions of several indexes of one log that end at or after `offset`.
+    pub(super) fn union<'a>(all: impl Iterator<Item = &'a Self>, offset: Offset) -> Self {
+        let mut all = Vec::from_iter(all.flat_map(|it| it.ending_from(offset)).copied());
+        all.sort_unstable_by_key(|it| (it.marker_offset, it.stable_offset, it.producer_id));
+        all.dedup();
+        Self::of(all.into_iter())
+    }
+
     /// Whether it holds so many of the `most` transactions that the next chunk takes them over.
     pub fn is_crowded(&self, most: usize) -> bool {
         self.len() >= most.div_ceil(2)

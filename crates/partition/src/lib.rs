@@ -23,6 +23,7 @@ mod log;
 mod machine;
 mod marks;
 mod pending;
+mod point_state;
 mod producer_budget;
 mod producer_limits;
 mod producers;
@@ -48,6 +49,7 @@ pub use machine::{
     check_timestamp,
 };
 pub use marks::TimeMarks;
+pub use point_state::{PointState, RestoredState};
 pub use producer_budget::ProducerBudget;
 pub use producer_limits::{NoRoom, ProducerCount, ProducerLimit, ProducerLimits};
 pub use producers::{ProducerSummary, ProducerTable};

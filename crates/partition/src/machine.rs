@@ -8,7 +8,7 @@ mod transactions;
 
 use bytes::{Bytes, BytesMut};
 use highwater_consensus::machine::{
-    BatchFacts, CommittedEntry, Decision, EntryKind, InvalidEntry, NewEntry, Timestamp,
+    BatchFacts, CommittedEntry, Decision, EntryKind, InvalidEntry, NewEntry, Refusal, Timestamp,
 };
 use highwater_proto::batch::{self, BatchHeader, ProducerStamp};
 use highwater_storage::{Offset, RaftIndex};
@@ -144,6 +144,8 @@ impl PartitionMachine {
                 trusted,
             } => Ok(self.decide_cleaned(config, clean_offset, trusted, now)),
             Command::RecordObject(object) => self.decide_record(*object),
+            // The replica answers it, if it leads.
+            Command::Capture => Err(Refusal::NotLeader { leader: None }.into()),
             Command::ListProducers => Ok(answer_now(Response::Producers(
                 self.state
                     .producers

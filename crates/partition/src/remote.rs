@@ -16,7 +16,7 @@ mod tests;
 
 use std::ops::Range;
 
-pub use chunk::{Cut, decode_block};
+pub use chunk::{Cut, decode_block, part};
 pub use footer::{Footer, page};
 use highwater_proto::internal::v1 as wire;
 use highwater_storage::{Offset, Term};
@@ -68,6 +68,11 @@ impl Remote {
         });
         let offset = offset.max(log_start);
         Place { offset, bytes }
+    }
+
+    /// The term and number of the last name that was recorded.
+    pub fn watermark(&self) -> (Term, u64) {
+        self.watermark
     }
 
     /// The lowest number that the leader of `term` may give to an object.

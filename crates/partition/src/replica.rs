@@ -10,6 +10,7 @@ use highwater_storage::{Offset, RaftIndex};
 
 use super::error::Error;
 use super::machine::{Command, Limits, PartitionMachine, Response};
+use super::point_state::PointState;
 use super::producer_budget::{ProducerBudget, Reservation};
 use super::shared::{PartitionRole, PartitionShared};
 use super::state::{BadSnapshot, State};
@@ -82,6 +83,12 @@ impl Machine for PartitionReplica {
         {
             return Err(Refusal::NotLeader { leader: None }.into());
         }
+        if let (Command::Capture, PartitionRole::Serving { term }) = (&command, self.shared.role())
+        {
+            let state = PointState::of(self.machine.state(), term, self.stored_from);
+            let (response, after) = (Response::Captured(Box::new(state)), None);
+            return Ok(Decision::Answer { response, after });
+        }
         let (config, limits) = (self.shared.config(), self.producers.limits());
         self.machine.decide(&config, &limits, command, now)
     }
@@ -132,8 +139,8 @@ impl Machine for PartitionReplica {
         self.machine.state().log_start
     }
 
-    fn has_offloaded(&self) -> bool {
-        !self.machine.state().remote.objects().is_empty()
+    fn offloaded(&self) -> Offset {
+        self.machine.state().remote.end()
     }
 
     fn offloaded_in(&self, snapshot: &[u8]) -> Offset {

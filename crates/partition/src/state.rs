@@ -172,12 +172,7 @@ impl State {
                     self.log_start, self.next_offset
                 ));
             }
-            self.log_start = log_start;
-            Arc::make_mut(&mut self.marks).forget_below(log_start);
-            self.transactions.set_log_start(log_start);
-            if self.remote.has_expired(log_start) {
-                Arc::make_mut(&mut self.remote).forget_below(log_start);
-            }
+            self.trim(log_start);
         }
         if let Some(recorded) = events.recorded {
             let end = recorded.object.span.offsets.end;
@@ -207,6 +202,15 @@ impl State {
             Arc::make_mut(&mut self.marks).note(self.next_offset, now);
         }
         Ok(())
+    }
+
+    pub(super) fn trim(&mut self, log_start: Offset) {
+        self.log_start = log_start;
+        Arc::make_mut(&mut self.marks).forget_below(log_start);
+        self.transactions.set_log_start(log_start);
+        if self.remote.has_expired(log_start) {
+            Arc::make_mut(&mut self.remote).forget_below(log_start);
+        }
     }
 
     /// The state as bytes; equal states give equal bytes.

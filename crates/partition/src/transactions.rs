@@ -184,6 +184,25 @@ impl TransactionTable {
         self.forget_aborted_below(offset);
     }
 
+    pub(super) fn without_fences(&self) -> Self {
+        Self {
+            view: Arc::clone(&self.view),
+            fences: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn forget_open(&mut self) {
+        Arc::make_mut(&mut self.view).open.clear();
+    }
+
+    /// Adds aborted transactions that it may have forgotten, as far as readers need them.
+    pub(super) fn remember(&mut self, aborted: &[Arc<AbortedIndex>]) {
+        let view = Arc::make_mut(&mut self.view);
+        let all = aborted.iter().chain([&view.aborted]).map(Arc::as_ref);
+        let from = view.log_start.max(view.moved_below);
+        view.aborted = Arc::new(AbortedIndex::union(all, from));
+    }
+
     pub(super) fn fence_count(&self) -> usize {
         self.fences.len()
     }

@@ -52,14 +52,14 @@ pub struct Bucket {
 /// What the tasks of a bucket share.
 #[derive(Debug)]
 pub(crate) struct Client {
-    store: Store,
+    pub(crate) store: Store,
     identity: OnceLock<Uuid>,
     pub(crate) timeout: Duration,
     pub(crate) metrics: metrics::Remote,
     /// Requests for readers.
     pub(crate) loads: Semaphore,
     /// All others.
-    upkeep: Semaphore,
+    pub(crate) upkeep: Semaphore,
     failing: Mutex<Option<FailingLoad>>,
 }
 
@@ -132,12 +132,7 @@ impl Bucket {
     /// [`Error::Unavailable`].
     pub async fn write_identity(&self, identity: Uuid, text: String) -> Result<(), Error> {
         self.run(|client| async move {
-            if let Some(directory) = client.store.directory.clone() {
-                // A write would create it, and so hide a typing mistake or a missing mount.
-                let found = tokio::task::spawn_blocking(|| std::fs::read_dir(directory)).await;
-                let found = found.map_err(unavailable)?;
-                found.map_err(|it| unavailable(format!("the directory cannot be opened: {it}")))?;
-            }
+            client.check_directory().await?;
             client
                 .write(&Self::identity_path(identity), text.into())
                 .await
@@ -161,15 +156,17 @@ impl Bucket {
     /// [`Error::Mismatch`], [`Error::Unavailable`]. The object may exist then, in any state.
     pub async fn upload(&self, object: &Object, bytes: Bytes) -> Result<(), Error> {
         let path = object.to_string();
-        self.run(|client| async move {
-            client.write(&path, bytes).await?;
-            match client.store.directory {
-                // A write succeeds below a mount that has gone, too.
-                Some(_) => client.confirm().await,
-                None => Ok(()),
-            }
-        })
-        .await
+        self.run(|client| async move { client.upload(&path, bytes).await })
+            .await
+    }
+
+    /// Checks that the bucket can be read, and changes nothing.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`].
+    pub async fn probe(&self) -> Result<(), Error> {
+        self.run(|client| async move { client.folders().await.map(drop) })
+            .await
     }
 
     /// Reads the footer of an object.
@@ -260,6 +257,36 @@ impl Client {
         Err(Error::Lost(Box::new(LostObject { object, reason })))
     }
 
+    /// A write would create a directory, and so hide a typing mistake or a missing mount.
+    pub(crate) async fn check_directory(&self) -> Result<(), Error> {
+        if let Some(directory) = self.store.directory.clone() {
+            let found = tokio::task::spawn_blocking(|| std::fs::read_dir(directory));
+            let found = self
+                .request(&self.upkeep, found)
+                .await?
+                .map_err(unavailable)?;
+            found.map_err(|it| unavailable(format!("the directory cannot be opened: {it}")))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn upload(&self, path: &str, bytes: Bytes) -> Result<(), Error> {
+        self.write(path, bytes).await?;
+        match self.store.directory {
+            // A write succeeds below a mount that has gone, too.
+            Some(_) => self.confirm_if_known().await,
+            None => Ok(()),
+        }
+    }
+
+    /// An empty cluster that is about to be restored has no identity yet.
+    pub(crate) async fn confirm_if_known(&self) -> Result<(), Error> {
+        match self.identity.get() {
+            Some(_) => self.confirm().await,
+            None => Ok(()),
+        }
+    }
+
     async fn write(&self, path: &str, bytes: Bytes) -> Result<(), Error> {
         let (size, place) = (bytes.len() as u64, self.place(path));
         self.metrics.writes.inc();
@@ -286,7 +313,7 @@ impl Client {
     }
 
     /// The inner error says how the object certainly lacks those bytes.
-    async fn get(
+    pub(crate) async fn get(
         &self,
         requests: &Semaphore,
         path: &str,
@@ -319,7 +346,7 @@ impl Client {
         }
     }
 
-    async fn request<T>(
+    pub(crate) async fn request<T>(
         &self,
         requests: &Semaphore,
         request: impl Future<Output = T>,
@@ -335,12 +362,12 @@ impl Client {
         })
     }
 
-    fn place(&self, path: &str) -> Path {
+    pub(crate) fn place(&self, path: &str) -> Path {
         path.split('/').fold(self.store.prefix.clone(), Path::join)
     }
 
     /// The error with its causes, on one line.
-    fn failed(&self, error: &dyn std::error::Error) -> Error {
+    pub(crate) fn failed(&self, error: &dyn std::error::Error) -> Error {
         self.metrics.failures.inc();
         let mut text = error.to_string();
         for cause in std::iter::successors(error.source(), |it| it.source()) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_auth::tls;
-use highwater_config::RemoteConfig;
+use highwater_config::{RemoteConfig, is_loopback_url};
 use http::Uri;
 use http_body_util::BodyExt as _;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -81,18 +81,16 @@ impl Plain {
             |it: &Uri| (it.scheme(), it.authority()) == (url.scheme(), url.authority());
         url.scheme_str() == Some("https")
             || self.endpoint.as_ref().is_some_and(is_endpoint)
-            || self.to_instance && url.host().is_some_and(is_of_instance)
+            || self.to_instance && (is_loopback_url(url) || url.host().is_some_and(is_of_instance))
     }
 }
 
 /// Whether metadata services are at such a host, which is not beyond the machine.
 fn is_of_instance(host: &str) -> bool {
     match host.trim_matches(['[', ']']).parse() {
-        Ok(IpAddr::V4(address)) => address.is_link_local() || address.is_loopback(),
-        Ok(IpAddr::V6(address)) => {
-            address.segments()[..2] == [0xfd00, 0xec2] || address.is_loopback()
-        }
-        Err(_) => ["localhost", "metadata.google.internal"].contains(&host),
+        Ok(IpAddr::V4(address)) => address.is_link_local(),
+        Ok(IpAddr::V6(address)) => address.segments()[..2] == [0xfd00, 0xec2],
+        Err(_) => host == "metadata.google.internal",
     }
 }
 

@@ -77,7 +77,11 @@ impl Store {
             }
         }
         Ok(Self {
-            objects: Box::new(LocalFileSystem::new().with_fsync(true)),
+            objects: Box::new(
+                LocalFileSystem::new()
+                    .with_fsync(true)
+                    .with_automatic_cleanup(true),
+            ),
             prefix: Path::from_absolute_path(&directory).map_err(text)?,
             directory: Some(directory),
         })

@@ -33,6 +33,11 @@ impl Default for Tiering {
 }
 
 impl Tiering {
+    /// Whether the topic asks for the bucket. `by_default` holds if it does not say.
+    pub fn is_uploaded(&self, by_default: bool) -> bool {
+        self.is_enabled.unwrap_or(by_default) && !self.is_copy_disabled
+    }
+
     /// Whether a local limit is set.
     pub fn has_local_limit(&self) -> bool {
         self.local_ms >= 0 || self.local_bytes >= 0
@@ -48,10 +53,13 @@ impl TopicConfig {
     /// Whether records are uploaded and may leave the brokers' disks. `by_default` holds for a
     /// topic that does not say.
     pub fn is_tiered(&self, by_default: bool) -> bool {
-        let tiering = &self.tiering;
-        tiering.is_enabled.unwrap_or(by_default)
-            && !tiering.is_copy_disabled
-            && !self.cleanup.compact
+        self.tiering.is_uploaded(by_default) && !self.cleanup.compact
+    }
+
+    /// Whether points have its records. Unless it says otherwise, they have those of a topic with
+    /// an owner: an app's state must fit the offsets of its group.
+    pub fn is_backed_up(&self, by_default: bool) -> bool {
+        self.tiering.is_uploaded(by_default || self.owner.is_some())
     }
 
     /// The same configuration with the local limits in place of those of retention.

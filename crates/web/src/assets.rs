@@ -28,6 +28,7 @@ const CONSOLE: &[(&str, &[u8])] = files![
     "main.js",
     "pages/access.js",
     "pages/apps.js",
+    "pages/backup.js",
     "pages/cluster.js",
     "pages/graph.js",
     "pages/groups.js",

@@ -122,6 +122,7 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET cluster/slowlog", &["last", "count"], run("cluster slowlog")),
     route("GET cluster/clients", PAGES, list("cluster clients", "client_id")),
     route("GET cluster/moves", PAGES, list("cluster moves", "topic")),
+    route("GET remote", NONE, run("remote status")),
 
     route("GET transactions",
         &["all", "search", "offset", "limit"], list("transaction list", "owner")),

@@ -41,7 +41,7 @@ pub use lost_tail::LostTail;
 pub use next_file::{FileOrder, Preparation};
 pub(crate) use next_file::{NextFile, NextFiles};
 pub use range_repair::RangeRepair;
-pub use reader::{Batches, LogReader};
+pub use reader::{Batches, LogReader, PinnedLog};
 pub use refill::{Refill, Refilled};
 pub use rewrite::{Rewrite, Rewritten};
 pub use scrub::Scrub;

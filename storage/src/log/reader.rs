@@ -15,6 +15,14 @@ pub struct LogReader {
     pub(super) shared: Arc<LogShared>,
 }
 
+/// The segments that a log had at one moment. Their files stay until it is dropped, whatever is
+/// trimmed or compacted meanwhile.
+#[derive(Debug)]
+pub struct PinnedLog {
+    reader: LogReader,
+    view: Arc<View>,
+}
+
 /// What a read found: whole frames, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batches {
@@ -35,11 +43,21 @@ impl LogReader {
     /// [`Error::OffsetOutOfRange`] below the first segment or where `from` is above the end;
     /// [`Error::Damaged`] when the first batch cannot be read; [`Error::Io`].
     pub fn read(&self, from: Offset, upto: Offset, max_bytes: u64) -> Result<Batches> {
+        self.read_in(&self.shared.view(), from, upto, max_bytes)
+    }
+
+    /// The segments as they are now.
+    pub fn pinned(&self) -> PinnedLog {
+        let (reader, view) = (self.clone(), self.shared.view());
+        PinnedLog { reader, view }
+    }
+
+    fn read_in(&self, view: &View, from: Offset, upto: Offset, max_bytes: u64) -> Result<Batches> {
         let read = |segment: &Arc<Segment>, from, max_bytes| {
             segment.read_records(from, upto, max_bytes).map(Some)
         };
         Ok(self
-            .read_with(from, upto, max_bytes, read)?
+            .read_with(view, from, upto, max_bytes, read)?
             .unwrap_or_default())
     }
 
@@ -56,7 +74,7 @@ impl LogReader {
         let read = |segment: &Arc<Segment>, from, max_bytes| {
             segment.read_records_cached(from, upto, max_bytes)
         };
-        self.read_with(from, upto, max_bytes, read)
+        self.read_with(&self.shared.view(), from, upto, max_bytes, read)
     }
 
     /// The first batch below `upto` whose max timestamp is at or above `timestamp_ms`: its base
@@ -101,10 +119,7 @@ impl LogReader {
 
     /// Whether compaction has changed nothing of a log that is read from `log_start` on.
     pub fn is_as_proposed(&self, log_start: Offset) -> bool {
-        let view = self.shared.view();
-        let first = view.segments.first().map(|first| first.spec().first_index);
-        view.cleaned.clean_offset <= log_start
-            && first.is_none_or(|first| view.cleaned.rewritten_below <= first)
+        self.shared.view().is_as_proposed(log_start)
     }
 
     /// The clean offset that survives a crash, even if the newest checkpoint is damaged.
@@ -143,19 +158,19 @@ impl LogReader {
 
     fn read_with(
         &self,
+        view: &View,
         from: Offset,
         upto: Offset,
         max_bytes: u64,
         read: impl Fn(&Arc<Segment>, Offset, u64) -> segment::Result<Option<Vec<Frame>>>,
     ) -> Result<Option<Batches>> {
-        let view = self.shared.view();
-        let mut at = self.first_segment(&view, from)?;
+        let mut at = self.first_segment(view, from)?;
         let mut batches = Batches::default();
         let mut next = from;
         let mut left = max_bytes;
         while let Some(segment) = view.segments.get(at).filter(|_| next < upto) {
             if segment.spec().base_offset > next {
-                return self.stop_at_hole(&view, next, batches);
+                return self.stop_at_hole(view, next, batches);
             }
             let found = match read(segment, next, left) {
                 Ok(Some(frames)) => frames,
@@ -178,7 +193,7 @@ impl LogReader {
             at += 1;
         }
         if batches.frames.is_empty() && next < upto && at >= view.segments.len() {
-            return self.stop_at_hole(&view, next, batches);
+            return self.stop_at_hole(view, next, batches);
         }
         Ok(Some(batches))
     }
@@ -219,5 +234,39 @@ impl LogReader {
             Some(hole) if batches.frames.is_empty() => Err(self.shared.hole_error(hole)),
             _ => Ok(Some(batches)),
         }
+    }
+}
+
+impl PinnedLog {
+    /// As [`LogReader::read`].
+    ///
+    /// # Errors
+    /// Those of [`LogReader::read`].
+    pub fn read(&self, from: Offset, upto: Offset, max_bytes: u64) -> Result<Batches> {
+        self.reader.read_in(&self.view, from, upto, max_bytes)
+    }
+
+    /// As [`LogReader::cleaned`].
+    pub fn cleaned(&self) -> Cleaned {
+        self.view.cleaned
+    }
+
+    /// As [`LogReader::is_as_proposed`].
+    pub fn is_as_proposed(&self, log_start: Offset) -> bool {
+        self.view.is_as_proposed(log_start)
+    }
+
+    /// Bytes of its frames.
+    pub fn bytes(&self) -> u64 {
+        let segments = self.view.segments.iter();
+        (segments.map(|it| it.end().position - it.spec().start().position)).sum()
+    }
+}
+
+impl View {
+    fn is_as_proposed(&self, log_start: Offset) -> bool {
+        let first = self.segments.first().map(|first| first.spec().first_index);
+        self.cleaned.clean_offset <= log_start
+            && first.is_none_or(|first| self.cleaned.rewritten_below <= first)
     }
 }

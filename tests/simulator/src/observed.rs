@@ -215,12 +215,12 @@ impl Machine for Observed {
         self.machine.check()
     }
 
-    fn has_offloaded(&self) -> bool {
-        self.machine.has_offloaded()
+    fn offloaded(&self) -> Offset {
+        self.planted.offloaded(&self.machine)
     }
 
     fn offloaded_in(&self, snapshot: &[u8]) -> Offset {
-        self.planted.offloaded_in(&self.machine, snapshot)
+        self.machine.offloaded_in(snapshot)
     }
 
     fn evicted_below(&self) -> Offset {

@@ -59,10 +59,21 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "highwater-backup",
+        &[
+            "highwater-consensus",
+            "highwater-controller",
+            "highwater-partition",
+            "highwater-proto",
+            "highwater-storage",
+        ],
+    ),
+    (
         "highwater-broker",
         &[
             "highwater-access",
             "highwater-auth",
+            "highwater-backup",
             "highwater-kafka",
             "highwater-registry",
             "highwater-schema",
@@ -156,6 +167,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         "highwater-simulator",
         &[
             "highwater-access",
+            "highwater-backup",
             "highwater-cluster",
             "highwater-consensus",
             "highwater-controller",
@@ -174,6 +186,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         "highwater-fuzz",
         &[
             "highwater-auth",
+            "highwater-backup",
             "highwater-consensus",
             "highwater-controller",
             "highwater-coordinator",

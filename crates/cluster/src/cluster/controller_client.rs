@@ -329,6 +329,10 @@ fn avoiding(mut command: Command, absence: &Absence) -> Command {
         Command::SetReplicationFactor(set) => set.avoid.clone_from(absent),
         Command::Decommission(decommission) => decommission.avoid.clone_from(absent),
         Command::AllowReplacement { avoid, .. } => avoid.clone_from(&absence.down),
+        Command::Backup(backup) => backup
+            .avoid_mut()
+            .into_iter()
+            .for_each(|it| it.clone_from(absent)),
         _ => {}
     }
     command

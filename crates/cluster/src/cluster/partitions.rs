@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use highwater_controller::{ClusterView, ReplicaAssignment, Topic};
+use highwater_controller::backup::TopicRestore;
+use highwater_controller::{ClusterImage, ClusterView, ReplicaAssignment, Topic};
 use highwater_machines::{
     Hosted, HostedPartition, PartitionName, no_topic, unknown_topic, unknown_topic_id,
 };
@@ -85,6 +86,20 @@ impl Partitions {
         let hosted = self.hosted.load();
         let here = hosted.get(place.topic, place.index);
         self.leaders.of(partition, here.map(AsRef::as_ref)).0
+    }
+
+    /// How many of a restore's partitions have had a leader. A broker without peers announces none.
+    pub fn ready_of(&self, image: &ClusterImage, restore: &TopicRestore) -> u32 {
+        let (hosted, topic) = (self.hosted.load(), image.topic(restore.topic));
+        let restored = topic.into_iter().flat_map(|it| it.numbered());
+        let ready = restored
+            .take(restore.partitions as usize)
+            .map(|(index, placed)| {
+                let here = hosted.replica(restore.topic, index);
+                self.leaders.table.get(placed.group).is_some()
+                    || here.is_some_and(|here| here.shared.role().is_serving())
+            });
+        ready.map(u32::from).sum()
     }
 
     /// The partitions and coordinators that are led here and have out-of-sync replicas.

@@ -74,6 +74,38 @@ impl TransactionSteps {
         Traces { found, failures }
     }
 
+    /// Whether a committed transaction may still be open in a partition or group that is led here,
+    /// because its marker was lost.
+    pub async fn has_lost_commit(&self) -> bool {
+        let hosted = self.partitions.hosted.load();
+        let mut all: Vec<(Remnant, Box<dyn Fn() -> bool + Send + Sync>)> = Vec::new();
+        for here in hosted.iter().filter(|it| it.shared.role().is_serving()) {
+            if !here.shared.transactions().open.is_empty() {
+                for (open, remnant) in remnants_in(here, false).await.unwrap_or_default() {
+                    let remains = move || here.shared.transactions().open.contains(&open);
+                    all.push((remnant, Box::new(remains)));
+                }
+            }
+        }
+        for here in hosted.coordinators() {
+            let stagers = move || here.view.transactions.stagers();
+            if here.partition.shared.role().is_serving() {
+                for staged in stagers() {
+                    let remnant = Remnant::staged(staged.1, staged.2);
+                    all.push((remnant, Box::new(move || stagers().contains(&staged))));
+                }
+            }
+        }
+        let (remnants, remains): (Vec<_>, Vec<_>) = all.into_iter().unzip();
+        let Traces { found, failures } = self.trace(&remnants).await;
+        // Any other has got its marker before its commit was complete.
+        let may_be_complete = |traced: &Option<Traced>| match traced {
+            Some(traced) => traced.lost_commit().is_some(),
+            None => !failures.is_empty(),
+        };
+        (found.iter().zip(remains)).any(|(traced, remains)| may_be_complete(traced) && remains())
+    }
+
     /// Commits the open transactions of a partition that is led here whose marker was lost, and
     /// returns the others with what is known of them.
     pub async fn commit_orphans(

@@ -58,7 +58,10 @@ impl Watermarks {
 ///
 /// A refusal reaches the client on whose behalf the broker asks, and may pass: after a start, the
 /// image names no cluster until the controller's log is applied, or the one before a recovery.
-pub(super) fn check_sender(
+///
+/// # Errors
+/// `BROKER_NOT_AVAILABLE`, and those of [`check_member`].
+pub fn check_sender(
     cluster: &ClusterView,
     origin: Option<&ConnectionInfo>,
     (cluster_id, asking): (&[u8], u32),

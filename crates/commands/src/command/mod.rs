@@ -7,6 +7,7 @@ mod declared;
 mod group;
 mod mirror;
 pub(crate) mod profile;
+mod remote;
 mod schema;
 mod tls;
 mod top;
@@ -52,6 +53,9 @@ pub enum Command {
     /// Show the cluster, its health and its brokers
     #[command(subcommand)]
     Cluster(cluster::Command),
+    /// Show, verify and restore the backup in object storage
+    #[command(subcommand)]
+    Remote(remote::Command),
     /// Users, access rules and quotas.
     #[command(flatten)]
     Access(access::Command),
@@ -85,6 +89,7 @@ impl Command {
             Self::Schema(command) => Box::pin(schema::run(command, context)),
             Self::App(command) => Box::pin(app::run(command, context)),
             Self::Cluster(command) => Box::pin(cluster::run(command, context)),
+            Self::Remote(command) => Box::pin(remote::run(command, context)),
             Self::Access(command) => Box::pin(access::run(command, context)),
             Self::Top(options) => Box::pin(top::run(options, context)),
             Self::Whoami => Box::pin(whoami::run(context)),

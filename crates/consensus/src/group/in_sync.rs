@@ -10,7 +10,7 @@ use raft::StateRole;
 
 use super::Group;
 use crate::ReplicaId;
-use crate::request::FollowerStatus;
+use crate::status::FollowerStatus;
 
 /// A leader's state about its followers, in addition to Raft's own.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@
 //! If the log is the data, frames must be copied before Raft sees the snapshot: see `log_copy`.
 
 use bytes::Bytes;
-use highwater_storage::Offset;
+use highwater_storage::{Offset, Term};
 use raft::StateRole;
 use raft::eraftpb::Snapshot;
 
@@ -51,6 +51,20 @@ impl Group {
         self.node.raft.send_append(to.0);
         self.node.mut_store().offer(None);
         self.snapshot_sent(to, self.applied.0, machine.len());
+    }
+
+    /// Whether it knows neither members nor entries.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.members == Members::default() && self.last_index().0 == 0
+    }
+
+    /// Has Raft take a snapshot that no leader has sent.
+    pub(super) fn restore(&mut self, state: Snapshot, term: Term) {
+        let raft = &mut self.node.raft;
+        if raft.term < term.0 {
+            raft.become_follower(term.0, raft::INVALID_ID);
+        }
+        raft.restore(state);
     }
 
     /// Installs a received snapshot in place of the log.

@@ -1,7 +1,7 @@
 //! What a checkpoint has to say of a replica.
 
 use bytes::Bytes;
-use highwater_storage::{AppliedState, CapturedLog, LazySnapshot, Log, RaftIndex, Turn};
+use highwater_storage::{AppliedState, CapturedLog, LazySnapshot, Log, Offset, RaftIndex, Turn};
 
 use super::{Consensus, GroupReplica};
 use crate::group::check_applied;
@@ -13,16 +13,21 @@ pub(crate) struct Captured {
     /// Without its snapshot.
     applied: AppliedState,
     snapshot: LazySnapshot,
-}
-
-impl From<AppliedState> for Captured {
-    fn from(mut applied: AppliedState) -> Self {
-        let snapshot = std::mem::take(&mut applied.snapshot).into();
-        Self { applied, snapshot }
-    }
+    /// [`Machine::offloaded`] of that state.
+    pub(super) offloaded: Offset,
 }
 
 impl Captured {
+    /// The state that `machine` was just made from.
+    pub(super) fn of(mut applied: AppliedState, machine: &impl Machine) -> Self {
+        let snapshot = std::mem::take(&mut applied.snapshot).into();
+        Self {
+            applied,
+            snapshot,
+            offloaded: machine.offloaded(),
+        }
+    }
+
     pub(super) fn index(&self) -> RaftIndex {
         self.applied.index
     }
@@ -116,8 +121,11 @@ impl<M: Machine> GroupReplica<M> {
             hard_state.commit = index;
             log.advance_hard_state(turn, hard_state)?;
         }
-        let snapshot = self.machine.lazy_snapshot();
-        self.captured = Captured { applied, snapshot };
+        self.captured = Captured {
+            applied,
+            snapshot: self.machine.lazy_snapshot(),
+            offloaded: self.machine.offloaded(),
+        };
         Ok(())
     }
 }

@@ -135,7 +135,7 @@ impl<M: Machine> GroupReplica<M> {
         // A checkpoint stores the log's start with the captured state, which may be older than the
         // applied one. After a restart, a start beyond what that state knows would be a trim.
         self.capture_state(turn)?;
-        let offloaded = self.machine.offloaded_in(&self.captured.encoded().snapshot);
+        let offloaded = self.captured.offloaded;
         let log_start = self.machine.log_start();
         // Reads across two versions of a compacted log could bring deleted keys back.
         let log = self.log_mut();

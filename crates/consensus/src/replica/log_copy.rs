@@ -14,7 +14,8 @@ use crate::{Error, ReplicaId};
 
 /// An offer, and the frames that have to come before it.
 pub(super) struct LogCopy {
-    offer: Box<Message>,
+    /// `None` once Raft has it.
+    offer: Option<Box<Message>>,
     upto: RaftIndex,
     /// Dead when the pull was lost.
     board: Weak<Board>,
@@ -23,7 +24,17 @@ pub(super) struct LogCopy {
 }
 
 impl LogCopy {
-    fn is_alive(&self) -> bool {
+    /// The frames for a snapshot that Raft is given directly.
+    pub(super) fn complete(staged: Staged, upto: RaftIndex) -> Self {
+        Self {
+            offer: None,
+            upto,
+            board: Weak::new(),
+            staged: Some(staged),
+        }
+    }
+
+    pub(super) fn is_alive(&self) -> bool {
         self.staged.is_some() || self.board.strong_count() > 0
     }
 }
@@ -60,7 +71,7 @@ impl<M: Machine> GroupReplica<M> {
             "began to copy the log"
         );
         self.log_copy = Some(LogCopy {
-            offer,
+            offer: Some(offer),
             upto: applied.index,
             board: Arc::downgrade(&board),
             staged: None,
@@ -99,7 +110,7 @@ impl<M: Machine> GroupReplica<M> {
     /// # Errors
     /// [`Error::NotCopyingLog`] if no copy is needed, or a storage error.
     pub(crate) fn stage(&mut self, replica: ReplicaId, from: StagedFrom) -> Result<Staging, Error> {
-        let is_wanted = self.id == replica && self.log_copy.is_some();
+        let is_wanted = self.id == replica && (self.log_copy.is_some() || self.is_blank());
         match &mut self.consensus {
             Consensus::Running(group) if is_wanted => Ok(group.log_mut().stage(from)?),
             _ => Err(Error::NotCopyingLog { replica }),
@@ -122,10 +133,9 @@ impl<M: Machine> GroupReplica<M> {
         let has_leader = self.leader().is_some();
         let ready = self.log_copy.as_mut();
         let ready = ready.filter(|log_copy| has_leader && log_copy.staged.is_some());
-        let Some(log_copy) = ready else {
+        let Some(offer) = ready.and_then(|log_copy| log_copy.offer.take()) else {
             return Ok(());
         };
-        let offer = std::mem::take(&mut log_copy.offer);
         self.handle(Event::LogCopied(offer), |_| {})?;
         let Consensus::Running(group) = &self.consensus else {
             return Ok(());

@@ -2,7 +2,7 @@
 
 use highwater_storage::Offset;
 
-use super::{GroupReplica, TurnContext};
+use super::{Captured, GroupReplica, TurnContext};
 use crate::effects::Write;
 use crate::event::Event;
 use crate::machine::Machine;
@@ -54,7 +54,7 @@ impl<M: Machine> GroupReplica<M> {
         tracing::info!(group, %index, "began anew after a snapshot");
         self.log_start = self.log_start.max(log_start);
         self.machine.log_opened(log_start);
-        self.captured = installable.applied.into();
+        self.captured = Captured::of(installable.applied, &self.machine);
         self.is_unpublished = true;
         Ok(())
     }

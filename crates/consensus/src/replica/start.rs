@@ -13,7 +13,7 @@ use super::damage::resume;
 use super::fetch::DiskReads;
 use super::read::Reads;
 use super::unclean_recovery::recover_as_sole_voter;
-use super::{Consensus, GroupReplica};
+use super::{Captured, Consensus, GroupReplica};
 use crate::entry::{self, Committed};
 use crate::group::Group;
 use crate::machine::{Machine, Role};
@@ -156,6 +156,7 @@ impl<M: Machine> GroupReplica<M> {
             group_id,
             id,
             log_start: machine.log_start(),
+            captured: Captured::of(captured, &machine),
             machine,
             consensus,
             role: Role::Quarantined,
@@ -166,7 +167,6 @@ impl<M: Machine> GroupReplica<M> {
             change: None,
             unsubmitted: None,
             unsynced: VecDeque::new(),
-            captured: captured.into(),
             disk_reads: DiskReads::default(),
             log_copy: None,
             written_ahead: None,

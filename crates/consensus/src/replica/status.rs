@@ -2,7 +2,7 @@
 
 use super::{Consensus, GroupReplica};
 use crate::machine::Machine;
-use crate::request::{Failure, ReplicaStatus};
+use crate::status::{Failure, ReplicaStatus};
 
 impl<M: Machine> GroupReplica<M> {
     /// How it stands; `None` when its log is gone.

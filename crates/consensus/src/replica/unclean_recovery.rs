@@ -11,7 +11,7 @@
 //! - Recovery is repeated at each start until a checkpoint holds the new membership. No member is
 //!   added before then, so a repetition finds the same members and a log that was only appended to.
 
-use highwater_storage::{AppliedState, FrameKind, HardState, Log, NewFrame, Turn};
+use highwater_storage::{AppliedState, FrameKind, HardState, Log, NewFrame, Term, Turn};
 
 use crate::config::TERM_LIMIT;
 use crate::entry::{self, Committed};
@@ -23,6 +23,11 @@ use crate::{Error, ReplicaId};
 const TERM_STEP: u64 = 1_000;
 /// Bytes of frames read at once.
 const READ_BYTES: u64 = 1 << 20;
+
+/// A term that a group which was last seen in `term` has not reached.
+pub(super) fn later_term(term: Term) -> Term {
+    Term(term.0.saturating_add(TERM_STEP).min(TERM_LIMIT - 1))
+}
 
 /// Applies the whole log, committed or not, and makes `replica` the only member. Returns the
 /// initial state of the new group.
@@ -60,11 +65,8 @@ pub(super) fn recover_as_sole_voter<M: Machine>(
         }
     });
     log.append(turn, &frames.collect::<Vec<_>>())?;
-    let before = log.hard_state();
-    let mut stepped = before.term;
-    stepped.0 = (before.term.0 + TERM_STEP).min(TERM_LIMIT - 1);
     let hard_state = HardState {
-        term: stepped,
+        term: later_term(log.hard_state().term),
         vote: 0,
         commit: last,
     };

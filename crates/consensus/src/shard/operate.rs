@@ -172,6 +172,11 @@ impl<M: Machine> Shard<M> {
                 }),
                 Err(error) => drop(answer.send(Err(error))),
             },
+            ShardOperation::Restore { replica, beginning } => {
+                if let Some(slot) = self.replicas.slot_of_replica(replica) {
+                    self.with(slot, |replica| replica.restore(*beginning));
+                }
+            }
             ShardOperation::Rewrite { replica, step } => {
                 if let Some(slot) = self.replicas.slot_of_replica(replica) {
                     self.with(slot, |replica| replica.rewrite(step, &mut context.turn));

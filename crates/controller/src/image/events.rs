@@ -96,6 +96,7 @@ impl ClusterImage {
             Event::ClusterConfigAltered { set, unset } => self.alter_cluster_config(set, unset),
             Event::MaintenanceSet { broker, enabled } => self.set_maintenance(*broker, *enabled),
             Event::BucketBound { identity } => self.bucket = Some(*identity),
+            Event::Backup(event) => self.apply_to_backup(event)?,
         }
         Ok(())
     }
@@ -131,6 +132,7 @@ impl ClusterImage {
         if level > LATEST_FEATURE_LEVEL {
             return Err(format!("feature level {level} is not known"));
         }
+        self.hold_before_level(level);
         self.feature_level = level;
         Ok(())
     }
@@ -181,6 +183,7 @@ impl ClusterImage {
     fn delete_topic(&mut self, id: TopicId) -> Result<(), String> {
         let topic = self.topics.remove(&id).ok_or_else(|| no_topic(id))?;
         self.names.remove(&folded(&topic.name));
+        self.forget_restore(id);
         Arc::make_mut(&mut self.tally).subtract(&topic.partitions);
         let replicas = topic.partitions.iter().flat_map(Partition::everybody);
         let waiting = replicas.map(|replica| replica.broker).collect();

@@ -264,6 +264,12 @@ impl ClusterImage {
             let mut others = partition.replicas.iter().filter(|at| at.broker != broker);
             others.any(|at| !partition.lost.contains(&at.id))
         };
+        let goes_back = |partition: &Partition| {
+            partition.replica_on(broker).is_some() && !is_held_elsewhere(partition)
+        };
+        if self.topics().flat_map(|it| &it.partitions).any(goes_back) {
+            self.hold_after_recovery();
+        }
         self.lose_replicas_where(broker, is_held_elsewhere);
         Ok(())
     }

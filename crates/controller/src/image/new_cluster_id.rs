@@ -9,6 +9,20 @@ use highwater_proto::ProducerId;
 /// How many ids are skipped: more than the lost entries can have issued.
 const LEFT_OUT: u64 = 1_000_000_000;
 
+impl NextIds {
+    /// Ids that the cluster cannot have reached by now.
+    pub(crate) fn far_beyond(self) -> Result<Self, String> {
+        let exhausted = || "ids are exhausted".to_owned();
+        let after = |id: u64| id.checked_add(LEFT_OUT).ok_or_else(exhausted);
+        let producer = self.producer.0.checked_add_unsigned(LEFT_OUT);
+        Ok(Self {
+            group: GroupId(after(self.group.0)?),
+            replica: ReplicaId(after(self.replica.0)?),
+            producer: ProducerId(producer.ok_or_else(exhausted)?),
+        })
+    }
+}
+
 impl ClusterImage {
     /// Continues the cluster under a new id, with the state of this image. Later entries may be
     /// lost.
@@ -21,15 +35,8 @@ impl ClusterImage {
         if self.cluster_id.is_none() || self.cluster_id == Some(cluster_id) {
             return Err(format!("there is no cluster that {cluster_id} succeeds"));
         }
-        let exhausted = || "ids are exhausted".to_owned();
-        let after = |id: u64| id.checked_add(LEFT_OUT).ok_or_else(exhausted);
-        let producers = i64::try_from(LEFT_OUT).map_err(|_| exhausted())?;
-        let producer = self.next.producer.0.checked_add(producers);
-        self.next = NextIds {
-            group: GroupId(after(self.next.group.0)?),
-            replica: ReplicaId(after(self.next.replica.0)?),
-            producer: ProducerId(producer.ok_or_else(exhausted)?),
-        };
+        self.next = self.next.far_beyond()?;
+        self.hold_before_new_id();
         self.cluster_id = Some(cluster_id);
         let topics: Vec<_> = self.topics().map(|topic| topic.id).collect();
         for topic in topics {

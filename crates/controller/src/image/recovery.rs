@@ -34,6 +34,7 @@ impl ClusterImage {
             return Err(format!("group id {} is used again", group.0));
         }
         self.next.group = GroupId(after(group.0)?);
+        self.hold_after_recovery();
         Arc::make_mut(&mut self.reassigned).remove(&(topic_id, index));
         self.change_partition(topic_id, index, |partition| {
             partition.group = group;

@@ -128,7 +128,8 @@ impl ControllerMachine {
                 partition.replicas.len()
             ));
         }
-        if let Err(problem) = view.check_lost(partition, command) {
+        let seeded = view.check_seeded(topic, command);
+        if let Err(problem) = seeded.and_then(|()| view.check_lost(partition, command)) {
             return cannot(problem);
         }
         let mut lost = command.lost.clone();

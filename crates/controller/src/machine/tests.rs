@@ -1,3 +1,4 @@
+mod backup;
 mod features;
 mod moves;
 mod recovery;

@@ -20,7 +20,13 @@ use crate::image::Topic;
 use crate::name;
 
 impl ControllerMachine {
-    pub(super) fn create_topic(&self, command: CreateTopic, disks: &Disks) -> Decided {
+    /// `then` follows the topic's event in the same entry.
+    pub(super) fn create_topic(
+        &self,
+        command: CreateTopic,
+        disks: &Disks,
+        then: Option<Event>,
+    ) -> Decided {
         let view = self.view();
         name::check(&command.name)?;
         if let Some(existing) = view.topic_colliding(&command.name) {
@@ -67,10 +73,9 @@ impl ControllerMachine {
             config: Topic::config_of(&overrides, replication_factor),
             overrides,
         };
-        Ok(propose(
-            &[Event::TopicCreated(Arc::new(topic))],
-            response(Some(id)),
-        ))
+        let mut events = vec![Event::TopicCreated(Arc::new(topic))];
+        events.extend(then);
+        Ok(propose(&events, response(Some(id))))
     }
 
     pub(super) fn alter_topic(&self, command: AlterTopic) -> Decided {

@@ -531,6 +531,9 @@ impl Coordinator {
             Response::Done => Vec::new(),
             Response::Classic(answer) => vec![format!("{answer:?}")],
             Response::Transaction(answer) => vec![format!("{answer:?}")],
+            Response::Paused { .. } | Response::Captured(_) | Response::Resumed { .. } => {
+                vec![format!("{response:?}")]
+            }
             Response::More => vec!["more".to_owned()],
             Response::Member {
                 epoch,

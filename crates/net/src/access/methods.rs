@@ -141,6 +141,15 @@ pub const METHODS: &[(&str, Access)] = &[
         Cluster(Alter),
     ),
     (
+        "/highwater.v1.RemoteService/DescribeRemote",
+        Cluster(Describe),
+    ),
+    ("/highwater.v1.RemoteService/ListPoints", Cluster(Alter)),
+    ("/highwater.v1.RemoteService/ReleaseHold", Cluster(Alter)),
+    ("/highwater.v1.RemoteService/RequestPoint", Cluster(Alter)),
+    ("/highwater.v1.RemoteService/Restore", Cluster(Alter)),
+    ("/highwater.v1.RemoteService/VerifyPoint", Cluster(Alter)),
+    (
         "/highwater.v1.SchemaService/AlterSchemaSettings",
         Topic(Alter),
     ),

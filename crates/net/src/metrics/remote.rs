@@ -12,7 +12,10 @@ pub struct Remote {
     pub failures: IntCounter,
     pub written_bytes: IntCounter,
     pub loaded_bytes: IntCounter,
+    pub deleted: IntCounter,
     pub waiting_bytes: IntGauge,
+    pub point_time: IntGauge,
+    pub unnamed: IntGauge,
     pub findings: IntGauge,
 }
 
@@ -40,6 +43,19 @@ impl Remote {
             loaded_bytes: catalog.counter(
                 "highwater_remote_loaded_bytes_total",
                 "Bytes that were loaded from the bucket for readers",
+            ),
+            deleted: catalog.counter(
+                "highwater_remote_deleted_objects_total",
+                "Objects that were deleted because no kept point needs them",
+            ),
+            point_time: catalog.gauge(
+                "highwater_remote_point_timestamp_seconds",
+                "Time of the newest exact point of the backup; 0 if there is none",
+            ),
+            unnamed: catalog.gauge(
+                "highwater_remote_unnamed_objects",
+                "Objects that no kept point names, and that this broker's last pass of the \
+                 collector had to leave: new ones, recent failed uploads, and files of others",
             ),
             waiting_bytes: catalog.gauge(
                 "highwater_remote_waiting_bytes",

@@ -41,7 +41,9 @@ impl Reconciler {
                 let Some(running) = self.running.get(&location) else {
                     continue;
                 };
-                let is_sole_replica = partition.everybody().count() == 1;
+                // One that is being restored may not have its log yet.
+                let is_sole_replica = partition.everybody().count() == 1
+                    && image.backup().restore_of(topic.id, index).is_none();
                 let known = before.replica(topic.id, index).filter(|known| {
                     Arc::ptr_eq(&known.shared, &running.shared)
                         && known.is_sole_replica == is_sole_replica

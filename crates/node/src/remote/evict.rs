@@ -73,10 +73,9 @@ pub(super) fn kept_from(here: &HostedPartition) -> Offset {
 
 fn can_evict(parts: &Parts, here: &HostedPartition) -> bool {
     let shared = &here.shared;
-    parts.is_tiered(here)
+    parts.can_upload(here)
         && shared.role() != PartitionRole::Quarantined
         && shared.lost_object().is_none()
-        && here.reader.is_as_proposed(shared.log_start())
 }
 
 /// The offset below which a replica should keep no segment: by its topic's local limits, because
@@ -204,7 +203,7 @@ impl Jobs {
 
     /// Writes a lost chunk again, if this replica's log gives the same bytes.
     async fn write_again(&self, here: &Arc<HostedPartition>, lost: &Object) -> bool {
-        if lost.level > 0 {
+        if lost.level > 0 || self.parts.cluster.image().backup().is_trial() {
             return false;
         }
         let Ok(Some(cut)) = self

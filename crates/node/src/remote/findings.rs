@@ -15,6 +15,12 @@ use super::identity::Standing;
 const PATIENT_LOOKS: u32 = 10;
 /// Partitions whose lost objects are named.
 const MOST_NAMED: usize = 20;
+/// The findings with which records are still uploaded and read.
+const MILD: [FindingReason; 3] = [
+    FindingReason::RemoteHeld,
+    FindingReason::RemotePointOld,
+    FindingReason::RemoteShared,
+];
 
 /// What is remembered between reports.
 #[derive(Default)]
@@ -34,6 +40,7 @@ impl Troubles {
         parts: &Parts,
         standing: &Standing,
         mut failed: Option<(Instant, String)>,
+        of_backup: Vec<HealthFinding>,
     ) {
         let hosted = parts.hosted.load();
         let mut findings = Vec::new();
@@ -61,6 +68,7 @@ impl Troubles {
                 .filter_map(|here| missing(here))
                 .take(MOST_NAMED),
         );
+        findings.extend(of_backup);
         for new in findings
             .iter()
             .filter(|it| !self.reported.contains(&it.reason))
@@ -68,10 +76,11 @@ impl Troubles {
             warn!("{}", new.message);
         }
         if findings.is_empty() && !self.reported.is_empty() {
-            info!("object storage works again");
+            info!("object storage needs no more attention");
         }
         self.reported = findings.iter().map(|it| it.reason).collect();
-        (parts.metrics.findings).set(findings.len().try_into().unwrap_or(i64::MAX));
+        let failures = findings.iter().filter(|it| !MILD.contains(&it.reason));
+        (parts.metrics.findings).set(failures.count().try_into().unwrap_or(i64::MAX));
         parts.health.set_remote(findings);
     }
 

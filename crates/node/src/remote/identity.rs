@@ -9,7 +9,6 @@ use std::time::Duration;
 use highwater_consensus::machine::Role;
 use highwater_controller::{ClusterImage, Command, Feature};
 use highwater_remote::{Bucket, Error};
-use tokio::sync::watch;
 use tracing::info;
 use uuid::Uuid;
 
@@ -22,7 +21,7 @@ const CHECK_LIMIT: Duration = Duration::from_secs(10);
 
 /// How this broker stands to the cluster's bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(crate) enum Standing {
     /// The cluster has none, as far as this broker has heard.
     Unbound,
     Found,
@@ -33,14 +32,14 @@ pub(super) enum Standing {
 }
 
 impl Parts {
-    /// Tells `standing` until it is dropped.
-    pub(super) async fn check_identity(&self, standing: watch::Sender<Standing>) {
-        let mut images = self.cluster.watch();
-        let proposed = Uuid::new_v4();
+    /// Tells the standing until it is dropped.
+    pub(super) async fn check_identity(&self) {
+        let (standing, mut images) = (&self.standing, self.cluster.watch());
+        let (proposed, mut is_unproven) = (Uuid::new_v4(), self.config.remote.enable_by_default);
         loop {
             let image = images.borrow_and_update().clone();
             let found = match (image.bucket(), &self.bucket) {
-                (Some(identity), Some(bucket)) => match confirm(bucket, identity).await {
+                (Some(identity), Some(bucket)) => match in_time(bucket.confirm(identity)).await {
                     Ok(()) => Standing::Found,
                     Err(Error::Mismatch) => Standing::Mismatch(identity),
                     Err(error) => Standing::Unavailable(error.to_string()),
@@ -50,7 +49,16 @@ impl Parts {
                     let bound = self.bind(bucket, &image, proposed).await;
                     bound.map_or_else(Standing::Unavailable, |()| Standing::Unbound)
                 }
-                (None, _) => {
+                (None, bucket) => {
+                    // A mistake shows before the first topic needs the bucket.
+                    if let Some(bucket) = bucket.as_ref().filter(|_| is_unproven) {
+                        if let Err(error) = in_time(bucket.probe()).await {
+                            standing.send_replace(Standing::Unavailable(error.to_string()));
+                            tokio::time::sleep(self.period()).await;
+                            continue;
+                        }
+                        is_unproven = false;
+                    }
                     standing.send_replace(Standing::Unbound);
                     match images.changed().await {
                         Ok(()) => continue,
@@ -66,8 +74,10 @@ impl Parts {
         }
     }
 
+    /// An empty cluster writes nothing: it may be about to be restored, or be a drill.
     fn is_wanted(&self, image: &ClusterImage) -> bool {
-        self.config.remote.enable_by_default || image.topics().any(|it| it.config.is_tiered(false))
+        let by_default = self.config.remote.enable_by_default;
+        (image.client_topics()).any(|it| it.config.tiering.is_uploaded(by_default))
     }
 
     /// Only the active controller's broker can.
@@ -95,8 +105,14 @@ impl Parts {
             .write_identity(identity, text)
             .await
             .map_err(|error| error.to_string())?;
+        // A cluster that gains the collector after its bucket begins with a hold.
+        let has_all = controller.check_support(Feature::Backup).await.is_ok();
         controller
-            .require(Feature::Remote)
+            .require(if has_all {
+                Feature::Backup
+            } else {
+                Feature::Remote
+            })
             .await
             .map_err(|error| error.message)?;
         let bound = controller.ask(Command::BindBucket { identity }).await;
@@ -109,7 +125,7 @@ impl Parts {
     }
 }
 
-async fn confirm(bucket: &Bucket, identity: Uuid) -> Result<(), Error> {
-    let answer = tokio::time::timeout(CHECK_LIMIT, bucket.confirm(identity)).await;
+async fn in_time(check: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+    let answer = tokio::time::timeout(CHECK_LIMIT, check).await;
     answer.unwrap_or_else(|_| Err(super::unavailable(format!("no answer in {CHECK_LIMIT:?}"))))
 }

@@ -85,7 +85,7 @@ impl Waiting {
         let below = below.max(unwanted);
         let from = shared.remote().next_place(shared.log_start()).offset;
         let is_due = below > from || self.bytes >= config.remote.chunk_bytes;
-        (is_due && here.reader.is_as_proposed(shared.log_start())).then_some(below)
+        (is_due && parts.can_upload(here)).then_some(below)
     }
 }
 
@@ -215,6 +215,12 @@ impl Jobs {
         }))
     }
 
+    /// Waits until `remote.upload_bytes_per_second` allows so many more.
+    pub(super) async fn make_way(&self, bytes: usize) {
+        let written_bytes = self.parts.health.store().written_bytes();
+        self.throttle.make_way(bytes, written_bytes).await;
+    }
+
     /// Writes a chunk and reads it back. One that is written again must come out as `expected`.
     pub(super) async fn write(
         &self,
@@ -222,10 +228,8 @@ impl Jobs {
         name: Name,
         expected: Option<&Object>,
     ) -> Result<Object, Error> {
-        let size = cut.span().size();
-        let written_bytes = self.parts.health.store().written_bytes();
-        let size = usize::try_from(size).unwrap_or(usize::MAX);
-        self.throttle.make_way(size, written_bytes).await;
+        let size = usize::try_from(cut.span().size()).unwrap_or(usize::MAX);
+        self.make_way(size).await;
         let encoded = spawn_blocking(|| cut.encode(name))
             .await
             .map_err(unavailable)?;

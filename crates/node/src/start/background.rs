@@ -39,7 +39,7 @@ impl Running {
             self.controller.live_config().clone(),
             Arc::clone(&self.hosted),
             Arc::clone(coordination),
-            Arc::clone(&self.clock),
+            self.expiry(),
         ));
         let reassigner = Reassigner {
             shards: self.shards.clone(),
@@ -65,8 +65,15 @@ impl Running {
             Arc::clone(&self.hosted),
             Arc::clone(health),
             self.shards.clone(),
-            Arc::clone(&self.clock),
+            self.expiry(),
         ));
+    }
+
+    fn expiry(&self) -> upkeep::Expiry {
+        upkeep::Expiry {
+            clock: Arc::clone(&self.clock),
+            cluster: Arc::clone(&self.cluster),
+        }
     }
 
     fn look_for_damage(&self, replicas: ReplicaRepair) {
@@ -142,7 +149,7 @@ impl Running {
         self.tasks.spawn_until(|stop| timekeeping.run(stop));
     }
 
-    pub(super) fn look_after_bucket(&self, health: &Arc<Health>) {
+    pub(super) fn look_after_bucket(&self, health: &Arc<Health>, coordination: &Arc<Coordination>) {
         let remote = remote::Parts {
             config: Arc::clone(&self.config),
             bucket: self.bucket.clone(),
@@ -153,6 +160,10 @@ impl Running {
             peers: self.peers.clone(),
             health: Arc::clone(health),
             metrics: self.remote_metrics.clone(),
+            coordination: Arc::clone(coordination),
+            transactions: self.transaction_steps(),
+            point_steps: self.point_steps.clone(),
+            standing: tokio::sync::watch::Sender::new(remote::Standing::Unbound),
         };
         self.tasks.spawn(remote.run());
     }

@@ -6,6 +6,7 @@ use highwater_proto::batch::BatchHeader;
 use highwater_proto::transaction::Marker;
 use highwater_storage::Offset;
 
+use crate::point_state::PointState;
 use crate::producers::ProducerSummary;
 use crate::remote::Object;
 use crate::transactions::OpenTransaction;
@@ -74,6 +75,8 @@ pub enum Command {
     /// Record an object that this term's leader has written and read back. One that does not fit
     /// the recorded ones changes nothing.
     RecordObject(Box<Object>),
+    /// Give the applied state, for a point of the backup.
+    Capture,
     /// List the producers that are remembered.
     ListProducers,
 }
@@ -132,6 +135,8 @@ pub enum Response {
     TimeNoted,
     /// The object is recorded, or never will be. The state says which.
     ObjectSettled,
+    /// The applied state.
+    Captured(Box<PointState>),
     /// The producers of committed batches, by id.
     Producers(Vec<ProducerSummary>),
 }

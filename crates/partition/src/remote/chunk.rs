@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_storage::frame::{self, Decoded, HEADER_BYTES};
-use highwater_storage::{Error, Frame, FrameKind, LogReader, Offset};
+use highwater_storage::{Batches, Error, Frame, FrameKind, LogReader, Offset};
 
 use super::object::{Name, Object, Span, size_of_frame};
 use super::{Footer, Place};
@@ -44,11 +44,28 @@ impl Cut {
         chunk_bytes: u64,
     ) -> Result<Option<Self>, Error> {
         let upto = upto.min(shared.last_stable_offset());
+        let known = shared.transactions();
+        let read = |from, max_bytes| log.read(from, upto, max_bytes);
+        let cut = Self::of(read, &known.aborted, from, upto, chunk_bytes)?;
+        // Last, because compaction also makes the state forget aborted transactions.
+        Ok(cut.filter(|_| log.is_as_proposed(shared.log_start())))
+    }
+
+    /// The same with frames that `read` gives from an offset on, stable or not, and with these
+    /// `aborted` transactions.
+    ///
+    /// # Errors
+    /// Those of `read`.
+    pub fn of(
+        read: impl Fn(Offset, u64) -> Result<Batches, Error>,
+        aborted: &AbortedIndex,
+        from: Place,
+        upto: Offset,
+        chunk_bytes: u64,
+    ) -> Result<Option<Self>, Error> {
         let (mut frames, mut next, mut size) = (Vec::new(), from.offset, 0);
         while next < upto && size < chunk_bytes {
-            let found = log
-                .read(next, upto, READ_BYTES.min(chunk_bytes - size))?
-                .frames;
+            let found = read(next, READ_BYTES.min(chunk_bytes - size))?.frames;
             let before = next;
             for frame in found.into_iter().filter(|frame| frame.offset_count > 0) {
                 if size < chunk_bytes {
@@ -65,13 +82,8 @@ impl Cut {
         let Some((span, blocks)) = blocks.and_then(|it| Some((Span::of_all(&it)?, it))) else {
             return Ok(None);
         };
-        let known = shared.transactions();
-        // Last, because compaction also makes the state forget aborted transactions.
-        if !log.is_as_proposed(shared.log_start()) {
-            return Ok(None);
-        }
         Ok(Some(Self {
-            aborted: known.aborted.part(span.offsets.clone()),
+            aborted: aborted.part(span.offsets.clone()),
             frames,
             blocks,
             span,
@@ -114,16 +126,26 @@ impl Object {
     /// # Errors
     /// What is wrong with them.
     pub fn verify(&self, bytes: &Bytes) -> Result<(), String> {
+        self.open(bytes).map(drop)
+    }
+
+    /// The frames and the footer in those bytes.
+    ///
+    /// # Errors
+    /// What is wrong with them.
+    pub fn open(&self, bytes: &Bytes) -> Result<(Vec<Frame>, Footer), String> {
         let part = |range| part(bytes, range).ok_or("it is too short");
-        for block in &Footer::decode(self, &part(self.footer_range())?)?.blocks {
-            decode_block(self, block, part(self.range_of(block))?)?;
+        let footer = Footer::decode(self, &part(self.footer_range())?)?;
+        let mut frames = Vec::new();
+        for block in &footer.blocks {
+            frames.extend(decode_block(self, block, part(self.range_of(block))?)?);
         }
-        Ok(())
+        Ok((frames, footer))
     }
 }
 
 /// Those of the bytes, if there are so many.
-pub(super) fn part(bytes: &Bytes, range: Range<u64>) -> Option<Bytes> {
+pub fn part(bytes: &Bytes, range: Range<u64>) -> Option<Bytes> {
     let [start, end] = [range.start, range.end].map(|it| usize::try_from(it).ok());
     let (start, end) = (start?, end?);
     (end <= bytes.len()).then(|| bytes.slice(start..end))

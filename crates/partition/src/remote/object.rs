@@ -61,6 +61,21 @@ pub struct Span {
     pub frames: u64,
 }
 
+impl Name {
+    /// The group of the object at a path, and its term and number; `None` if it is no such path.
+    pub fn in_path(path: &str) -> Option<(GroupId, (Term, u64))> {
+        let (stem, kind) = path.rsplit_once('/')?.1.split_once('.')?;
+        let [first, group, term, number, random] = Vec::from_iter(stem.split('-'))[..] else {
+            return None;
+        };
+        let is_object = ["chunk", "page"].contains(&kind)
+            && first.parse::<u64>().is_ok()
+            && u64::from_str_radix(random, 16).is_ok();
+        let place = (Term(term.parse().ok()?), number.parse().ok()?);
+        is_object.then_some((GroupId(group.parse().ok()?), place))
+    }
+}
+
 impl Object {
     /// Where a block of this chunk is in it.
     pub fn range_of(&self, block: &Span) -> Range<u64> {
@@ -74,7 +89,8 @@ impl Object {
         start..start + u64::from(self.footer_bytes)
     }
 
-    pub(crate) fn encode(&self) -> wire::RemoteObject {
+    /// Its message.
+    pub fn encode(&self) -> wire::RemoteObject {
         wire::RemoteObject {
             folder: self.name.folder.to_string(),
             group_id: self.name.group.0,
@@ -89,7 +105,10 @@ impl Object {
     }
 
     /// `before` is the object before it in a list.
-    pub(crate) fn decode(wire: wire::RemoteObject, before: Option<&Self>) -> Result<Self, String> {
+    ///
+    /// # Errors
+    /// Why no object is like that.
+    pub fn decode(wire: wire::RemoteObject, before: Option<&Self>) -> Result<Self, String> {
         let is_word = |word: &str| {
             !word.is_empty()
                 && word
@@ -161,7 +180,7 @@ impl Span {
     }
 
     /// Its bytes from an offset on, if its records are all of one size.
-    pub(super) fn bytes_from(&self, from: Offset) -> u64 {
+    pub fn bytes_from(&self, from: Offset) -> u64 {
         let Range { start, end } = self.offsets;
         let count = end.0.saturating_sub(start.max(from).0);
         let bytes = u128::from(self.size()) * u128::from(count) / u128::from(end.0 - start.0);

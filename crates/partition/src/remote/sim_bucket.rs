@@ -33,6 +33,15 @@ impl SimBucket {
         }
     }
 
+    /// Reads or changes the objects by their paths; `None` while it is down.
+    pub fn with_objects<T>(
+        &self,
+        work: impl FnOnce(&mut BTreeMap<String, Bytes>) -> T,
+    ) -> Option<T> {
+        let contents = &mut *lock(&self.0);
+        (!contents.is_down).then(|| work(&mut contents.objects))
+    }
+
     /// Makes reads fail, or work again.
     pub fn set_down(&self, is_down: bool) {
         lock(&self.0).is_down = is_down;

@@ -19,6 +19,7 @@ import {
 } from "../parts.js";
 import { bytes, count, span } from "../text.js";
 import { h } from "../vendor/preact.js";
+import { Backup } from "./backup.js";
 import { SlowLog } from "./slow-log.js";
 
 /** @param {Schemas["Broker"][]} brokers */
@@ -200,6 +201,7 @@ export function Cluster({ tab, query }) {
     tabs(["cluster"], tab, {
       Brokers: () => h(Brokers, null),
       Moves: () => h(Moves, null),
+      Backup: () => h(Backup, null),
       Clients: () => h(Clients, null),
       Transactions: () => h(Transactions, null),
       "Slow log": () => h(SlowLog, null),

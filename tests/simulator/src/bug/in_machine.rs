@@ -159,10 +159,10 @@ impl InMachine {
         }
     }
 
-    pub(crate) fn offloaded_in(&self, machine: &GroupMachine, snapshot: &[u8]) -> Offset {
+    pub(crate) fn offloaded(&self, machine: &GroupMachine) -> Offset {
         match self.bug {
             Some(Bug::EvictedBeforeRecorded) => machine.next_offset().unwrap_or_default(),
-            _ => machine.offloaded_in(snapshot),
+            _ => machine.offloaded(),
         }
     }
 

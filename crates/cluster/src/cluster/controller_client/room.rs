@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use highwater_controller::backup::BackupCommand;
 use highwater_controller::{Absence, ClusterImage, Command, Disks};
 use highwater_proto::{ApiError, BrokerId};
 use highwater_storage::mutex::lock;
@@ -56,6 +57,7 @@ impl ControllerClient {
                 | Command::AddPartitions(_)
                 | Command::CreateCoordinators { .. }
                 | Command::SetReplicationFactor(_)
+                | Command::Backup(BackupCommand::RestoreTopic(_))
         );
         if !chooses || !matches!(self.place(), ControllerLocation::Here) {
             return None;

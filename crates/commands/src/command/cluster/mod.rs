@@ -22,7 +22,7 @@ pub(crate) mod slowlog;
 mod survey;
 mod transfer_leader;
 mod trust_clock;
-mod waiting;
+pub(crate) mod waiting;
 
 use clap::Subcommand;
 

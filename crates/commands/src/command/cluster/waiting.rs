@@ -25,7 +25,7 @@ pub(crate) struct Waiting {
 
 impl Waiting {
     /// For a command that waits without being told to.
-    pub(super) fn at_most(timeout: Time) -> Self {
+    pub(crate) fn at_most(timeout: Time) -> Self {
         Self {
             wait: true,
             timeout,
@@ -34,7 +34,7 @@ impl Waiting {
 
     /// The first answer in which `lack` finds nothing, or else the last outcome. Tells what it
     /// waits for whenever that changes.
-    pub(super) async fn until<T>(
+    pub(crate) async fn until<T>(
         &self,
         context: &CommandContext,
         ask: impl AsyncFn() -> Result<T, Failure>,

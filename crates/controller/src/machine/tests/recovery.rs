@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::*;
+use crate::backup::{BackupCommand, HoldCause, RestoreTopic};
 use crate::command::{MembersReport, RecoverPartition, RecoveryReport, Trace};
 use crate::partition::Partition;
 
@@ -302,4 +303,40 @@ fn a_fork_keeps_its_brokers_and_forgets_their_addresses() {
     assert_eq!(restored, image);
     let again = controller.handle(Command::Fork { cluster_id });
     assert!(matches!(again, Ok(Decision::Answer { .. })));
+}
+
+#[test]
+fn it_holds_the_collector_back_and_keeps_the_last_point() {
+    let mut controller = with_topic(3);
+    controller.bind_at(8);
+    controller.take_point(true, 1);
+    controller.done(Command::RecoverPartition(recover(&controller, &[2, 3])));
+    controller.take_point(true, 1);
+    controller.take_point(true, 1);
+    assert_eq!(controller.hold(), Some(HoldCause::Recovery));
+    assert_eq!(controller.kept(), [1, 3]);
+}
+
+#[test]
+fn a_replica_that_waits_for_its_seed_is_no_survivor() {
+    let mut controller = Controller::of(3);
+    controller.bind_at(8);
+    let restore = RestoreTopic {
+        point: controller.take_point(true, 1).id.number,
+        source: topic_id(2),
+        topic_id: topic_id(1),
+        name: "a".to_owned(),
+        partitions: 1,
+        replication_factor: 3,
+        configs: Overrides::new(),
+        avoid: BTreeSet::new(),
+        validate_only: false,
+    };
+    controller.done(BackupCommand::RestoreTopic(restore).into());
+    let blank = RecoverPartition {
+        log_end_offset: 0,
+        ..recover(&controller, &[2, 3])
+    };
+    let refusal = controller.refusal_of(Command::RecoverPartition(blank));
+    assert!(refusal.to_string().contains("restored"), "{refusal}");
 }

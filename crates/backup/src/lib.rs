@@ -1,0 +1,30 @@
+//! The backup of a cluster in its bucket.
+//!
+//! A *point* is a picture of the cluster: the controller's image, and an [`Entry`] for each
+//! partition and coordinator. An entry names the objects that its partition has recorded, and holds
+//! the frames that those lack. Each broker [writes](Writer) the entries of what it leads, and the
+//! active controller's broker then [completes](Draft::complete) the point with its [`Root`].
+//! A restored replica begins with the [`Seed`] of an entry. The [`collector`] deletes what no kept
+//! point names, and no later one can.
+//!
+//! All of it blocks, and reaches the bucket through [`Objects`]. When what is captured is the
+//! matter of the caller.
+
+pub mod collector;
+mod draft;
+mod entry;
+mod layout;
+mod objects;
+mod root;
+mod seed;
+mod verify;
+mod writer;
+
+pub use draft::Draft;
+pub use entry::{Contents, Entry, Piece, Records};
+pub use layout::claim_path;
+pub use objects::{Error, Listed, Objects};
+pub use root::{Root, clusters, points_of};
+pub use seed::{Seed, Sown};
+pub use verify::{Lost, Position, Verified, verify};
+pub use writer::{Capture, Captured, Writer};

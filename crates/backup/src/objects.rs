@@ -1,0 +1,117 @@
+//! What the backup needs of a bucket.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use highwater_partition::remote::SimBucket;
+
+/// Why the backup cannot go on.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// It may succeed later.
+    #[error("{0}")]
+    Unavailable(String),
+    /// An object is absent, or not as it was written.
+    #[error("the object {path} is lost: {reason}")]
+    Lost {
+        /// Its path.
+        path: String,
+        /// What was found.
+        reason: String,
+    },
+}
+
+/// An object in a listing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listed {
+    /// Its whole path.
+    pub path: String,
+    /// Its size.
+    pub bytes: u64,
+}
+
+/// A bucket. Each call blocks, and gives [`Error::Unavailable`] unless it is sure of its answer.
+#[expect(clippy::missing_errors_doc, reason = "all fail alike")]
+pub trait Objects: Sync {
+    /// Writes an object, and reads it back.
+    fn put(&self, path: &str, bytes: Bytes) -> Result<(), Error>;
+
+    /// Reads a part of an object, or all of it. [`Error::Lost`] if it is absent or too short.
+    fn get(&self, path: &str, range: Option<Range<u64>>) -> Result<Bytes, Error>;
+
+    /// All objects below a folder. Every write that has ended is among them.
+    fn list(&self, folder: &str) -> Result<Vec<Listed>, Error>;
+
+    /// The names of the outermost folders.
+    fn folders(&self) -> Result<Vec<String>, Error>;
+
+    /// Deletes objects, also such as are not there.
+    fn delete(&self, paths: &[String]) -> Result<(), Error>;
+}
+
+impl Error {
+    pub(crate) fn lost(path: &str, reason: impl ToString) -> Self {
+        let (path, reason) = (path.to_owned(), reason.to_string());
+        Self::Lost { path, reason }
+    }
+}
+
+/// Reads and decodes. A second read tells a mangled answer from a damaged object.
+pub(crate) fn read<T>(
+    objects: &dyn Objects,
+    path: &str,
+    range: Option<Range<u64>>,
+    decode: impl Fn(Bytes) -> Result<T, String>,
+) -> Result<T, Error> {
+    match decode(objects.get(path, range.clone())?) {
+        Ok(decoded) => Ok(decoded),
+        Err(_) => decode(objects.get(path, range)?).map_err(|why| Error::lost(path, why)),
+    }
+}
+
+impl Objects for SimBucket {
+    fn put(&self, path: &str, bytes: Bytes) -> Result<(), Error> {
+        let put = self.with_objects(|all| all.insert(path.to_owned(), bytes));
+        put.map(drop).ok_or_else(down)
+    }
+
+    fn get(&self, path: &str, range: Option<Range<u64>>) -> Result<Bytes, Error> {
+        let found = self.with_objects(|all| all.get(path).cloned());
+        let bytes =
+            (found.ok_or_else(down)?).ok_or_else(|| Error::lost(path, "it is not there"))?;
+        let Some(range) = range else {
+            return Ok(bytes);
+        };
+        let part = highwater_partition::remote::part(&bytes, range);
+        part.ok_or_else(|| Error::lost(path, "it is too short"))
+    }
+
+    fn list(&self, folder: &str) -> Result<Vec<Listed>, Error> {
+        let prefix = format!("{folder}/");
+        let listed = self.with_objects(|all| {
+            let below = all.iter().filter(|(path, _)| path.starts_with(&prefix));
+            Vec::from_iter(below.map(|(path, bytes)| Listed {
+                path: path.clone(),
+                bytes: bytes.len() as u64,
+            }))
+        });
+        listed.ok_or_else(down)
+    }
+
+    fn folders(&self) -> Result<Vec<String>, Error> {
+        let outermost = |path: &String| Some(path.split_once('/')?.0.to_owned());
+        let all = self.with_objects(|all| Vec::from_iter(all.keys().filter_map(outermost)));
+        let mut all = all.ok_or_else(down)?;
+        all.dedup();
+        Ok(all)
+    }
+
+    fn delete(&self, paths: &[String]) -> Result<(), Error> {
+        let deleted = self.with_objects(|all| paths.iter().for_each(|it| drop(all.remove(it))));
+        deleted.ok_or_else(down)
+    }
+}
+
+fn down() -> Error {
+    Error::Unavailable("the bucket is down".to_owned())
+}

@@ -1,0 +1,197 @@
+//! Checks that the bucket has what a point names.
+
+use std::ops::Range;
+
+use highwater_proto::TopicIdPartition;
+use highwater_storage::Offset;
+
+use crate::entry::{Entry, Piece, Records};
+use crate::objects::{Error, Objects};
+use crate::root::Root;
+
+/// Objects that are read at a time.
+const AT_ONCE: usize = 8;
+/// Lost objects after which a call ends, so that its answer stays small.
+const ENOUGH_LOST: usize = 1_000;
+
+/// A place among the objects of a point.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    /// Counts entries.
+    pub entry: u64,
+    /// In the recorded objects of that entry, an offset. After them, [`Position::PIECES`] plus a
+    /// count of its pieces.
+    pub object: u64,
+}
+
+/// What one call has checked.
+#[derive(Debug, Default)]
+pub struct Verified {
+    /// Chunks.
+    pub objects: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// What is absent or damaged.
+    pub lost: Vec<Lost>,
+    /// Where to go on; `None` if all is checked.
+    pub position: Option<Position>,
+}
+
+/// An object that a point names and the bucket lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lost {
+    /// Its partition.
+    pub partition: TopicIdPartition,
+    /// Its offsets.
+    pub offsets: Range<Offset>,
+    /// Its path.
+    pub path: String,
+    /// What was found.
+    pub reason: String,
+}
+
+impl Position {
+    /// Above every offset.
+    pub const PIECES: u64 = 1 << 63;
+}
+
+/// Checks objects from a position on, until all are or it `is_enough`. It reads their footers, or
+/// all their bytes if it `reads`.
+///
+/// # Errors
+/// [`Error::Unavailable`]; [`Error::Lost`] if the entries themselves are.
+pub fn verify(
+    objects: &dyn Objects,
+    root: &Root,
+    from: Position,
+    reads: bool,
+    is_enough: impl Fn() -> bool,
+) -> Result<Verified, Error> {
+    let mut done = Verified::default();
+    let entries = root.entries(objects, |entry| entry.records().is_some())?;
+    let numbered = (0..).zip(entries.values());
+    let mut entries = numbered
+        .skip_while(|(number, _)| *number < from.entry)
+        .peekable();
+    // The next object is the last.
+    let mut unread: Vec<Unread<'_>> = Vec::new();
+    loop {
+        while unread.len() < AT_ONCE
+            && let Some((number, entry)) = entries.next()
+        {
+            unread.splice(..0, first_of(number, entry).into_iter().rev());
+        }
+        unread.retain(|it| it.is_needed() && it.end() > from);
+        let Some(next) = unread.last() else {
+            match entries.peek() {
+                Some(_) => continue,
+                None => return Ok(done),
+            }
+        };
+        if done.objects > 0 && is_enough() || done.lost.len() >= ENOUGH_LOST {
+            done.position = Some(next.at.max(from));
+            return Ok(done);
+        }
+        let chunks = unread
+            .iter()
+            .rev()
+            .take_while(|it| it.piece.object.level == 0);
+        let count = chunks.count().clamp(1, AT_ONCE);
+        let batch = unread.split_off(unread.len() - count);
+        for (one, listed) in batch.iter().zip(check_all(objects, &batch, reads)) {
+            match listed {
+                Ok(listed) => unread.extend(listed.into_iter().rev()),
+                Err(Error::Lost { path, reason }) => done.lost.push(Lost {
+                    partition: one.entry.partition,
+                    offsets: one.piece.object.span.offsets.clone(),
+                    path,
+                    reason,
+                }),
+                Err(error) => return Err(error),
+            }
+            if one.piece.object.level == 0 {
+                done.objects += 1;
+                done.bytes += one.piece.object.span.size();
+            }
+        }
+    }
+}
+
+/// An object that is yet to be checked.
+struct Unread<'a> {
+    at: Position,
+    entry: &'a Entry,
+    piece: Piece,
+}
+
+impl<'a> Unread<'a> {
+    fn recorded(number: u64, entry: &'a Entry, piece: Piece) -> Self {
+        let at = Position {
+            entry: number,
+            object: piece.object.span.offsets.start.0,
+        };
+        Self { at, entry, piece }
+    }
+
+    /// A page also lists chunks that have expired.
+    fn is_needed(&self) -> bool {
+        let log_start = |records: &Records| records.state.offsets().start;
+        Some(self.piece.object.span.offsets.end) > self.entry.records().map(log_start)
+    }
+
+    fn end(&self) -> Position {
+        let object = match self.at.object < Position::PIECES {
+            true => self.piece.object.span.offsets.end.0,
+            false => self.at.object + 1,
+        };
+        Position { object, ..self.at }
+    }
+
+    /// Returns what it lists.
+    fn check(&self, objects: &dyn Objects, reads: bool) -> Result<Vec<Self>, Error> {
+        let footer = match reads {
+            true => self.piece.open(objects)?.1,
+            false => self.piece.footer(objects)?,
+        };
+        let listed = footer.objects.into_iter().map(Piece::of);
+        Ok(Vec::from_iter(listed.map(|piece| {
+            Self::recorded(self.at.entry, self.entry, piece)
+        })))
+    }
+}
+
+/// The objects that an entry names itself.
+fn first_of(number: u64, entry: &Entry) -> Vec<Unread<'_>> {
+    let Some(records) = entry.records() else {
+        return Vec::new();
+    };
+    let recorded = records.state.remote().objects().iter().cloned();
+    let recorded = recorded.map(|object| Unread::recorded(number, entry, Piece::of(object)));
+    let pieces = (Position::PIECES..).zip(records.pieces.iter().cloned());
+    let pieces = pieces.map(|(object, piece)| Unread {
+        at: Position {
+            entry: number,
+            object,
+        },
+        entry,
+        piece,
+    });
+    recorded.chain(pieces).collect()
+}
+
+fn check_all<'a>(
+    objects: &dyn Objects,
+    batch: &[Unread<'a>],
+    reads: bool,
+) -> Vec<Result<Vec<Unread<'a>>, Error>> {
+    std::thread::scope(|scope| {
+        let checks = batch
+            .iter()
+            .map(|one| scope.spawn(move || one.check(objects, reads)));
+        let panicked = |_| Err(Error::Unavailable("a check panicked".to_owned()));
+        let checks = Vec::from_iter(checks).into_iter();
+        checks
+            .map(|it| it.join().unwrap_or_else(panicked))
+            .collect()
+    })
+}

@@ -1,0 +1,172 @@
+//! `highwater remote points`, `clusters` and `backup`
+
+use std::time::Duration;
+
+use clap::Args;
+use highwater_client::age::{since, span};
+use highwater_client::{Admin, Point};
+use highwater_terminal::{Table, Time};
+use jiff::Timestamp;
+use serde::Serialize;
+
+use crate::command::cluster::waiting::Waiting;
+use crate::context::CommandContext;
+use crate::explain::explain;
+use crate::failure::Failure;
+
+/// How long a point is waited for. The first one uploads all compacted topics.
+const POINT_WAIT: Time = Time(Duration::from_mins(30));
+
+/// Options of `highwater remote points`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Those of another cluster in the bucket, by its id
+    #[arg(long, value_name = "UUID")]
+    cluster: Option<String>,
+}
+
+/// A point, as JSON.
+#[derive(Debug, Serialize)]
+pub(super) struct Shown {
+    cluster_id: String,
+    pub(super) point: u64,
+    time: String,
+    time_ms: i64,
+    exact: bool,
+    pub(super) flaws: Vec<String>,
+}
+
+impl From<Point> for Shown {
+    fn from(point: Point) -> Self {
+        let time = Timestamp::from_millisecond(point.time_ms).unwrap_or_default();
+        Self {
+            cluster_id: point.cluster_id,
+            point: point.number,
+            time: format!("{time:.0}"),
+            time_ms: point.time_ms,
+            exact: point.is_exact,
+            flaws: point.flaws,
+        }
+    }
+}
+
+impl Shown {
+    fn age(&self) -> String {
+        span(since(self.time_ms, Timestamp::now().as_millisecond()))
+    }
+
+    /// Its number, its time, and whether it is exact.
+    pub(super) fn sentence(&self) -> String {
+        let exact = if self.exact { "exact" } else { "not exact" };
+        format!(
+            "point {} of {}, {} ago, {exact}",
+            self.point,
+            self.time,
+            self.age()
+        )
+    }
+
+    /// A line for each of its flaws.
+    pub(super) fn flaw_lines(&self) -> String {
+        let line = |flaw| format!("point {}: {flaw}\n", self.point);
+        self.flaws.iter().map(line).collect()
+    }
+}
+
+/// Lists the points of a cluster.
+pub(crate) async fn list(options: Options, context: &CommandContext) -> Result<(), Failure> {
+    let what = "cannot list the points";
+    let admin = context.connect_soon(what).await?.admin();
+    let points = admin.points(options.cluster.as_deref()).await;
+    let points = points.map_err(|error| explain(what, &error))?;
+    let none = "there is no point; for those of other clusters: highwater remote clusters\n";
+    show(points, none, context)
+}
+
+/// Lists the newest point of each cluster.
+pub(crate) async fn clusters(context: &CommandContext) -> Result<(), Failure> {
+    let what = "cannot list the clusters in the bucket";
+    let admin = context.connect_soon(what).await?.admin();
+    let points = admin.backed_up_clusters().await;
+    let mut points = points.map_err(|error| explain(what, &error))?;
+    points.sort_by_key(|point| point.time_ms);
+    show(points, "no cluster has a point in this bucket\n", context)
+}
+
+fn show(points: Vec<Point>, none: &str, context: &CommandContext) -> Result<(), Failure> {
+    let points = Vec::from_iter(points.into_iter().map(Shown::from));
+    let text = || {
+        let mut table = Table::new(["CLUSTER", "POINT", "TIME", "AGE", "EXACT"]);
+        for it in &points {
+            let exact = if it.exact { "yes" } else { "no" };
+            // Only its root knows the time of a point.
+            let (time, age) = match it.time_ms {
+                0 => ("-", "-".to_owned()),
+                _ => (&*it.time, it.age()),
+            };
+            table.row([&it.cluster_id, &it.point, &time, &age, &exact]);
+        }
+        let flaws = String::from_iter(points.iter().map(Shown::flaw_lines));
+        match points.is_empty() {
+            true => none.to_owned(),
+            false => format!("{table}{flaws}"),
+        }
+    };
+    context.answer(text, || &points)
+}
+
+/// Takes a point.
+pub(crate) async fn backup(context: &CommandContext) -> Result<(), Failure> {
+    let what = "cannot take a point";
+    let admin = context.connect(what).await?.admin();
+    let point = Shown::from(take(&admin, what, context).await?);
+    context.answer(
+        || format!("{}\n{}", point.sentence(), point.flaw_lines()),
+        || &point,
+    )?;
+    match point.exact {
+        true => Ok(()),
+        false => Err(Failure::new(
+            "the point is not exact",
+            "it lacks something, or may tear transactions",
+        )
+        .remedy("see highwater cluster health, and try again")),
+    }
+}
+
+/// Has a point taken, and waits for it.
+pub(super) async fn take(
+    admin: &Admin,
+    what: &str,
+    context: &CommandContext,
+) -> Result<Point, Failure> {
+    let failed = |error| explain(what, &error);
+    let after = admin.request_point().await.map_err(failed)?;
+    let ask = async || {
+        let points = admin.backup_status().await.map_err(failed)?.points;
+        Ok(points.into_iter().rfind(|point| point.number > after))
+    };
+    let slow = "the point is being written; if that lasts, see highwater cluster health";
+    let began = tokio::time::Instant::now();
+    let mut found = ask().await?;
+    while found.is_none() && began.elapsed() < crate::context::PATIENCE * 3 {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        found = ask().await.unwrap_or_default();
+    }
+    if found.is_none() {
+        let lack = |found: &Option<Point>| found.is_none().then(|| slow.to_owned());
+        found = Waiting::at_most(POINT_WAIT)
+            .until(context, ask, lack)
+            .await?;
+    }
+    let point = found.ok_or_else(|| Failure::new(what, slow))?;
+    // Only the bucket knows why it is not exact.
+    let listed = match point.is_exact {
+        true => Vec::new(),
+        false => admin.points(None).await.unwrap_or_default(),
+    };
+    Ok(listed
+        .into_iter()
+        .find(|it| it.number == point.number)
+        .unwrap_or(point))
+}

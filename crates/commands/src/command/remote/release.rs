@@ -1,0 +1,66 @@
+//! `highwater remote release`
+
+use clap::Args;
+use highwater_client::Release;
+use highwater_terminal::counted;
+use serde_json::json;
+
+use super::points;
+use crate::confirm::Consent;
+use crate::context::CommandContext;
+use crate::explain::explain;
+use crate::failure::Failure;
+
+/// Options of `highwater remote release`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Show what would be deleted, and keep the hold
+    #[arg(long)]
+    dry_run: bool,
+
+    #[command(flatten)]
+    consent: Consent,
+}
+
+/// Takes an exact point, and ends the hold.
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
+    let what = "cannot release the hold";
+    let admin = context.connect(what).await?.admin();
+    let failed = |error| explain(what, &error);
+    let mut release = admin.plan_release().await.map_err(failed)?;
+    if !options.dry_run {
+        context.note(effects(&release).trim_end());
+        options
+            .consent
+            .ask_of_cluster(context, what, "end the hold")?;
+        if release.hold.is_some() {
+            points::take(&admin, what, context).await?;
+        }
+        release = admin.release_hold().await.map_err(failed)?;
+    }
+    let text = || match options.dry_run {
+        true => effects(&release),
+        false => "the hold has ended\n".to_owned(),
+    };
+    let dropped = release.dropped_points.iter();
+    let dropped = dropped.map(|(cluster, count)| json!({"cluster_id": cluster, "points": count}));
+    let (hold, dropped) = (&release.hold, Vec::from_iter(dropped));
+    context.answer(
+        text,
+        || json!({"hold": hold, "dropped": dropped, "dry_run": options.dry_run}),
+    )
+}
+
+fn effects(release: &Release) -> String {
+    let mut text = "without the hold:\n".to_owned();
+    if release.hold.as_deref() == Some("restore") {
+        text += "  records and offsets expire by their topics' and groups' retention\n";
+    }
+    for (cluster, count) in &release.dropped_points {
+        text += &format!(
+            "  {} of cluster {cluster} will be deleted\n",
+            counted(*count, "point")
+        );
+    }
+    text + "  records that no kept point has will be deleted from the bucket\n"
+}

@@ -1,0 +1,241 @@
+//! `highwater remote restore`
+
+use std::time::Duration;
+
+use clap::{ArgGroup, Args};
+use highwater_client::{Admin, Restore, RestorePlan, RestoreProgress};
+use highwater_terminal::{Progress, Table, counted, human_bytes, parse_at_least_one};
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use super::points::Shown;
+use crate::confirm::Consent;
+use crate::context::CommandContext;
+use crate::explain::explain;
+use crate::failure::Failure;
+use crate::{config_value, pair};
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+/// How often progress is told in a line.
+const NOTE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Options of `highwater remote restore`.
+#[derive(Debug, Args)]
+#[command(
+    group = ArgGroup::new("what").required(true),
+    after_help = "\
+The brokers go on with a restore by themselves, also after a crash; `remote status` shows it.
+They load only the newest records and the compacted topics, and read all others from the bucket."
+)]
+pub(crate) struct Options {
+    /// A topic of this cluster, also a deleted one
+    #[arg(long, value_name = "TOPIC", group = "what")]
+    topic: Option<String>,
+
+    /// All topics, groups, users, rules and quotas of another cluster; see `remote clusters`
+    #[arg(long, value_name = "UUID", group = "what")]
+    cluster: Option<String>,
+
+    /// The point; the default is the newest that has what is asked for, if it is exact
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    point: Option<u64>,
+
+    /// Give the topic this name
+    #[arg(long = "as", value_name = "NAME", conflicts_with = "cluster")]
+    new_name: Option<String>,
+
+    /// Set a config of the topic, such as retention.ms=-1 to keep records that have expired
+    #[arg(
+        short,
+        long = "config",
+        value_name = "NAME=VALUE",
+        value_parser = pair::parse_config,
+        add = config_value::completer("="),
+        conflicts_with = "cluster"
+    )]
+    configs: Vec<(String, String)>,
+
+    /// Give no partition more replicas than this
+    #[arg(short, long, value_name = "N", value_parser = parse_at_least_one)]
+    replicas: Option<u32>,
+
+    /// A drill: the restored cluster never writes to the bucket or deletes from it
+    #[arg(long, conflicts_with = "topic")]
+    trial: bool,
+
+    /// Show what would be restored, and restore nothing
+    #[arg(long)]
+    dry_run: bool,
+
+    /// End as soon as the restore has begun
+    #[arg(long)]
+    no_wait: bool,
+
+    #[command(flatten)]
+    consent: Consent,
+}
+
+/// A restore, as JSON.
+#[derive(Debug, Serialize)]
+struct Planned {
+    #[serde(flatten)]
+    point: Shown,
+    topics: Vec<Topic>,
+    dry_run: bool,
+}
+
+/// A restored topic, as JSON.
+#[derive(Debug, Serialize)]
+struct Topic {
+    topic: String,
+    partitions: u32,
+    bytes: u64,
+    backed_up: bool,
+}
+
+impl Options {
+    fn restore(&self) -> Restore {
+        let mut restore = match &self.cluster {
+            Some(cluster) => Restore::cluster(cluster),
+            None => Restore::topic(self.topic.as_deref().unwrap_or_default()),
+        };
+        for (name, value) in &self.configs {
+            restore = restore.config(name, value);
+        }
+        let restore = (restore.named(self.new_name.as_deref().unwrap_or_default()))
+            .point(self.point.unwrap_or(0))
+            .max_replicas(self.replicas.unwrap_or(0));
+        if self.trial { restore.trial() } else { restore }
+    }
+}
+
+/// Shows the plan, begins the restore, and follows it.
+pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
+    let what = "cannot restore";
+    let admin = context.connect(what).await?.admin();
+    let failed = |error: highwater_client::Error| {
+        let failure = explain(what, &error);
+        match error.reason() {
+            highwater_client::Reason::TopicAlreadyExists => {
+                failure.remedy("to restore it beside that one: --as NAME")
+            }
+            highwater_client::Reason::InvalidReplicationFactor => {
+                failure.remedy("to restore it with fewer: --replicas N")
+            }
+            _ => failure,
+        }
+    };
+    let plan = admin
+        .plan_restore(options.restore())
+        .await
+        .map_err(failed)?;
+    let planned = Planned::of(plan, options.dry_run);
+    if options.dry_run {
+        return context.answer(|| planned.text(), || &planned);
+    }
+    context.note(planned.text().trim_end());
+    let (count, point) = (planned.topics.len() as u64, planned.point.point);
+    let deed = format!("restore {} from point {point}", counted(count, "topic"));
+    options.consent.ask_of_cluster(context, what, &deed)?;
+    let begun = admin.restore(options.restore().point(point)).await;
+    begun.map_err(failed)?;
+    if !options.no_wait {
+        let only = planned.topics.first().filter(|_| options.cluster.is_none());
+        let followed = follow(&admin, only.map(|it| &*it.topic), context).await;
+        followed
+            .map_err(|error| explain("the restore has begun, but cannot be followed", &error))?;
+    }
+    if options.cluster.is_some() && !options.trial {
+        context
+            .note("nothing expires or is deleted from the bucket until: highwater remote release");
+    }
+    let text = || match options.no_wait {
+        true => "the restore has begun: highwater remote status shows how far it is\n".to_owned(),
+        false => format!("restored {}\n", counted(count, "topic")),
+    };
+    context.answer(text, || &planned)
+}
+
+/// Waits until the topic, or every one, has its leaders. Brokers may restart meanwhile.
+async fn follow(
+    admin: &Admin,
+    only: Option<&str>,
+    context: &CommandContext,
+) -> Result<(), highwater_client::Error> {
+    let (mut progress, mut noted_at) = (None, Instant::now());
+    loop {
+        let counts = admin.backup_status().await.map(|status| {
+            let is_own = |it: &&RestoreProgress| only.is_none_or(|topic| it.topic == topic);
+            let own = status.restores.iter().filter(is_own);
+            own.fold((0, 0), |(ready, all), it| {
+                (
+                    ready + u64::from(it.ready_partitions),
+                    all + u64::from(it.partitions),
+                )
+            })
+        });
+        let note = match counts {
+            Ok((ready, all)) if ready == all => break,
+            Ok((ready, all)) => {
+                let progress = progress.get_or_insert_with(|| Progress::of_items(all));
+                progress.advance(ready.saturating_sub(progress.position()));
+                progress.draw("partitions");
+                let advice = "if that lasts, see highwater cluster health";
+                format!("{ready} of {all} partitions are ready; {advice}")
+            }
+            Err(error) if error.is_retriable() => format!("waiting: {error}"),
+            Err(error) => return Err(error),
+        };
+        if noted_at.elapsed() >= NOTE_INTERVAL {
+            noted_at = Instant::now();
+            progress
+                .get_or_insert_with(Progress::hidden)
+                .aside(|| context.note(&note));
+        }
+        sleep(LOOK_INTERVAL).await;
+    }
+    progress.iter().for_each(Progress::finish);
+    match only {
+        // Its deletion ends a restore, too.
+        Some(topic) => admin.topic(topic).await.map(drop),
+        None => Ok(()),
+    }
+}
+
+impl Planned {
+    fn of(plan: RestorePlan, dry_run: bool) -> Self {
+        let topics = plan.topics.into_iter().map(|it| Topic {
+            topic: it.name,
+            partitions: it.partitions,
+            bytes: it.bytes,
+            backed_up: it.is_backed_up,
+        });
+        Self {
+            point: plan.point.into(),
+            topics: topics.collect(),
+            dry_run,
+        }
+    }
+
+    fn text(&self) -> String {
+        let mut table = Table::new(["TOPIC", "PARTITIONS", "SIZE", "BACKED UP"]);
+        for it in &self.topics {
+            let backed_up = if it.backed_up {
+                "yes"
+            } else {
+                "no: it lacks records"
+            };
+            table.row([
+                &it.topic,
+                &it.partitions,
+                &human_bytes(it.bytes),
+                &backed_up,
+            ]);
+        }
+        format!(
+            "{}\n{}{table}",
+            self.point.sentence(),
+            self.point.flaw_lines()
+        )
+    }
+}

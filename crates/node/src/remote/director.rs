@@ -1,0 +1,438 @@
+//! The active controller's broker takes the points, and runs the collector.
+//!
+//! A point is exact if every partition and coordinator is captured while no transaction is being
+//! committed. So the coordinators pause their commits first. They are captured before the
+//! partitions, so that no offset lies beyond its records or their results.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use highwater_backup::collector::{self, Outcome, Sharing};
+use highwater_backup::{Draft, Objects};
+use highwater_consensus::machine::Role;
+use highwater_consensus::now_ms;
+use highwater_controller::backup::{BackupCommand, PointId};
+use highwater_controller::{ClusterImage, Feature};
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::{BrokerId, TopicIdPartition};
+use highwater_storage::mutex::lock;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{debug, info, warn};
+use wire::point_service_client::PointServiceClient;
+use wire::{PointStep, TakePointStepResponse as Taken};
+
+use super::Jobs;
+use super::identity::Standing;
+use super::steps::{ANSWER_WAIT, QUIET_WAIT};
+use crate::tasks::every;
+
+/// Attempts at an exact point, before one that is not exact is kept.
+const ATTEMPTS: u32 = 3;
+/// Looks until a point or a pass that has failed is tried again.
+const LOOKS_AFTER_FAILURE: u32 = 30;
+/// Such a pass also waits so many times as long as it took: it may take many requests.
+const REST_FACTOR: u32 = 100;
+/// How long a broker may take to prepare.
+const PREPARE_LIMIT: Duration = Duration::from_secs(30);
+/// Enough for a million groups.
+const ANSWER_BYTES: usize = 16 << 20;
+
+/// What the director has met, for the findings.
+#[derive(Debug)]
+pub(super) struct Notes {
+    pub(super) since: Instant,
+    /// Why the last point failed, or was not exact.
+    pub(super) flaw: Option<String>,
+    /// Points that have failed in a row.
+    pub(super) failures: u32,
+    pub(super) sharing: Sharing,
+    /// Why the last pass of the collector failed.
+    pub(super) stuck: Option<highwater_backup::Error>,
+    /// The objects that it found absent.
+    pub(super) absent: Vec<String>,
+}
+
+/// What the brokers have captured for a point.
+struct Captures {
+    id: PointId,
+    time_ms: i64,
+    previous: Option<PointId>,
+    image: Arc<ClusterImage>,
+    /// Those that have taken every step.
+    brokers: Vec<BrokerId>,
+    /// The Raft groups that they have.
+    groups: BTreeSet<u64>,
+    may_have_committed: bool,
+    /// Why the other brokers have dropped out.
+    failures: Vec<String>,
+}
+
+impl Jobs {
+    /// Works until it is dropped.
+    pub(super) async fn direct(self: &Arc<Self>) {
+        let mut roles = self.parts.cluster.watch_role();
+        let leads = |role: &Option<Role>| matches!(role, Some(Role::Leader { serving: true, .. }));
+        while let Ok(role) = roles.wait_for(leads).await.map(|role| *role) {
+            *lock(&self.notes) = Some(Notes {
+                since: Instant::now(),
+                flaw: None,
+                failures: 0,
+                sharing: Sharing::default(),
+                stuck: None,
+                absent: Vec::new(),
+            });
+            let (has_point, may_collect) = watch::channel(false);
+            tokio::select! {
+                () = async { drop(roles.wait_for(|now| *now != role).await) } => {}
+                () = self.take_points(has_point) => {}
+                () = self.collect(may_collect) => {}
+            }
+            *lock(&self.notes) = None;
+        }
+    }
+
+    fn note(&self, change: impl FnOnce(&mut Notes)) {
+        if let Some(notes) = &mut *lock(&self.notes) {
+            change(notes);
+        }
+    }
+
+    fn may_write(&self, image: &ClusterImage) -> bool {
+        *self.parts.standing.borrow() == Standing::Found && !image.backup().is_trial()
+    }
+
+    /// The first is taken at once, so that a copy of the cluster shows itself.
+    async fn take_points(self: &Arc<Self>, has_point: watch::Sender<bool>) {
+        let parts = &self.parts;
+        let interval = Duration::from_millis(parts.config.remote.point_interval_ms);
+        let (tenure, mut due, mut looks) = (rand::random(), Instant::now(), every(parts.period()));
+        let mut restored = None;
+        loop {
+            looks.tick().await;
+            let image = parts.cluster.image();
+            let ready = self.ready_restores(&image);
+            let is_due = Instant::now() >= due || image.backup().is_requested || ready > restored;
+            if !is_due || !self.may_write(&image) {
+                continue;
+            }
+            (due, restored) = (Instant::now() + interval, ready.max(restored));
+            let is_first = !*has_point.borrow();
+            match self.take_point(tenure, is_first).await {
+                Ok(flaws) => {
+                    has_point.send_replace(true);
+                    let flaw = (!flaws.is_empty()).then(|| flaws.join("; "));
+                    self.note(|notes| (notes.flaw, notes.failures) = (flaw, 0));
+                }
+                Err(reason) => {
+                    warn!(reason, "a point of the backup cannot be taken");
+                    self.note(|it| (it.flaw, it.failures) = (Some(reason), it.failures + 1));
+                    due = Instant::now();
+                    sleep(interval.min(parts.period() * LOOKS_AFTER_FAILURE)).await;
+                }
+            }
+        }
+    }
+
+    /// If all restored partitions have a leader: the last point before the newest restore.
+    fn ready_restores(&self, image: &ClusterImage) -> Option<u64> {
+        let restores = image.backup().restores.values();
+        let partitions = &self.parts.transactions.partitions;
+        let are_led = (restores.clone()).all(|it| partitions.ready_of(image, it) == it.partitions);
+        restores.map(|it| it.since).max().filter(|_| are_led)
+    }
+
+    /// Returns why it is not exact.
+    async fn take_point(
+        self: &Arc<Self>,
+        tenure: u64,
+        is_first: bool,
+    ) -> Result<Vec<String>, String> {
+        let (controller, config) = (&self.parts.controller, &self.parts.config.remote);
+        controller
+            .require(Feature::Backup)
+            .await
+            .map_err(|it| it.message)?;
+        if is_first {
+            let image = self.parts.cluster.image();
+            let claiming = self.bucket.work(None, move |objects| {
+                let origins = image.backup().inherited.keys().copied();
+                collector::claim(objects, image.cluster_id().unwrap_or_default(), origins)
+            });
+            claiming.await.map_err(|error| error.to_string())?;
+        }
+        let mut captures = self.capture_all(tenure, false).await?;
+        for attempt in 2..=ATTEMPTS {
+            if captures.may_have_committed || !captures.missing().is_empty() {
+                sleep(self.parts.period()).await;
+                captures = self.capture_all(tenure, attempt == ATTEMPTS).await?;
+            }
+        }
+        let (draft, part_bytes) = (self.write_all(captures).await?, config.chunk_bytes);
+        let writing = (self.bucket).work(None, move |it| {
+            draft.complete(it, part_bytes, rand::random())
+        });
+        let root = writing.await.map_err(|error| error.to_string())?;
+        let (point, window) = (root.kept(), config.points_kept);
+        let keep = BackupCommand::KeepPoint { point, window };
+        controller
+            .execute_here(keep.into())
+            .await
+            .map_err(|it| it.message)?;
+        match root.flaws.first() {
+            Some(flaw) => warn!(
+                number = root.id.number,
+                flaw, "a point of the backup is not exact"
+            ),
+            None => debug!(number = root.id.number, "a point of the backup is taken"),
+        }
+        let (image, own) = (self.parts.cluster.image(), root.id.cluster);
+        let looking = (self.bucket).work(None, move |it| Sharing::find(it, own, image.backup()));
+        if let Ok(sharing) = looking.await {
+            self.note(|notes| notes.sharing = sharing);
+        }
+        Ok(root.flaws)
+    }
+
+    /// One attempt. Unless it `is_last`, it gives up as soon as it cannot be exact.
+    async fn capture_all(self: &Arc<Self>, tenure: u64, is_last: bool) -> Result<Captures, String> {
+        let (parts, begin) = (&self.parts, BackupCommand::BeginPoint { tenure });
+        (parts.controller.execute_here(begin.into()).await).map_err(|it| it.message)?;
+        let (image, me) = (parts.cluster.image(), parts.peers.me().broker);
+        let up = parts.peers.liveness().borrow().clone();
+        let brokers = image.brokers().map(|it| it.id);
+        let mut all = Captures {
+            id: PointId {
+                cluster: image.cluster_id().unwrap_or_default(),
+                number: image.backup().begun,
+                tenure,
+            },
+            time_ms: 0,
+            previous: image.backup().kept.last().map(|it| it.id),
+            brokers: brokers.filter(|id| *id == me || up.contains(id)).collect(),
+            image: Arc::clone(&image),
+            groups: BTreeSet::new(),
+            may_have_committed: false,
+            failures: Vec::new(),
+        };
+        self.step_all(&mut all, PointStep::Prepare, PREPARE_LIMIT)
+            .await;
+        let prepared = all.brokers.clone();
+        all.time_ms = now_ms();
+        self.step_all(&mut all, PointStep::Pause, QUIET_WAIT * 3 / 2)
+            .await;
+        // It has every topic that a committed transaction has written to.
+        let image = parts
+            .controller
+            .with_timeout(QUIET_WAIT)
+            .read_barrier()
+            .await;
+        if image.is_ok() && (is_last || !all.may_have_committed && all.failures.is_empty()) {
+            for step in [PointStep::CaptureGroups, PointStep::CapturePartitions] {
+                self.step_all(&mut all, step, ANSWER_WAIT).await;
+            }
+        }
+        let dropped = prepared.iter().filter(|id| !all.brokers.contains(id));
+        let dropped =
+            Vec::from_iter(dropped.map(|id| self.ask(*id, all.id, PointStep::Resume, None)));
+        let (resumed, _) = tokio::join!(
+            self.step_all(&mut all, PointStep::Resume, ANSWER_WAIT * 3),
+            timeout(QUIET_WAIT, join_all(dropped)),
+        );
+        all.groups
+            .extend(resumed.iter().flat_map(|it| &it.group_ids));
+        all.image = image.map_err(|error| error.message)?;
+        // Coordinators that were made meanwhile have not paused.
+        let is_new = |now: Arc<ClusterImage>| {
+            now.coordinators().is_some() && all.image.coordinators().is_none()
+        };
+        all.may_have_committed |= is_new(parts.cluster.image());
+        Ok(all)
+    }
+
+    async fn write_all(self: &Arc<Self>, mut all: Captures) -> Result<Draft, String> {
+        let written = self
+            .step_all(&mut all, PointStep::Write, Duration::MAX)
+            .await;
+        if written.is_empty() {
+            return Err(all.failures.join("; "));
+        }
+        all.groups = written
+            .iter()
+            .flat_map(|it| &it.group_ids)
+            .copied()
+            .collect();
+        let missing = all.missing();
+        let mut flaws = if missing.is_empty() {
+            Vec::new()
+        } else {
+            all.failures
+        };
+        if all.may_have_committed {
+            flaws.push(
+                "transactions may be torn, because some commits did not end in time".to_owned(),
+            );
+        }
+        Ok(Draft {
+            id: all.id,
+            time_ms: all.time_ms,
+            interval_ms: self.parts.config.remote.point_interval_ms,
+            previous: all.previous,
+            image: all.image.snapshot(),
+            next_group: all.image.next_group(),
+            parts: written.into_iter().flat_map(|it| it.parts).collect(),
+            missing,
+            flaws,
+        })
+    }
+
+    /// Has the brokers take a step. One that fails drops out.
+    async fn step_all(
+        self: &Arc<Self>,
+        all: &mut Captures,
+        step: PointStep,
+        limit: Duration,
+    ) -> Vec<Taken> {
+        let brokers = std::mem::take(&mut all.brokers);
+        let asked = brokers
+            .iter()
+            .map(|id| timeout(limit, self.ask(*id, all.id, step, all.previous)));
+        let mut answers = Vec::new();
+        for (broker, answer) in brokers.iter().zip(join_all(Vec::from_iter(asked)).await) {
+            match answer.unwrap_or_else(|_| Err("it does not answer in time".to_owned())) {
+                Ok(taken) => {
+                    all.brokers.push(*broker);
+                    all.may_have_committed |= taken.may_have_committed;
+                    answers.push(taken);
+                }
+                Err(why) => all
+                    .failures
+                    .push(format!("broker {broker} takes no part: {why}")),
+            }
+        }
+        answers
+    }
+
+    async fn ask(
+        self: &Arc<Self>,
+        broker: BrokerId,
+        point: PointId,
+        step: PointStep,
+        previous: Option<PointId>,
+    ) -> Result<Taken, String> {
+        let (peers, me) = (&self.parts.peers, self.parts.peers.me().broker);
+        if broker == me {
+            return self
+                .step(point, step, previous)
+                .await
+                .map_err(|it| it.message);
+        }
+        let request = wire::TakePointStepRequest {
+            asking_broker_id: me.0,
+            point: Some(point.into()),
+            step: step.into(),
+            previous: previous.map(Into::into),
+        };
+        let client = PointServiceClient::new(peers.channel(broker).map_err(|it| it.message)?);
+        let mut client = client.max_decoding_message_size(ANSWER_BYTES);
+        let mut up = peers.liveness();
+        tokio::select! {
+            answer = client.take_point_step(request) => {
+                answer.map(tonic::Response::into_inner).map_err(|it| it.message().to_owned())
+            }
+            () = async { drop(up.wait_for(|up| !up.contains(&broker)).await) } => {
+                Err("it is down".to_owned())
+            }
+        }
+    }
+
+    /// Begins after the first point, which tells this cluster's points from those of a copy.
+    async fn collect(self: &Arc<Self>, mut has_point: watch::Receiver<bool>) {
+        let parts = &self.parts;
+        let interval = Duration::from_millis(parts.config.remote.collect_interval_ms);
+        drop(has_point.wait_for(|it| *it).await);
+        loop {
+            let (began, image) = (Instant::now(), parts.controller.read_barrier().await);
+            let is_well = match image.ok().filter(|image| self.may_write(image)) {
+                Some(image) => self.conclude_pass(self.pass(image).await),
+                None => false,
+            };
+            let soon = (parts.period() * LOOKS_AFTER_FAILURE).max(began.elapsed() * REST_FACTOR);
+            sleep(if is_well {
+                interval
+            } else {
+                interval.min(soon)
+            })
+            .await;
+        }
+    }
+
+    async fn pass(&self, image: Arc<ClusterImage>) -> Result<Outcome, highwater_backup::Error> {
+        let (ask, mut asked) = mpsc::channel(1);
+        let is_held = move || {
+            let (answer, answered) = oneshot::channel();
+            ask.blocking_send(answer).is_err() || answered.blocking_recv().unwrap_or(true)
+        };
+        let own = image.cluster_id().unwrap_or_default();
+        let pass = move |it: &dyn Objects| collector::collect(it, own, image.backup(), is_held);
+        let answering = async {
+            while let Some(answer) = asked.recv().await {
+                let now = self.parts.controller.read_barrier().await;
+                _ = answer.send(!now.is_ok_and(|now| now.backup().hold.is_none()));
+            }
+        };
+        tokio::join!(self.bucket.work(None, pass), answering).0
+    }
+
+    /// Returns whether the pass was complete, and has found all objects.
+    fn conclude_pass(&self, outcome: Result<Outcome, highwater_backup::Error>) -> bool {
+        self.note(|notes| notes.stuck = outcome.as_ref().err().cloned());
+        match outcome {
+            Ok(Outcome::Held) => {}
+            Ok(Outcome::Shared(sharing)) => self.note(|notes| notes.sharing = sharing),
+            Ok(Outcome::Done(done)) => {
+                let (objects, bytes) = (done.deleted, done.deleted_bytes);
+                if objects > 0 {
+                    info!(
+                        objects,
+                        bytes, "objects that no point needs were deleted from the bucket"
+                    );
+                }
+                self.parts.metrics.unnamed.set(done.unnamed.cast_signed());
+                let is_whole = done.absent.is_empty();
+                self.note(|notes| notes.absent = done.absent);
+                return is_whole;
+            }
+            Err(error) => warn!(%error, "the collector cannot finish its pass"),
+        }
+        false
+    }
+}
+
+impl Captures {
+    /// The partitions and coordinators of the image that it lacks, with their names.
+    fn missing(&self) -> BTreeMap<TopicIdPartition, String> {
+        let mut missing = BTreeMap::new();
+        for topic in self.image.topics() {
+            let lacking = topic
+                .numbered()
+                .filter(|(_, it)| !self.groups.contains(&it.group.0));
+            missing.extend(lacking.map(|(index, _)| {
+                let name = match topic.is_internal() {
+                    true => format!("coordinator {index} of the groups"),
+                    false => format!("partition {index} of topic {}", topic.name),
+                };
+                (
+                    TopicIdPartition {
+                        topic: topic.id,
+                        index,
+                    },
+                    name,
+                )
+            }));
+        }
+        missing
+    }
+}

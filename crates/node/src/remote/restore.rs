@@ -1,0 +1,172 @@
+//! Gives the first replicas of restored partitions and coordinators what their point has of them.
+//!
+//! The controller's log says what is restored, and a replica is blank until it has all of it. So
+//! after a crash the work simply begins again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures::{StreamExt as _, stream};
+use highwater_backup::{Entry, Error, Root, Seed};
+use highwater_consensus::{self as consensus, Beginning, Members, ReplicaId, ShardOperation};
+use highwater_controller::ClusterImage;
+use highwater_controller::backup::PointId;
+use highwater_machines::HostedPartition;
+use highwater_partition::PartitionRole;
+use highwater_proto::TopicIdPartition;
+use highwater_storage::mutex::lock;
+use highwater_storage::{StagedFrom, Staging};
+use tokio::time::sleep;
+use tracing::{debug, warn};
+
+use super::identity::Standing;
+use super::{Jobs, operate};
+use crate::tasks::every;
+
+/// Replicas that load their frames at a time.
+const AT_ONCE: usize = 8;
+/// Looks until those that have failed are tried again.
+const LOOKS_AFTER_FAILURE: u32 = 10;
+
+/// A replica that waits for its beginning.
+struct Blank {
+    here: Arc<HostedPartition>,
+    is_coordinator: bool,
+    voters: Vec<ReplicaId>,
+    /// What it is in the point.
+    source: TopicIdPartition,
+}
+
+impl Jobs {
+    /// Works until it is dropped.
+    pub(super) async fn restore(self: &Arc<Self>) {
+        let mut looks = every(self.parts.period());
+        loop {
+            looks.tick().await;
+            let mut failure = None;
+            if *self.parts.standing.borrow() == Standing::Found {
+                for (point, blanks) in self.blanks(&self.parts.cluster.image()).await {
+                    failure = self.restore_all(point, blanks).await.err().or(failure);
+                }
+            }
+            lock(&self.restore_failure).clone_from(&failure);
+            if let Some(failure) = failure {
+                warn!(failure, "a restore cannot go on");
+                sleep(self.parts.period() * LOOKS_AFTER_FAILURE).await;
+            }
+        }
+    }
+
+    /// The blank replicas by their points. Has the others elect their first leader.
+    async fn blanks(&self, image: &ClusterImage) -> BTreeMap<PointId, Vec<Blank>> {
+        let (hosted, mut blanks) = (self.parts.hosted.load(), BTreeMap::<_, Vec<_>>::new());
+        for restore in image.backup().restores.values() {
+            let Some((topic, point)) = image
+                .topic(restore.topic)
+                .zip(image.backup().point(restore.point))
+            else {
+                continue;
+            };
+            for (index, placed) in topic.numbered().take(restore.partitions as usize) {
+                let here = hosted.replica(topic.id, index);
+                let Some(here) = here.filter(|here| has_no_leader(here)) else {
+                    continue;
+                };
+                let status = here.shards.status(here.group).await.ok().flatten();
+                let Some(status) = status.filter(|it| placed.founders.contains(&it.replica)) else {
+                    continue;
+                };
+                if status.members == Members::default() {
+                    blanks.entry(point.id).or_default().push(Blank {
+                        here: Arc::clone(here),
+                        is_coordinator: topic.is_internal(),
+                        voters: placed.founders.clone(),
+                        source: TopicIdPartition {
+                            topic: restore.source,
+                            index,
+                        },
+                    });
+                } else if placed.founders.first() == Some(&status.replica) {
+                    operate(here, ShardOperation::Campaign { group: here.group });
+                }
+            }
+        }
+        blanks
+    }
+
+    /// The error says what one of them lacks.
+    async fn restore_all(&self, point: PointId, blanks: Vec<Blank>) -> Result<(), String> {
+        let wanted = BTreeSet::from_iter(blanks.iter().map(|blank| blank.source));
+        let reading = self.bucket.work(None, move |objects| {
+            Root::read(objects, point)?.entries(objects, |it| wanted.contains(&it.partition))
+        });
+        let entries = reading.await;
+        let entries = entries.map_err(|error| format!("{point} cannot be read: {error}"))?;
+        let restore = async |blank: Blank| {
+            let (here, entry) = (Arc::clone(&blank.here), entries.get(&blank.source).cloned());
+            let restored = self.restore_one(blank, entry).await;
+            let (index, topic) = (here.index, &here.topic.name);
+            restored.map_err(|error| format!("partition {index} of topic {topic}: {error}"))
+        };
+        let restores = stream::iter(Vec::from_iter(blanks.into_iter().map(restore)));
+        let outcomes = restores.buffer_unordered(AT_ONCE).collect::<Vec<_>>().await;
+        outcomes.into_iter().collect()
+    }
+
+    async fn restore_one(&self, blank: Blank, entry: Option<Entry>) -> Result<(), Error> {
+        let Blank { here, voters, .. } = blank;
+        // Another founder may have been faster, and fills this one.
+        if !has_no_leader(&here) {
+            return Ok(());
+        }
+        let mut staging = match blank.is_coordinator {
+            true => None,
+            false => match stage(&here, Seed::of(entry.as_ref()).begins()).await {
+                Err(consensus::Error::NotCopyingLog { .. }) => return Ok(()),
+                staging => Some(staging.map_err(failed)?),
+            },
+        };
+        let loading = self.bucket.work(None, move |objects| {
+            let sown = Seed::of(entry.as_ref()).sow(objects, |frames| {
+                let appended = staging.as_mut().map(|staging| staging.append(frames));
+                appended.transpose().map(drop).map_err(failed)
+            })?;
+            Ok(Beginning {
+                voters,
+                staged: staging.map(Staging::finish).transpose().map_err(failed)?,
+                index: sown.index,
+                term: sown.term,
+                last_term: sown.last_term,
+                offsets: sown.offsets,
+                snapshot: sown.snapshot,
+            })
+        });
+        let (replica, beginning) = (ReplicaId(here.reader.id().0), Box::new(loading.await?));
+        let restore = ShardOperation::Restore { replica, beginning };
+        here.shards.operate(here.group, restore).map_err(failed)?;
+        debug!(partition = ?here, "a replica is restored");
+        Ok(())
+    }
+}
+
+fn has_no_leader(here: &HostedPartition) -> bool {
+    matches!(
+        here.shared.role(),
+        PartitionRole::Following { leader: None, .. }
+    )
+}
+
+async fn stage(here: &HostedPartition, from: StagedFrom) -> Result<Staging, consensus::Error> {
+    let (group, replica) = (here.group, ReplicaId(here.reader.id().0));
+    let staging = here.shards.perform(group, |answer| ShardOperation::Stage {
+        group,
+        replica,
+        from,
+        answer,
+    });
+    staging.await
+}
+
+fn failed(error: impl ToString) -> Error {
+    Error::Unavailable(error.to_string())
+}

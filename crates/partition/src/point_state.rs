@@ -1,0 +1,126 @@
+//! What a point of the backup keeps of a partition's state, and what a restore makes of it.
+//!
+//! A point is taken while no transaction is being committed. So a restore aborts every one that is
+//! open, and needs to know no producer.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_consensus::machine::BatchFacts;
+use highwater_proto::batch::{self, BatchHeader};
+use highwater_storage::{Offset, Term};
+
+use crate::remote::Remote;
+use crate::{AbortedIndex, BadSnapshot, State};
+
+/// A leader's applied state without its producers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PointState {
+    /// The term of that leader.
+    pub term: Term,
+    state: State,
+}
+
+/// The state with which a restored partition begins.
+#[derive(Debug)]
+pub struct RestoredState {
+    /// The control batches that follow the point's records, one for each open transaction.
+    pub aborts: Vec<Bytes>,
+    /// The offsets of the log with them.
+    pub offsets: Range<Offset>,
+    /// The machine's snapshot after them.
+    pub snapshot: Bytes,
+}
+
+impl PointState {
+    /// The replica has trimmed the records below `log_start`.
+    pub(crate) fn of(applied: &State, term: Term, log_start: Offset) -> Self {
+        let mut state = State {
+            next_offset: applied.next_offset,
+            log_start: applied.log_start,
+            transactions: applied.transactions.without_fences(),
+            marks: Arc::clone(&applied.marks),
+            delete_horizon: Arc::clone(&applied.delete_horizon),
+            remote: Arc::clone(&applied.remote),
+            ..State::default()
+        };
+        if log_start > state.log_start {
+            state.trim(log_start.min(state.next_offset));
+        }
+        Self { term, state }
+    }
+
+    /// Decodes what [`encode`](Self::encode) wrote.
+    ///
+    /// # Errors
+    /// [`BadSnapshot`] when no known version wrote it.
+    pub fn decode(term: Term, bytes: &[u8]) -> Result<Self, BadSnapshot> {
+        State::decode(bytes).map(|state| Self { term, state })
+    }
+
+    /// Its bytes, without the term.
+    pub fn encode(&self) -> Bytes {
+        self.state.encode()
+    }
+
+    /// The offsets from the log start to the high watermark.
+    pub fn offsets(&self) -> Range<Offset> {
+        self.state.log_start..self.state.next_offset
+    }
+
+    /// The offset below which all transactions had ended.
+    pub fn last_stable_offset(&self) -> Offset {
+        self.state.last_stable_offset()
+    }
+
+    /// The objects that the partition had recorded.
+    pub fn remote(&self) -> &Remote {
+        &self.state.remote
+    }
+
+    /// The aborted transactions that the state had not forgotten.
+    pub fn aborted(&self) -> &AbortedIndex {
+        &self.state.transactions.view().aborted
+    }
+
+    /// Compaction may have removed the tombstones below this offset, and no others.
+    pub fn tombstones_expired_below(&self) -> Offset {
+        self.state.delete_horizon.expired_below()
+    }
+
+    /// The state of a partition of which only the recorded objects are kept.
+    #[must_use]
+    pub fn without_tail(mut self) -> Self {
+        self.state.transactions.forget_open();
+        if self.state.remote.objects().is_empty() {
+            self.state.trim(self.state.next_offset);
+        }
+        self
+    }
+
+    /// Aborts the open transactions. `aborted` are those of frames that were written to the bucket
+    /// earlier: compaction may have removed them from the log and the state since.
+    ///
+    /// # Errors
+    /// Why no partition can have such a state.
+    pub fn restored(self, aborted: &[Arc<AbortedIndex>]) -> Result<RestoredState, String> {
+        let mut state = self.state;
+        // The restored log is compacted anew.
+        state.delete_horizon = Arc::default();
+        state.transactions.remember(aborted);
+        let mut aborts = Vec::new();
+        for open in state.transactions.view().open.clone() {
+            let marker = batch::abort_marker(open.producer);
+            let header = BatchHeader::parse(&marker).map_err(|error| error.to_string())?;
+            state.apply_batch(state.next_offset, &BatchFacts::from(&header))?;
+            aborts.push(marker);
+        }
+        state.check()?;
+        Ok(RestoredState {
+            aborts,
+            offsets: state.log_start..state.next_offset,
+            snapshot: state.encode(),
+        })
+    }
+}

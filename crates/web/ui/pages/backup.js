@@ -1,0 +1,52 @@
+// The backup in object storage: its points, and the restores under way.
+
+import { meter } from "../charts.js";
+import { useGet } from "../load.js";
+import { badge, listing, notice, table } from "../parts.js";
+import { count, span, time } from "../text.js";
+import { Fragment, h } from "../vendor/preact.js";
+
+/** @type {Column<Schemas["Point"]>[]} */
+const POINTS = [
+  { title: "Point", kind: "number", cell: (it) => it.point },
+  { title: "Time", cell: (it) => time(it.time_ms) },
+  { title: "Age", kind: "number", cell: (it) => span(Math.max(0, Date.now() - it.time_ms) / 1000) },
+  {
+    title: "Exact",
+    kind: "grow",
+    cell: (it) => (it.exact ? "yes" : badge("not exact", "warning")),
+  },
+];
+
+/** @type {Column<Schemas["Restore"]>[]} */
+const RESTORES = [
+  { title: "Restored topic", kind: "grow", cell: (it) => it.topic },
+  { title: "Point", kind: "number", cell: (it) => it.point },
+  {
+    title: "Ready",
+    cell: ({ ready_partitions: ready, partitions }) => [
+      meter(ready / partitions),
+      `${count(ready)} of ${count(partitions)} partitions`,
+    ],
+  },
+];
+
+export function Backup() {
+  const query = useGet("/remote");
+  const { url, in_use: isInUse, hold, points, restores = [] } = query.data ?? {};
+  const words = {
+    title: url ? `Points in ${url}, newest first` : "Points",
+    line: "highwater remote status",
+    none: isInUse ? "No point was taken yet" : "No topic is uploaded to object storage",
+  };
+  const running = restores.filter((it) => it.ready_partitions < it.partitions);
+  return h(
+    Fragment,
+    null,
+    hold && notice("warning", `Nothing is deleted from the bucket. The hold's cause: ${hold}.`),
+    listing({ ...query, data: points && [...points].reverse() }, words, (rows) => [
+      running.length > 0 && table("Restores", RESTORES, running),
+      table("Points", POINTS, rows),
+    ]),
+  );
+}
