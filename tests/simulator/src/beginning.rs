@@ -7,6 +7,7 @@ use highwater_consensus::Members;
 use super::Options;
 use super::ageing::Ageing;
 use super::backlog::Backlog;
+use super::backup::Backups;
 use super::bug::{Bug, InWorld};
 use super::caching::Caching;
 use super::chance::Chance;
@@ -43,6 +44,9 @@ impl World {
             }
             if options.tiers {
                 (plan.tiers, plan.compacts) = (true, false);
+            }
+            if options.backs_up {
+                plan.add_backups(&mut chance.split());
             }
             if options.caches {
                 plan.add_cached(chance);
@@ -102,6 +106,7 @@ impl World {
             caching: Caching::new(Chance::new(!seed)),
             clones: Clones::new(Chance::new(!seed)),
             tiering: Tiering::new(Chance::new(!seed)),
+            backups: Backups::default(),
             backlog: Backlog::default(),
             schedule: Schedule::new(),
             trace: Trace::new(options.prints),
@@ -127,6 +132,9 @@ impl World {
         world.begin_group();
         world.begin_schemas();
         world.begin_tiering();
+        if options.backs_up {
+            world.begin_backups();
+        }
         if options.asks_for_ends {
             world.begin_asking_for_ends();
         }

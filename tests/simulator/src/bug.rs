@@ -116,4 +116,14 @@ bugs! {
     EvictedBeforeRecorded,
     /// A log copy leaves out what its source has offloaded, which is more than the offer knows.
     CopiedWithGap,
+    /// Transactions are committed while a point is taken.
+    CommitsNotPaused,
+    /// A point has only the records that its partitions have uploaded.
+    TailLeftOut,
+    /// A restore knows only the aborted transactions that compaction has left in the state.
+    AbortedNotRebuilt,
+    /// The collector keeps only what the newest exact point names.
+    CollectedByNewestPoint,
+    /// The collector takes a point that it cannot read for one that names nothing.
+    UnreadPointTakenForEmpty,
 }

@@ -5,13 +5,14 @@
 //! other replicas how far they have cleaned.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use highwater_consensus::{self as raft, Answer, GroupId, Rewritable, RewriteStep, ShardOperation};
 use highwater_partition::compaction::{Error, Pass, PassLimits, Step, Survey, vouched_offset};
 use highwater_partition::retention::SegmentAges;
 use highwater_partition::{Command, PartitionRole};
 use highwater_proto::batch::{Record, Records};
-use highwater_storage::{FrameKind, Offset, Rewrite};
+use highwater_storage::{Frame, FrameKind, Offset, Rewrite};
 use tokio::sync::oneshot::{self, Receiver};
 
 use super::chance::Chance;
@@ -19,7 +20,7 @@ use super::counts::Counter;
 use super::plan::{NodeId, TRANSACTIONAL_GROUPS, is_plain};
 use super::process::Hosted;
 use super::schedule::MS;
-use super::violation::{Check, Checked, broken};
+use super::violation::{Check, Checked, Violation, broken};
 use super::world::{Event, World};
 
 const MAX_BATCH_BYTES: usize = 1 << 20;
@@ -135,8 +136,8 @@ impl World {
         Ok(())
     }
 
-    /// The log holds a part of what was committed, with the last record of each key unless that is
-    /// an expired tombstone, and is as clean as its leader has said. False if it cannot be read.
+    /// The log has the right keys, and is as clean as its leader has said. False if it cannot be
+    /// read.
     pub(super) fn check_compacted(&mut self, group: GroupId, hosted: &Hosted) -> Checked<bool> {
         let Hosted {
             replica,
@@ -153,37 +154,40 @@ impl World {
         }
         let (cleaned, horizon) = (reader.cleaned(), shared.delete_horizon());
         self.ledger.read(group, &frames, reader)?;
-        let batches = frames
-            .into_iter()
-            .filter(|frame| frame.kind == FrameKind::Batch);
-        let held = records(
-            batches.map(|frame| (frame.base_offset.0, frame.payload)),
-            start,
-        )?;
-        let committed = records(self.ledger.placed_below(group, end), start)?;
-        let fail = |what: &str| {
-            broken(
-                Check::LastValueKept,
-                format!("replica {} {what}", replica.0),
-            )
+        let of_replica = |violation: Violation| Violation {
+            detail: format!("replica {}: {}", replica.0, violation.detail),
+            ..violation
         };
-        if held
-            .iter()
-            .any(|(offset, record)| committed.get(offset) != Some(record))
-        {
-            return fail("has a record that was changed or moved");
-        }
-        let [held, committed] =
-            [held, committed].map(|all| last_offsets(all, horizon.expired_below()));
-        if held != committed {
-            return fail(&format!(
-                "ends its keys at {held:?} instead of {committed:?}"
-            ));
-        }
+        let checked = self.check_keys(group, frames, start..end, horizon.expired_below());
+        checked.map_err(of_replica)?;
         if cleaned.clean_offset < horizon.clean_offset() {
-            return fail(&format!("is {cleaned:?}, behind {horizon:?}"));
+            let detail = format!("replica {} is {cleaned:?}, behind {horizon:?}", replica.0);
+            return broken(Check::LastValueKept, detail);
         }
         Ok(true)
+    }
+
+    /// The frames hold a part of what was committed, with the last record of each key unless that
+    /// is a tombstone below `expired_below`.
+    pub(super) fn check_keys(
+        &self,
+        group: GroupId,
+        frames: Vec<Frame>,
+        Range { start, end }: Range<Offset>,
+        expired_below: Offset,
+    ) -> Checked {
+        let batches = frames.into_iter().filter(|it| it.kind == FrameKind::Batch);
+        let held = records(batches.map(|it| (it.base_offset.0, it.payload)), start)?;
+        let committed = records(self.ledger.placed_below(group, end), start)?;
+        if (held.iter()).any(|(offset, record)| committed.get(offset) != Some(record)) {
+            return broken(Check::LastValueKept, "a record was changed or moved");
+        }
+        let [held, committed] = [held, committed].map(|all| last_offsets(all, expired_below));
+        if held != committed {
+            let detail = format!("the keys end at {held:?} instead of {committed:?}");
+            return broken(Check::LastValueKept, detail);
+        }
+        Ok(())
     }
 
     fn advance(

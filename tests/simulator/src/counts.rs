@@ -76,6 +76,12 @@ counters! {
     BucketReads: "reads of evicted records",
     PagedReads: "of those, through pages of pages",
     TailCopies: "log copies that left out offloaded records of their source",
+    ExactPoints: "exact points that were kept and restored",
+    InexactPoints: "other points that were",
+    DrainedCommits: "times that a point waited for a commit",
+    AbortedByRestore: "open transactions that a restore aborted, in each partition",
+    ReusedPieces: "restores of a compacted log that several points have written",
+    CollectedObjects: "objects that the collector deleted",
 }
 
 /// A number for each [`Counter`].

@@ -65,6 +65,7 @@ impl World {
                 self.is_done = true;
                 self.note(format_args!("all is well again"));
                 self.check_transactions()?;
+                self.check_points()?;
                 self.check_cached()?;
                 self.check_disks()?;
                 self.drain()

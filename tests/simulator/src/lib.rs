@@ -22,7 +22,7 @@
 //! may also change rights and feature levels, or recover partitions. [`Options::schemas`] adds the
 //! schema registry (`schemas`), and [`Options::asks_for_ends`] clients that ask where partitions
 //! end (`ends`). Those clients use brokers through a `session`. [`Options::tiers`] adds a bucket
-//! (`tiering`).
+//! (`tiering`), and [`Options::backs_up`] points and the collector (`backup`).
 //!
 //! `beginning` builds the `world`, which is the loop; `turn`, `link`,
 //! `traffic`, `perils`, `backlog`, `damage` (with `harm` and `filling`), `membership`,
@@ -38,6 +38,7 @@
 mod ageing;
 mod attempt;
 mod backlog;
+mod backup;
 mod beginning;
 mod bug;
 mod caching;

@@ -95,7 +95,8 @@ impl Step {
             coordinator::Command::Heartbeat(heartbeat) => heartbeat.at = arrival,
             coordinator::Command::Classic(request) => request.at = arrival,
             coordinator::Command::KafkaCommit(commit) => commit.at = arrival,
-            coordinator::Command::Tick { at, .. } => *at = arrival,
+            coordinator::Command::Tick { at, .. }
+            | coordinator::Command::Point(coordinator::PointStep::Pause { at }) => *at = arrival,
             _ => {}
         }
         Command::Coordinator(command)
@@ -197,6 +198,13 @@ impl Link {
             answer.is_some() && world.now() < by
         }));
         answered.await.ok()
+    }
+
+    /// Does `work` in the world after the next poll.
+    pub(super) async fn once<T: 'static>(&self, work: impl FnOnce(&mut World) -> T + 'static) -> T {
+        let mut work = Some(work);
+        let done = self.until(move |world| work.take().map(|work| work(world)));
+        done.await.expect("each look is made at least once")
     }
 
     pub(super) fn pause(&self) -> impl Future<Output = ()> {

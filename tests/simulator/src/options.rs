@@ -30,6 +30,8 @@ pub struct Options {
     pub asks_for_ends: bool,
     /// Adds a bucket, to which partitions move their records, and leaves out compaction.
     pub tiers: bool,
+    /// Adds a bucket with points and the collector, and transactions to most runs.
+    pub backs_up: bool,
     /// The numbers of the seed's perils that happen; `None`: all.
     pub only_perils: Option<Vec<u32>>,
 }
@@ -57,6 +59,13 @@ impl Options {
             Some(Bug::NoReadBack | Bug::EvictedBeforeRecorded | Bug::CopiedWithGap) => {
                 options.tiers = true;
             }
+            Some(
+                Bug::CommitsNotPaused
+                | Bug::TailLeftOut
+                | Bug::AbortedNotRebuilt
+                | Bug::CollectedByNewestPoint
+                | Bug::UnreadPointTakenForEmpty,
+            ) => options.backs_up = true,
             _ => {}
         }
         options.managed |= options.administered || options.recovered;
@@ -76,6 +85,7 @@ impl fmt::Display for Options {
             (self.schemas, " --schemas"),
             (self.asks_for_ends, " --ends"),
             (self.tiers, " --tiered"),
+            (self.backs_up, " --backed-up"),
         ];
         for (_, flag) in flags.into_iter().filter(|(is_set, _)| *is_set) {
             f.write_str(flag)?;

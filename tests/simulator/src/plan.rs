@@ -262,6 +262,16 @@ impl Plan {
         self.perils.retain(|peril| *peril != Peril::ClockSet);
     }
 
+    /// Adds a bucket. Unless records grow old there are transactions, and often compaction.
+    pub(super) fn add_backups(&mut self, chance: &mut Chance) {
+        (self.tiers, self.compacts) = (true, chance.percent(40));
+        if self.retention_ms.is_none() {
+            let mut draw = |group| Self::draw_group(chance, self.nodes, group);
+            self.coordinator = Some(draw(COORDINATOR_GROUP));
+            self.transactional = TRANSACTIONAL_GROUPS.map(|it| draw(it.0)).into();
+        }
+    }
+
     /// Makes backlogs two perils of three. Many do nothing, so perils come often.
     pub(super) fn add_backlogs(&mut self) {
         let count = 1 + 2 * self.perils.len();

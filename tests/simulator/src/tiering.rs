@@ -4,16 +4,17 @@
 //! delay. The bucket is down at times, and drops or mangles writes that it has acknowledged. Every
 //! replica is told to evict more than it may. The usual checks then read through the bucket.
 //!
-//! Left out: objects that are lost after they were read back, and compaction.
+//! Left out: objects that are lost after they were read back, and uploads of compacted partitions.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_consensus::{GroupId, Pull, ShardOperation, Source};
 use highwater_partition::remote::{self, Cut, Name, Object, SimBucket};
-use highwater_partition::{Command, PartitionLog, PartitionRole, Tier};
+use highwater_partition::{Command, PartitionLog, PartitionRole, Tier, TierError};
 use highwater_storage::Offset;
 
+use super::backup::CLUSTER;
 use super::bug::Bug;
 use super::chance::Chance;
 use super::counts::Counter;
@@ -48,6 +49,10 @@ impl Tiering {
     pub(super) fn new(chance: Chance) -> Self {
         let bucket = Arc::default();
         Self { chance, bucket }
+    }
+
+    pub(super) fn bucket(&self) -> Arc<SimBucket> {
+        Arc::clone(&self.bucket)
     }
 }
 
@@ -97,7 +102,7 @@ impl World {
             let pause = self.tiering.chance.within(MS..=LOOK);
             self.schedule.after(pause, Event::Tier(id, Step::Look));
         }
-        if is_calm || self.is_paused(id) {
+        if is_calm || self.is_paused(id) || self.plan.compacts {
             return;
         }
         let Some(process) = &mut self.nodes[id.0].process else {
@@ -124,7 +129,7 @@ impl World {
         };
         let (remote, chance) = (shared.remote(), &mut self.tiering.chance);
         let name = Name {
-            folder: "simulated".into(),
+            folder: format!("{CLUSTER}/topics").into(),
             group,
             term,
             number: remote.next_number(term),
@@ -168,6 +173,14 @@ impl World {
         }
         if evicts {
             self.operate(id, ShardOperation::Evict { replica, below });
+        }
+    }
+
+    /// Whether a read of the bucket may end with this error.
+    pub(super) fn may_fail(&self, group: GroupId, error: &TierError) -> bool {
+        match error {
+            TierError::Lost(offsets) => self.backups.has_dropped(group, offsets),
+            _ => self.plan.tiers && matches!(error, TierError::Unavailable),
         }
     }
 

@@ -4,7 +4,7 @@ use highwater_consensus::machine::Refusal;
 use highwater_consensus::{GroupId, Members, Outcome, ReplicaId};
 use highwater_coordinator as coordinator;
 use highwater_machines::{self as replica, GroupMachine};
-use highwater_partition::{self as partition, PartitionRole, ReadError, Response, TierError};
+use highwater_partition::{self as partition, PartitionRole, ReadError, Response};
 use highwater_proto::ProducerId;
 use highwater_storage::{Error as StorageError, Offset};
 
@@ -382,7 +382,7 @@ impl World {
                 Ok(())
             }
             Err(_) if is_excused => Ok(()),
-            Err(ReadError::Tier(TierError::Unavailable)) if self.plan.tiers => Ok(()),
+            Err(ReadError::Tier(error)) if self.may_fail(group, &error) => Ok(()),
             Err(ReadError::Local(StorageError::Damaged { .. }))
                 if self.damaged.contains(replica) =>
             {

@@ -13,17 +13,18 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use highwater_partition::PartitionLog;
+use highwater_partition::{AbortedIndex, PartitionLog};
 use highwater_proto::batch::BatchHeader;
 use highwater_storage::{Frame, Offset};
 
+pub(super) use self::actors::offsets_in;
 use super::bug::Bug;
 use super::counts::Counter;
 use super::durable::READ_BYTES;
 use super::plan::TRANSACTIONAL_GROUPS;
 use super::process::Hosted;
 use super::schedule::MS;
-use super::violation::{Check, Checked, broken};
+use super::violation::{Check, Checked, Violation, broken};
 use super::world::{Event, World};
 
 /// How far a reader begins before the last stable offset.
@@ -38,12 +39,37 @@ pub(super) struct Known {
     /// Those whose commit was asked for.
     asked: BTreeSet<u64>,
     /// Those whose commit was acknowledged, or whose records were read as committed.
-    committed: BTreeSet<u64>,
+    pub(super) committed: BTreeSet<u64>,
     /// Those that carry an offset, and those whose offset is committed in the end.
-    with_offset: BTreeSet<u64>,
+    pub(super) with_offset: BTreeSet<u64>,
     offsets: BTreeSet<u64>,
     /// Producers that have not committed since the trouble ended.
     producing: usize,
+}
+
+impl Known {
+    /// The transactions that were `found` in a partition are those of the `other`, among them all
+    /// that are `due`, and `offsets` are theirs.
+    pub(super) fn check_atomic(
+        &self,
+        found: &BTreeSet<u64>,
+        other: &BTreeSet<u64>,
+        due: &BTreeSet<u64>,
+        offsets: &BTreeSet<u64>,
+    ) -> Checked {
+        let torn = found.symmetric_difference(other).next();
+        let lost = due.difference(found).next();
+        let aborted = found.difference(&self.asked).next();
+        if torn.or(lost).or(aborted).is_some() {
+            let detail = format!("torn {torn:?}, lost {lost:?}, aborted {aborted:?}");
+            return broken(Check::Atomicity, detail);
+        }
+        if let Some(id) = (&(found & &self.with_offset) ^ offsets).first() {
+            let detail = format!("transaction {id} has only its records or only its offset");
+            return broken(Check::Atomicity, detail);
+        }
+        Ok(())
+    }
 }
 
 impl World {
@@ -79,7 +105,8 @@ impl World {
         // Other checks judge a replica that cannot be read.
         let from = Offset(end.0.saturating_sub(READ_OFFSETS));
         let read = self.log_of(hosted).read(from, end, READ_BYTES);
-        for (id, _) in visible(hosted, &read.unwrap_or_default().frames) {
+        let view = shared.transactions();
+        for (id, _) in visible(&view.aborted, &read.unwrap_or_default().frames) {
             if !known.asked.contains(&id) {
                 let replica = hosted.replica.0;
                 let detail =
@@ -103,36 +130,23 @@ impl World {
                 continue;
             };
             let found = committed(hosted, &self.log_of(hosted))?;
-            let torn = found
-                .symmetric_difference(expected.get_or_insert_with(|| found.clone()))
-                .next();
-            let lost = known.committed.difference(&found).next();
-            let aborted = found.difference(&known.asked).next();
-            if torn.or(lost).or(aborted).is_some() {
-                let replica = placed.replica.0;
-                let detail =
-                    format!("replica {replica}: torn {torn:?}, lost {lost:?}, aborted {aborted:?}");
-                return broken(Check::Atomicity, detail);
-            }
-            let due = &found & &known.with_offset;
-            if let Some(id) = due.symmetric_difference(&known.offsets).next() {
-                let detail = format!("transaction {id} has only its records or only its offset");
-                return broken(Check::Atomicity, detail);
-            }
+            let other = expected.get_or_insert_with(|| found.clone());
+            let checked = known.check_atomic(&found, other, &known.committed, &known.offsets);
+            checked.map_err(|violation| Violation {
+                detail: format!("replica {}: {}", placed.replica.0, violation.detail),
+                ..violation
+            })?;
         }
         Ok(())
     }
 }
 
 /// The transactions in these frames that are not aborted, each with the number of its records.
-fn visible(hosted: &Hosted, frames: &[Frame]) -> Vec<(u64, u32)> {
+pub(super) fn visible(aborted: &AbortedIndex, frames: &[Frame]) -> Vec<(u64, u32)> {
     let (Some(first), Some(last)) = (frames.first(), frames.last()) else {
         return Vec::new();
     };
-    let view = hosted.shared.transactions();
-    let aborted = view
-        .aborted
-        .overlapping(first.base_offset..last.next_offset());
+    let aborted = aborted.overlapping(first.base_offset..last.next_offset());
     let headers = frames.iter().flat_map(|it| BatchHeader::parse(&it.payload));
     headers
         .filter(|header| !header.control && !aborted.contains(header))
@@ -148,21 +162,26 @@ fn committed(hosted: &Hosted, log: &PartitionLog) -> Checked<BTreeSet<u64>> {
         let open = format!("{:?}", shared.transactions().open);
         return broken(Check::NoHangingTransaction, open);
     }
-    let (mut found, mut last_of_key) = (BTreeSet::new(), BTreeMap::new());
+    let mut shown = Vec::new();
     while next < end {
         let frames = log.read(next, end, READ_BYTES).unwrap_or_default().frames;
         let Some(last) = frames.last() else {
             return broken(Check::NoAckedLoss, format!("nothing can be read at {next}"));
         };
         next = last.next_offset();
-        for (id, records) in visible(hosted, &frames) {
-            last_of_key.insert(actors::shared_key(id), (id, records));
-            if !found.insert(id) {
-                return broken(
-                    Check::StoredOnce,
-                    format!("transaction {id} is there twice"),
-                );
-            }
+        shown.extend(visible(&shared.transactions().aborted, &frames));
+    }
+    whole(shown)
+}
+
+/// The transactions that are [`visible`] in a whole log. Each is there once, and lacks no record.
+pub(super) fn whole(shown: Vec<(u64, u32)>) -> Checked<BTreeSet<u64>> {
+    let (mut found, mut last_of_key) = (BTreeSet::new(), BTreeMap::new());
+    for (id, records) in shown {
+        last_of_key.insert(actors::shared_key(id), (id, records));
+        if !found.insert(id) {
+            let detail = format!("transaction {id} is there twice");
+            return broken(Check::StoredOnce, detail);
         }
     }
     if let Some((id, _)) = last_of_key

@@ -84,6 +84,11 @@ pub enum Check {
     /// Every broker shows the registrations and deletions that were acknowledged before it was
     /// asked.
     SchemaChangesHold,
+    /// A restore gives what was committed and nothing else. An exact point has all that was
+    /// acknowledged when it began, and each transaction whole or not at all.
+    PointsRestore,
+    /// The bucket has every object that a kept point names.
+    PointsStay,
     /// When the faults are over every group takes writes and every replica catches up.
     Liveness,
 }
@@ -128,6 +133,8 @@ impl fmt::Display for Check {
             Self::LevelFollowsUse => "the feature level follows the use of features",
             Self::SchemaIdGivenOnce => "an id names one schema",
             Self::SchemaChangesHold => "acknowledged changes of schemas hold",
+            Self::PointsRestore => "a point restores what was committed",
+            Self::PointsStay => "kept points stay whole",
             Self::Liveness => "writes resume and replicas converge",
         })
     }

@@ -9,6 +9,7 @@ use super::Options;
 use super::ageing::Ageing;
 use super::attempt::Attempt;
 use super::backlog::Backlog;
+use super::backup::Backups;
 use super::bug::{Bug, InWorld};
 use super::caching::Caching;
 use super::chance::Chance;
@@ -127,6 +128,7 @@ pub(super) struct World {
     pub(super) caching: Caching,
     pub(super) clones: Clones,
     pub(super) tiering: Tiering,
+    pub(super) backups: Backups,
     pub(super) backlog: Backlog,
     pub(super) management: Management,
     /// When the trouble was over, once it is.

@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 
 use highwater_consensus::GroupId;
+use highwater_consensus::machine::{Decision, Timestamp};
 use highwater_coordinator::transaction::{
     Action, Answer, Command, End, Init, OffsetsToStage, Owner, Participants, Phase, Protocol,
     Transaction,
 };
-use highwater_coordinator::{self as coordinator, Commit, CommitItem, FetchOffsets};
+use highwater_coordinator::{
+    self as coordinator, Commit, CommitItem, CoordinatorMachine, FetchOffsets,
+};
 use highwater_machines::{Error, Response};
 use highwater_partition as partition;
 use highwater_proto::batch::{
@@ -20,7 +23,7 @@ use super::Transactions;
 use crate::counts::Counter;
 use crate::link::{Actor, Link, Step};
 use crate::plan::{COORDINATOR_GROUP, TRANSACTIONAL_GROUPS};
-use crate::violation::Checked;
+use crate::violation::{Check, Checked, broken};
 
 /// The group whose offsets transactions commit.
 const GROUP: &str = "copiers";
@@ -200,16 +203,8 @@ impl Link {
     }
 
     async fn committed_offsets(&self) -> BTreeSet<u64> {
-        let fetch = coordinator::Command::FetchOffsets(FetchOffsets {
-            group: GROUP.into(),
-            member: None,
-            partitions: None,
-        });
-        match self.call(of_coordinator(fetch)).await {
-            Some(Response::Coordinator(coordinator::Response::Offsets(offsets))) => {
-                let committed = offsets.into_iter().filter_map(|(_, committed)| committed);
-                committed.map(|it| it.offset).collect()
-            }
+        match self.call(of_coordinator(fetch_offsets())).await {
+            Some(Response::Coordinator(response)) => offsets_of(response),
             _ => BTreeSet::new(),
         }
     }
@@ -276,6 +271,32 @@ impl Link {
             }
         }
     }
+}
+
+/// The offsets that transactions have committed, in a coordinator's snapshot.
+pub(crate) fn offsets_in(snapshot: &[u8]) -> Checked<BTreeSet<u64>> {
+    let machine = CoordinatorMachine::new(snapshot, coordinator::Limits::default());
+    let machine = machine.or_else(|bad| broken(Check::StateFollowsLog, bad.to_string()))?;
+    Ok(match machine.decide(fetch_offsets(), Timestamp(0)) {
+        Ok(Decision::Answer { response, .. }) => offsets_of(response),
+        _ => BTreeSet::new(),
+    })
+}
+
+fn fetch_offsets() -> coordinator::Command {
+    coordinator::Command::FetchOffsets(FetchOffsets {
+        group: GROUP.into(),
+        member: None,
+        partitions: None,
+    })
+}
+
+fn offsets_of(response: coordinator::Response) -> BTreeSet<u64> {
+    let coordinator::Response::Offsets(offsets) = response else {
+        return BTreeSet::new();
+    };
+    let committed = offsets.into_iter().filter_map(|(_, committed)| committed);
+    committed.map(|it| it.offset).collect()
 }
 
 fn of_coordinator(command: coordinator::Command) -> Step {

@@ -94,6 +94,8 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
         seeds(1, 2),
         &with(|it| (it.tiers, it.recovered) = (true, true)),
     );
+    let backed_up = with(|it| it.backs_up = true);
+    counts += clean(seeds(3, 10), &backed_up);
     // Few seeds get there, and which ones changes with the simulator.
     for (counter, options) in [
         (Counter::RepairedWhileFilling, &usual),
@@ -107,6 +109,7 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
         (Counter::RereadRegistries, &schemas),
         (Counter::ReplacedLeadersAsked, &ends),
         (Counter::TailCopies, &tiered),
+        (Counter::ReusedPieces, &backed_up),
     ] {
         for seed in 100..500 {
             if counts[counter] > 0 {

@@ -56,6 +56,11 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::NoReadBack, Check::NoAckedLoss, 1),
     (Bug::EvictedBeforeRecorded, Check::KeptForItsTime, 0),
     (Bug::CopiedWithGap, Check::KeptForItsTime, 25),
+    (Bug::CommitsNotPaused, Check::PointsRestore, 1),
+    (Bug::TailLeftOut, Check::PointsRestore, 1),
+    (Bug::AbortedNotRebuilt, Check::PointsRestore, 3),
+    (Bug::CollectedByNewestPoint, Check::PointsStay, 1),
+    (Bug::UnreadPointTakenForEmpty, Check::PointsStay, 31),
 ];
 
 #[test]

@@ -1,0 +1,164 @@
+//! Points of the backup and the collector, in the runs that ask for them.
+//!
+//! Two directors compete, and ask any replica that believes that it leads. The collector works with
+//! a list of points that may be old. The bucket fails in the middle of their work. `judge` restores
+//! the points.
+//!
+//! Left out: the controller's log, claims, holds, and brokers that begin with a seed.
+
+mod director;
+mod judge;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use highwater_backup::collector::{self, Outcome};
+use highwater_backup::{Error, Listed, Objects, Root};
+use highwater_consensus::GroupId;
+use highwater_controller::backup::Backup;
+use highwater_partition::remote::SimBucket;
+use highwater_storage::Offset;
+use uuid::Uuid;
+
+use self::judge::Due;
+use super::bug::Bug;
+use super::counts::Counter;
+use super::link::{Actor, Link};
+use super::schedule::{MS, SECOND};
+use super::violation::{Check, Checked, broken};
+use super::world::World;
+
+/// The id of the simulated cluster.
+pub(super) const CLUSTER: Uuid = Uuid::nil();
+
+/// What a run knows of its backup.
+#[derive(Debug, Default)]
+pub(super) struct Backups {
+    /// What the controller would have.
+    state: Backup,
+    /// `remote.points_kept`.
+    window: u64,
+    /// What each point must hold, by its number.
+    due: BTreeMap<u64, Due>,
+    /// The highest log start of each partition in any point.
+    log_starts: BTreeMap<GroupId, Offset>,
+}
+
+impl Backups {
+    /// Whether the collector may have deleted these records, which a replica that is behind shows.
+    pub(super) fn has_dropped(&self, group: GroupId, offsets: &Range<Offset>) -> bool {
+        self.log_starts.get(&group) >= Some(&offsets.end)
+    }
+}
+
+/// The bucket for one piece of work. After some requests it gives no more answers, though the first
+/// of those may still have its effect.
+struct Failing {
+    bucket: Arc<SimBucket>,
+    answers: u64,
+    requests: AtomicU64,
+}
+
+impl Failing {
+    fn ask<T>(&self, request: impl FnOnce(&SimBucket) -> Result<T, Error>) -> Result<T, Error> {
+        let earlier = self.requests.fetch_add(1, Ordering::Relaxed);
+        let answer = (earlier <= self.answers).then(|| request(&self.bucket));
+        let answer = answer.filter(|_| earlier < self.answers);
+        answer.unwrap_or_else(|| Err(Error::Unavailable("no answer".to_owned())))
+    }
+}
+
+impl Objects for Failing {
+    fn put(&self, path: &str, bytes: Bytes) -> Result<(), Error> {
+        self.ask(|bucket| bucket.put(path, bytes))
+    }
+
+    fn get(&self, path: &str, range: Option<Range<u64>>) -> Result<Bytes, Error> {
+        self.ask(|bucket| bucket.get(path, range))
+    }
+
+    fn list(&self, folder: &str) -> Result<Vec<Listed>, Error> {
+        self.ask(|bucket| bucket.list(folder))
+    }
+
+    fn folders(&self) -> Result<Vec<String>, Error> {
+        self.ask(SimBucket::folders)
+    }
+
+    fn delete(&self, paths: &[String]) -> Result<(), Error> {
+        (paths.chunks(3)).try_for_each(|some| self.ask(|bucket| bucket.delete(some)))
+    }
+}
+
+impl World {
+    pub(super) fn begin_backups(&mut self) {
+        let link = &self.actors.link;
+        self.backups.window = *link.chance().pick(&[1, 2, 4, 14]);
+        let actors: Vec<Actor> = vec![
+            Box::pin(director::direct(link.clone(), self.bug, SECOND)),
+            Box::pin(director::direct(link.clone(), self.bug, 6 * SECOND)),
+            Box::pin(collect(link.clone())),
+        ];
+        self.spawn("the backup has no exact point of the end", actors);
+    }
+
+    fn failing_bucket(&self) -> Failing {
+        let chance = &mut *self.actors.link.chance();
+        let fails = self.calm_since.is_none() && chance.percent(15);
+        Failing {
+            bucket: self.tiering.bucket(),
+            answers: chance.within(0..=20).max(u64::MAX * u64::from(!fails)),
+            requests: AtomicU64::new(0),
+        }
+    }
+
+    /// One pass with the points that were kept at some earlier time.
+    fn collect(&mut self, mut known: Backup) -> Checked {
+        let is_current = known == self.backups.state;
+        match self.bug {
+            Some(Bug::CollectedByNewestPoint) => {
+                known.kept = Vec::from_iter(known.newest_exact().copied());
+            }
+            Some(Bug::UnreadPointTakenForEmpty) => {
+                (known.kept).retain(|it| Root::read(&self.failing_bucket(), it.id).is_ok());
+            }
+            _ => {}
+        }
+        let outcome = collector::collect(&self.failing_bucket(), CLUSTER, &known, || false);
+        self.note(format_args!("the collector ends with {outcome:?}"));
+        match outcome {
+            Ok(Outcome::Done(done)) if done.absent.is_empty() || !is_current => {
+                self.counts.add(Counter::CollectedObjects, done.deleted);
+            }
+            Ok(Outcome::Held) | Err(Error::Unavailable(_)) => {}
+            // The points that were taken meanwhile look like those of a copy.
+            Ok(Outcome::Shared(_)) | Err(Error::Lost { .. }) if !is_current => {}
+            other => return broken(Check::PointsStay, format!("the collector met {other:?}")),
+        }
+        let kept = &self.backups.state.kept;
+        let drawn = self.actors.link.chance().place(kept.len());
+        let point = kept.get(drawn).copied();
+        point.map_or(Ok(()), |point| self.check_point(point))
+    }
+
+    /// Restores every kept point.
+    pub(super) fn check_points(&mut self) -> Checked {
+        let kept = self.backups.state.kept.clone();
+        kept.into_iter().try_for_each(|it| self.check_point(it))
+    }
+}
+
+async fn collect(link: Link) -> Checked {
+    while !link.is_calm() {
+        let known = link.once(|world| world.backups.state.clone()).await;
+        let most = *link.chance().pick(&[MS, 3 * SECOND]);
+        let delay = link.chance().within(0..=most);
+        link.sleep(delay).await;
+        link.once(|world| world.collect(known)).await?;
+        link.sleep(SECOND).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,272 @@
+//! Takes points with the steps of the product's director, and with its writer.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use highwater_backup::{Capture, Captured, Draft, Writer};
+use highwater_consensus::{GroupId, ShardOperation};
+use highwater_controller::backup::PointId;
+use highwater_coordinator::{self as coordinator, PointStep};
+use highwater_machines::Response;
+use highwater_partition::{self as partition, PartitionRole};
+use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
+use highwater_storage::Term;
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use super::CLUSTER;
+use crate::bug::Bug;
+use crate::counts::Counter;
+use crate::link::{Link, Step};
+use crate::plan::{COORDINATOR_GROUP, NodeId, is_plain};
+use crate::process::Hosted;
+use crate::schedule::MS;
+use crate::violation::Checked;
+use crate::world::World;
+
+/// How often a coordinator is asked whether its commits have ended.
+const LOOKS_FOR_QUIET: usize = 30;
+
+/// A replica that believed that it led.
+#[derive(Clone, Copy, Debug)]
+struct Leader {
+    group: GroupId,
+    node: NodeId,
+    life: u64,
+    term: Term,
+}
+
+/// Takes points, at most `interval` apart, until one that began after the trouble is exact.
+pub(super) async fn direct(link: Link, bug: Option<Bug>, interval: u64) -> Checked {
+    let tenure = link.new_id();
+    loop {
+        let is_last = link.is_calm();
+        let pause = link.chance().within(MS..=interval);
+        link.sleep(pause).await;
+        let Some((draft, captures)) = capture_all(&link, bug, tenure).await? else {
+            continue;
+        };
+        let pause = link.chance().within(0..=200 * MS);
+        link.sleep(pause).await;
+        let Some(draft) = link.once(|it| it.write_captures(draft, captures)).await else {
+            continue;
+        };
+        if link.once(|world| world.complete_point(draft)).await? && is_last {
+            return Ok(());
+        }
+    }
+}
+
+async fn capture_all(
+    link: &Link,
+    bug: Option<Bug>,
+    tenure: u64,
+) -> Checked<Option<(Draft, Vec<(Leader, Captured)>)>> {
+    let (mut draft, groups) = link.once(move |world| world.begin_point(tenure)).await;
+    let (mut captures, mut paused) = (Vec::new(), None);
+    if let Some(leader) = link.once(|it| it.some_leader(COORDINATOR_GROUP)).await {
+        let pauses = bug != Some(Bug::CommitsNotPaused);
+        if pauses {
+            paused = pause(link, leader).await.map(|it| (leader, it));
+        }
+        let answer = leader.coordinate(link, PointStep::Capture).await;
+        if let Some(coordinator::Response::Captured(snapshot)) = answer
+            && (paused.is_some() || !pauses)
+        {
+            captures.push((leader, Captured::Groups(snapshot)));
+        }
+    }
+    for group in groups.into_iter().filter(|it| it.0 != COORDINATOR_GROUP) {
+        captures.extend(capture(link, group).await?);
+    }
+    if let Some((leader, (since, is_quiet))) = paused {
+        let resumed = leader.coordinate(link, PointStep::Resume { since }).await;
+        if !is_quiet || resumed != Some(coordinator::Response::Resumed { has_lasted: true }) {
+            draft.flaws.push("commits did not pause".to_owned());
+        }
+    }
+    let mut confirmed = Vec::new();
+    for (leader, held) in captures {
+        if leader.is_confirmed(link).await {
+            confirmed.push((leader, held));
+        }
+    }
+    Ok((!confirmed.is_empty()).then_some((draft, confirmed)))
+}
+
+/// Since when commits wait, and whether those that were under way have ended.
+async fn pause(link: &Link, leader: Leader) -> Option<(std::time::Duration, bool)> {
+    let mut paused = None;
+    for _ in 0..LOOKS_FOR_QUIET {
+        let at = std::time::Duration::ZERO;
+        let answer = leader.coordinate(link, PointStep::Pause { at }).await;
+        let Some(coordinator::Response::Paused { since, is_quiet }) = answer else {
+            return None;
+        };
+        paused = Some((since, is_quiet));
+        if is_quiet {
+            break;
+        }
+        link.count(Counter::DrainedCommits);
+    }
+    paused
+}
+
+async fn capture(link: &Link, group: GroupId) -> Checked<Option<(Leader, Captured)>> {
+    let looking = link.once(move |world| {
+        let leader = world.some_leader(group.0)?;
+        Some((leader, leader.hosted(world)?.reader.cleaned()))
+    });
+    let Some((leader, cleaned)) = looking.await else {
+        return Ok(None);
+    };
+    let step = Step::Partition(group, partition::Command::Capture);
+    let Some(Response::Partition(partition::Response::Captured(state))) =
+        leader.ask(link, step).await
+    else {
+        return Ok(None);
+    };
+    let pinning = link.once(move |world| {
+        let hosted = leader.hosted(world).cloned();
+        let Some(hosted) = hosted.filter(|it| it.reader.cleaned() == cleaned) else {
+            return Ok(None);
+        };
+        let (offsets, log) = (state.offsets(), hosted.reader.pinned());
+        let stays_whole = world.plan.compacts;
+        // The ledger must know all records that the judge meets.
+        if stays_whole && is_plain(group) {
+            let read = log.read(offsets.start, offsets.end, u64::MAX);
+            (world.ledger).read(group, &read.unwrap_or_default().frames, &hosted.reader)?;
+        }
+        let held = match world.bug {
+            Some(Bug::TailLeftOut) => Captured::LeftOut(state),
+            _ => Captured::Records {
+                state,
+                log,
+                stays_whole,
+            },
+        };
+        Ok(Some((leader, held)))
+    });
+    pinning.await
+}
+
+impl Leader {
+    /// `None` once its process has ended.
+    fn hosted(self, world: &World) -> Option<&Hosted> {
+        let hosted = world.hosted_at(self.node.0, self.group);
+        hosted.filter(|_| world.nodes[self.node.0].life == self.life)
+    }
+
+    async fn ask(self, link: &Link, step: Step) -> Option<Response> {
+        let call = link.new_id();
+        link.once(move |it| it.call(call, self.node, &step, MS))
+            .await;
+        link.answer(call).await?.ok()
+    }
+
+    async fn coordinate(self, link: &Link, step: PointStep) -> Option<coordinator::Response> {
+        let command = Box::new(coordinator::Command::Point(step));
+        match self.ask(link, Step::Coordinator(self.group, command)).await {
+            Some(Response::Coordinator(response)) => Some(response),
+            _ => None,
+        }
+    }
+
+    async fn is_confirmed(self, link: &Link) -> bool {
+        let (group, term) = (self.group, self.term);
+        let (answer, mut confirmed) = oneshot::channel();
+        let operation = ShardOperation::ReadIndex { group, answer };
+        link.once(move |it| it.operate(self.node, operation)).await;
+        let role = link.until(move |world| match confirmed.try_recv() {
+            Err(TryRecvError::Empty) => None,
+            Ok(Ok(_)) => Some(self.hosted(world).map(|it| it.shared.role())),
+            _ => Some(None),
+        });
+        role.await.flatten() == Some(PartitionRole::Serving { term })
+    }
+}
+
+impl World {
+    fn some_leader(&self, group: u64) -> Option<Leader> {
+        let group = GroupId(group);
+        let leader = |at| match self.hosted_at(at, group)?.shared.role() {
+            PartitionRole::Serving { term } => Some(Leader {
+                group,
+                node: NodeId(at),
+                life: self.nodes[at].life,
+                term,
+            }),
+            _ => None,
+        };
+        let all = Vec::from_iter((0..self.plan.nodes).filter_map(leader));
+        all.get(self.actors.link.chance().place(all.len())).copied()
+    }
+
+    fn begin_point(&mut self, tenure: u64) -> (Draft, Vec<GroupId>) {
+        let groups = Vec::from_iter(self.plan.all_groups().map(|it| it.group));
+        let (due, state) = (self.due_now(), &mut self.backups.state);
+        state.begin(tenure);
+        self.backups.due.insert(state.begun, due);
+        let named = |group: &GroupId| (partition_of(*group), format!("group {}", group.0));
+        let draft = Draft {
+            id: PointId {
+                cluster: CLUSTER,
+                number: state.begun,
+                tenure,
+            },
+            time_ms: 0,
+            interval_ms: 0,
+            previous: state.kept.last().map(|it| it.id),
+            image: Bytes::from_static(b"no controller runs"),
+            next_group: GroupId(u64::MAX),
+            parts: Vec::new(),
+            missing: BTreeMap::from_iter(groups.iter().map(named)),
+            flaws: Vec::new(),
+        };
+        (draft, groups)
+    }
+
+    fn write_captures(&mut self, mut draft: Draft, all: Vec<(Leader, Captured)>) -> Option<Draft> {
+        let living = all.into_iter().filter(|(it, _)| it.hosted(self).is_some());
+        let captures = Vec::from_iter(living.map(|(Leader { group, .. }, held)| Capture {
+            partition: partition_of(group),
+            group,
+            epoch: 0,
+            held,
+        }));
+        let (bucket, link) = (self.failing_bucket(), &self.actors.link);
+        let chunk_bytes = *link.chance().pick(&[1 << 10, 8 << 10, 256 << 10]);
+        let writer = Writer::new(&bucket, draft.id, chunk_bytes, link.new_id());
+        let (parts, groups) = writer.write_all(captures, draft.previous, |_, _| {}).ok()?;
+        draft.parts = parts;
+        for group in groups {
+            draft.missing.remove(&partition_of(group));
+        }
+        Some(draft)
+    }
+
+    /// Whether the point is kept, and exact.
+    fn complete_point(&mut self, draft: Draft) -> Checked<bool> {
+        let root = draft.complete(&self.failing_bucket(), 1 << 10, self.actors.link.new_id());
+        let state = &mut self.backups.state;
+        let Some(root) = root.ok().filter(|root| root.id.number == state.begun) else {
+            return Ok(false);
+        };
+        let (point, dropped) = state.keeping(root.kept(), self.backups.window);
+        state.keep(point, &dropped);
+        self.note(format_args!("{} is kept: {:?}", root.id, root.flaws));
+        let counter = match point.is_exact {
+            true => Counter::ExactPoints,
+            false => Counter::InexactPoints,
+        };
+        self.counts.add(counter, 1);
+        self.check_point(point).map(|()| point.is_exact)
+    }
+}
+
+fn partition_of(group: GroupId) -> TopicIdPartition {
+    TopicIdPartition {
+        topic: TopicId::default(),
+        index: PartitionIndex(u32::try_from(group.0).expect("a plan has few groups")),
+    }
+}
