@@ -22,6 +22,7 @@ const FAMILIES: &[&str] = &[
     "quota",
     "app",
     "transaction",
+    "remote",
 ];
 
 #[test]

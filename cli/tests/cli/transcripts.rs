@@ -100,6 +100,14 @@ fn schemas_are_kept_and_encode_records() {
 }
 
 #[test]
+fn a_topic_is_backed_up_and_restored() {
+    let data = tempfile::tempdir().unwrap();
+    let data = data.path().to_str().unwrap();
+    let broker = DevBroker::start(&["--data-dir", data, "--listen", "127.0.0.1:0"]);
+    run_on("backup", &broker);
+}
+
+#[test]
 fn habits_from_other_tools_work() {
     run("habits");
 }
@@ -114,12 +122,15 @@ struct Step {
 }
 
 fn run(name: &str) {
+    run_on(name, &DevBroker::ephemeral());
+}
+
+fn run_on(name: &str, broker: &DevBroker) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/transcripts")
         .join(format!("{name}.txt"));
     let text = std::fs::read_to_string(&path).unwrap();
     let steps = parse(&text);
-    let broker = DevBroker::ephemeral();
     let directory = tempfile::tempdir().unwrap();
 
     let mut actual = String::new();

@@ -5,6 +5,7 @@
 //! cut. The load notes everything that its clients see, and the checker judges it at the end.
 //! `HIGHWATER_TEST_ROUNDS` sets how often the tests do again what they are about.
 
+mod backup;
 mod behind;
 mod chaos;
 mod client_crate;

@@ -70,37 +70,66 @@ fn nothing_is_lost_or_doubled_in_a_directory_when_brokers_are_killed() {
     endure(&with_bucket(bucket.path().to_str().unwrap()), |_, _| ());
 }
 
+/// A MinIO server with the bucket `logs`.
+pub(crate) struct Minio {
+    server: Member,
+    port: ReservedPort,
+    _data: tempfile::TempDir,
+}
+
+impl Minio {
+    const SECRET: &str = "12345678";
+
+    /// `None` if the test is to be skipped.
+    pub(crate) fn start() -> Option<Self> {
+        let Some(program) = std::env::var_os("MINIO") else {
+            skip("MINIO does not name the program of a MinIO server");
+            return None;
+        };
+        let (data, port) = (tempfile::tempdir().unwrap(), ReservedPort::new());
+        std::fs::create_dir(data.path().join("logs")).unwrap();
+        let server = Command::new(program)
+            .args([
+                "server",
+                "--quiet",
+                "--address",
+                &port.address().to_string(),
+            ])
+            .arg("--certs-dir")
+            .args([data.path().join(".certs"), data.path().to_owned()])
+            .envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")])
+            .envs([
+                ("MINIO_ROOT_USER", "test"),
+                ("MINIO_ROOT_PASSWORD", Self::SECRET),
+            ])
+            .stdout(Stdio::null())
+            .spawn();
+        Some(Self {
+            server: Member(server.unwrap()),
+            port,
+            _data: data,
+        })
+    }
+
+    pub(crate) fn setup(&self) -> Setup {
+        with_bucket("s3://logs/a/prefix")
+            .set(
+                "remote.endpoint",
+                format!("\"http://{}\"", self.port.address()),
+            )
+            .set("remote.request_timeout_ms", 2_000)
+            .environment("AWS_ACCESS_KEY_ID", "test")
+            .environment("AWS_SECRET_ACCESS_KEY", Self::SECRET)
+    }
+}
+
 #[test]
 fn nothing_is_lost_in_minio_and_records_are_taken_while_it_hangs() {
-    let Some(program) = std::env::var_os("MINIO") else {
-        return skip("MINIO does not name the program of a MinIO server");
+    let Some(minio) = Minio::start() else {
+        return;
     };
-    let (data, port, secret) = (
-        tempfile::tempdir().unwrap(),
-        ReservedPort::new(),
-        "12345678",
-    );
-    std::fs::create_dir(data.path().join("logs")).unwrap();
-    let server = Command::new(program)
-        .args([
-            "server",
-            "--quiet",
-            "--address",
-            &port.address().to_string(),
-        ])
-        .arg("--certs-dir")
-        .args([data.path().join(".certs"), data.path().to_owned()])
-        .envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")])
-        .envs([("MINIO_ROOT_USER", "test"), ("MINIO_ROOT_PASSWORD", secret)])
-        .stdout(Stdio::null())
-        .spawn();
-    let server = Member(server.unwrap());
-    let setup = with_bucket("s3://logs/a/prefix")
-        .set("remote.endpoint", format!("\"http://{}\"", port.address()))
-        .set("remote.request_timeout_ms", 2_000)
-        .environment("AWS_ACCESS_KEY_ID", "test")
-        .environment("AWS_SECRET_ACCESS_KEY", secret);
-    endure(&setup, |scene, go_on| {
+    let server = &minio.server;
+    endure(&minio.setup(), |scene, go_on| {
         server.signal(Signal::STOP);
         wait_until("the finding", || has_finding(scene, "REMOTE_BEHIND"));
         go_on();

@@ -4,6 +4,8 @@
 //! and every coordinator and leader. Four rounds have seven kills, so `HIGHWATER_TEST_ROUNDS=572`
 //! makes a thousand.
 
+mod restore;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -141,6 +143,36 @@ impl Workers {
         });
     }
 
+    /// Gives the copiers more input.
+    fn feed(&self, produced: &mut u64) {
+        self.scene.runtime.block_on(async {
+            let producer = self.client.producer().build().unwrap();
+            for _ in 0..60 {
+                *produced += 1;
+                let key = format!("{produced}");
+                let record = Record::to("input").partition(rand::random_range(0..PARTITIONS));
+                drop(producer.send(record.key(&key).value(&key)).await.unwrap());
+            }
+            producer.close().await.unwrap();
+        });
+    }
+
+    /// Waits until the copiers have committed all input, and stops them.
+    fn check_copies(&mut self, produced: u64) {
+        let (mut done, admin) = (0, self.client.admin());
+        while done < produced {
+            done = wait_for("more input to be committed", || {
+                let offsets = self.scene.runtime.block_on(admin.committed_offsets("copy"));
+                let committed: u64 = offsets.ok()?.values().map(|offset| offset.0).sum();
+                (committed > done).then_some(committed)
+            });
+        }
+        self.stop();
+        let output = self.read("output");
+        assert_eq!(output.iter().find(|(_, copies)| copies.len() != 1), None);
+        assert_eq!(output.len() as u64, produced);
+    }
+
     /// The committed values of each key.
     fn read(&self, topic: &str) -> BTreeMap<String, Vec<i64>> {
         self.read_on(topic, &mut [0; PARTITIONS as usize])
@@ -188,6 +220,15 @@ fn transfers_stay_whole_while_their_records_are_evicted() {
     check_bank(&mut Workers::start_in(scene, "transfer"));
 }
 
+fn assert_balanced(transfers: &BTreeMap<String, Vec<i64>>) {
+    for (id, entries) in transfers {
+        assert!(
+            matches!(entries[..], [a, b] if a + b == 0),
+            "transfer {id}: {entries:?}"
+        );
+    }
+}
+
 fn check_bank(bank: &mut Workers) {
     // Partitions are read one after the other, so a view may have only half of a new transfer.
     let (mut seen, mut positions) = (BTreeMap::new(), [0; PARTITIONS as usize]);
@@ -197,12 +238,7 @@ fn check_bank(bank: &mut Workers) {
     }
     bank.stop();
     let transfers = bank.read("accounts");
-    for (id, entries) in &transfers {
-        assert!(
-            matches!(entries[..], [a, b] if a + b == 0),
-            "transfer {id}: {entries:?}"
-        );
-    }
+    assert_balanced(&transfers);
     for id in seen.keys() {
         assert!(
             transfers.contains_key(id),
@@ -219,18 +255,7 @@ fn check_bank(bank: &mut Workers) {
 fn each_input_record_has_exactly_one_output_record() {
     let mut copiers = Workers::start("copy", &["input", "output"]);
     let mut produced = 0;
-    let mut feed = |workers: &Workers| {
-        workers.scene.runtime.block_on(async {
-            let producer = workers.client.producer().build().unwrap();
-            for _ in 0..60 {
-                produced += 1;
-                let key = format!("{produced}");
-                let record = Record::to("input").partition(rand::random_range(0..PARTITIONS));
-                drop(producer.send(record.key(&key).value(&key)).await.unwrap());
-            }
-            producer.close().await.unwrap();
-        });
-    };
+    let mut feed = |workers: &Workers| workers.feed(&mut produced);
     for round in 0..rounds() {
         if round % 3 == 0 {
             copiers.wait_for_member(0, true);
@@ -241,19 +266,5 @@ fn each_input_record_has_exactly_one_output_record() {
         }
         copiers.round(round, &mut feed);
     }
-    let mut done = 0;
-    while done < produced {
-        done = wait_for("more input to be committed", || {
-            let offsets = copiers
-                .scene
-                .runtime
-                .block_on(copiers.client.admin().committed_offsets("copy"));
-            let committed: u64 = offsets.ok()?.values().map(|offset| offset.0).sum();
-            (committed > done).then_some(committed)
-        });
-    }
-    copiers.stop();
-    let output = copiers.read("output");
-    assert_eq!(output.iter().find(|(_, copies)| copies.len() != 1), None);
-    assert_eq!(output.len() as u64, produced);
+    copiers.check_copies(produced);
 }

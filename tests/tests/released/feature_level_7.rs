@@ -6,6 +6,7 @@
 //! orderly stop.
 
 use highwater_client::{Client, StartOffset};
+use highwater_kit::eventually;
 
 use crate::data::{builder, unpacked};
 
@@ -17,7 +18,9 @@ async fn a_directory_of_feature_level_7_reads_its_bucket() {
         let builder = builder(&data).configure(|config| config.remote.url = url);
         let broker = builder.start().await.unwrap();
         let client = Client::connect(broker.address()).await.unwrap();
-        assert_eq!(client.admin().cluster().await.unwrap().feature_level, 7);
+        // It rises to level 8 with its first point, and deletes nothing until it is told to.
+        let hold = eventually(async || client.admin().backup_status().await.unwrap().hold);
+        assert_eq!(hold.await, "upgrade");
         let consumer = client.consumer().topic("t", StartOffset::Earliest);
         let (mut consumer, mut values) = (consumer.build().await.unwrap(), Vec::new());
         while let Some(record) = consumer.next_until_end().await.unwrap() {

@@ -7,7 +7,8 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use highwater_broker::Broker;
-use highwater_client::Record;
+use highwater_client::{Record, Restore};
+use highwater_kit::eventually;
 use highwater_streams::{App, Backend, Topic, at};
 use serde::{Deserialize, Serialize};
 
@@ -119,6 +120,41 @@ async fn a_checkpoint_from_after_a_backup_is_not_used_with_the_restored_brokers(
     cluster.send(&["a b"]).await;
     cluster.run(in_folder(&state)).await;
     assert_eq!(cluster.shown("out").await, "a=2 b=3 c=1 d=1");
+}
+
+#[tokio::test]
+async fn an_app_goes_on_in_a_cluster_that_is_restored_from_its_bucket() {
+    let [bucket, state, data] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let start = async |name| {
+        let builder = Broker::builder().data_dir(data.path().join(name));
+        let builder = builder.configure(|config| {
+            config.remote.url = bucket.path().to_str().unwrap().to_owned();
+            (config.remote.enable_by_default, config.remote.check_ms) = (true, 10);
+        });
+        builder.start().await.unwrap()
+    };
+    let mut old = Cluster::of(vec![start("old").await], 1).await;
+    old.send(&["a b"]).await;
+    old.run(in_folder(state.path())).await;
+    old.send(&["c"]).await;
+    let admin = old.client.admin();
+    let point = eventually(async || {
+        let after = admin.request_point().await.unwrap();
+        let newest = async || admin.backup_status().await.unwrap().points.pop();
+        let point = eventually(async || newest().await.filter(|it| it.number > after)).await;
+        point.is_exact.then_some(point)
+    })
+    .await;
+    old.send(&["a"]).await;
+    old.run(in_folder(state.path())).await;
+    old.brokers.remove(0).shutdown().await;
+
+    let new = Cluster::joining(start("new").await).await;
+    let restore = Restore::cluster(point.cluster_id).point(point.number);
+    new.client.admin().restore(restore).await.unwrap();
+    new.send(&["b d"]).await;
+    new.run(in_folder(state.path())).await;
+    assert_eq!(new.shown("out").await, "a=1 b=2 c=1 d=1");
 }
 
 #[tokio::test]

@@ -1,0 +1,333 @@
+//! Points, restores and the collector, with single brokers whose bucket is a directory.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use highwater_broker::Broker;
+use highwater_client::access::NewUser;
+use highwater_client::{Admin, Client, NewTopic, Point, Reason, Record, Restore, StartOffset};
+use highwater_kit::{eventually, http_get, until};
+use tempfile::TempDir;
+
+/// Records of a topic. Each fills a chunk, so the first ones are listed by a page.
+const RECORDS: usize = 40;
+
+/// Has points taken until one is exact.
+pub(crate) async fn take_point(admin: &Admin) -> Point {
+    loop {
+        let after = eventually(async || admin.request_point().await.ok()).await;
+        let newest = async || admin.backup_status().await.ok()?.points.pop();
+        let point = eventually(async || newest().await.filter(|it| it.number > after)).await;
+        if point.is_exact {
+            return point;
+        }
+    }
+}
+
+/// Waits until all restored partitions have a leader.
+pub(crate) async fn until_restored(admin: &Admin) {
+    until("the restore", async || {
+        let all = admin.backup_status().await.map(|it| it.restores);
+        all.is_ok_and(|all| all.iter().all(|it| it.ready_partitions == it.partitions))
+    })
+    .await;
+}
+
+/// A cluster of one broker.
+struct Site {
+    client: Client,
+    admin: Admin,
+    broker: Broker,
+    data: TempDir,
+}
+
+impl Site {
+    async fn empty(bucket: &TempDir) -> Self {
+        Self::start(tempfile::tempdir().unwrap(), bucket).await
+    }
+
+    /// It keeps three points, which take a tenth of a second each.
+    async fn start(data: TempDir, bucket: &TempDir) -> Self {
+        let builder = Broker::builder().data_dir(data.path());
+        let builder = builder.http_address("127.0.0.1:0").configure(|config| {
+            let (remote, storage) = (&mut config.remote, &mut config.storage);
+            remote.url = bucket.path().to_str().unwrap().to_owned();
+            (remote.chunk_bytes, remote.check_ms, remote.points_kept) = (1 << 10, 10, 3);
+            (remote.point_interval_ms, remote.collect_interval_ms) = (100, 100);
+            remote.enable_by_default = true;
+            (storage.reserve_bytes, storage.min_free_bytes) = (0, 0);
+            storage.journal_file_bytes = 1 << 20;
+            (config.shards.threads, config.groups.coordinators) = (1, 1);
+            (config.compaction.check_ms, config.upkeep.retention_check_ms) = (50, 50);
+        });
+        let broker = builder.start().await.unwrap();
+        let client = Client::connect(broker.address()).await.unwrap();
+        Self {
+            admin: client.admin(),
+            client,
+            broker,
+            data,
+        }
+    }
+
+    /// The topic `t` has its records only in the bucket, and an exact point has them.
+    async fn filled(bucket: &TempDir) -> (Self, Point) {
+        let site = Self::empty(bucket).await;
+        let topic = NewTopic::new("t").partitions(1);
+        let topic = topic.config("local.retention.ms", 0);
+        site.admin.create_topic(topic).await.unwrap();
+        site.produce("t", 0..RECORDS).await;
+        site.until_evicted(RECORDS).await;
+        let point = take_point(&site.admin).await;
+        (site, point)
+    }
+
+    async fn stop(self) -> TempDir {
+        drop((self.client, self.admin));
+        self.broker.shutdown().await;
+        self.data
+    }
+
+    /// Ten keys take turns.
+    async fn produce(&self, topic: &str, numbers: std::ops::Range<usize>) {
+        let producer = self.client.producer().build().unwrap();
+        for number in numbers {
+            let (key, value) = ((number % 10).to_string(), format!("{number:1000}"));
+            let record = Record::to(topic).key(&key).value(&value);
+            producer.send(record).await.unwrap().await.unwrap();
+        }
+    }
+
+    async fn numbers(&self, topic: &str) -> Vec<usize> {
+        let consumer = self.client.consumer().topic(topic, StartOffset::Earliest);
+        let (mut consumer, mut all) = (consumer.build().await.unwrap(), Vec::new());
+        while let Some(record) = consumer.next_until_end().await.unwrap() {
+            let value = String::from_utf8(record.value.unwrap().into()).unwrap();
+            all.push(value.trim().parse().unwrap());
+        }
+        all
+    }
+
+    async fn until_evicted(&self, records: usize) {
+        until("the eviction", async || {
+            let remote = self.admin.topic("t").await.unwrap().partitions[0].remote;
+            remote.is_some_and(|it| it.local_start.0 == records as u64)
+        })
+        .await;
+    }
+
+    async fn restore(&self, restore: Restore) {
+        // The newest point may be dropped between the choice and the restore.
+        eventually(async || self.admin.restore(restore.clone()).await.ok()).await;
+        until_restored(&self.admin).await;
+    }
+
+    /// Ends the hold, and waits until the cluster that took `old` has no point any more.
+    async fn release(&self, old: &Point) {
+        eventually(async || self.admin.release_hold().await.ok()).await;
+        until("the old points to go", async || {
+            let points = self.admin.points(Some(&old.cluster_id)).await;
+            points.unwrap().is_empty()
+        })
+        .await;
+    }
+
+    async fn finding(&self, reason: &str) -> String {
+        eventually(async || {
+            let mut findings = self.admin.cluster().await.unwrap().findings.into_iter();
+            Some(findings.find(|it| it.reason == reason)?.message)
+        })
+        .await
+    }
+
+    /// Until the kept points have all been replaced.
+    async fn turn_over(&self) {
+        for _ in 0..4 {
+            take_point(&self.admin).await;
+        }
+    }
+}
+
+fn files(directory: &Path) -> BTreeSet<PathBuf> {
+    let below = |path: PathBuf| match path.is_dir() {
+        true => files(&path),
+        false => BTreeSet::from([path]),
+    };
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.flat_map(|it| below(it.path())).collect()
+}
+
+/// The chunks and pages of a cluster's topics.
+fn recorded(bucket: &TempDir, point: &Point) -> BTreeSet<PathBuf> {
+    files(&bucket.path().join(&point.cluster_id).join("topics"))
+}
+
+fn all() -> Vec<usize> {
+    Vec::from_iter(0..RECORDS)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_topic_keeps_the_objects_of_a_deleted_one_and_then_they_go() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (site, point) = Site::filled(&bucket).await;
+    let refused = site.admin.restore(Restore::topic("t")).await.unwrap_err();
+    assert_eq!(refused.reason(), Reason::TopicAlreadyExists);
+    site.restore(Restore::topic("t").named("copy")).await;
+    site.admin.delete_topic("t", None).await.unwrap();
+    site.turn_over().await;
+    let refused = site.admin.restore(Restore::topic("t")).await.unwrap_err();
+    assert_eq!(refused.reason(), Reason::PolicyViolation);
+    site.produce("copy", RECORDS..RECORDS + 1).await;
+    assert_eq!(site.numbers("copy").await, Vec::from_iter(0..=RECORDS));
+
+    let strange = bucket.path().join(&point.cluster_id).join("topics/notes");
+    std::fs::write(&strange, "of somebody else").unwrap();
+    site.admin.delete_topic("copy", None).await.unwrap();
+    until("their deletion", async || {
+        recorded(&bucket, &point) == BTreeSet::from([strange.clone()])
+    })
+    .await;
+    let http = site.broker.addresses().http.unwrap();
+    let page = http_get(http, "/metrics").await.1;
+    assert!(!page.contains("highwater_remote_deleted_objects_total 0"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_compacted_topic_comes_back_twice_with_its_last_values() {
+    let bucket = tempfile::tempdir().unwrap();
+    let site = Site::empty(&bucket).await;
+    let topic = NewTopic::new("k").partitions(1);
+    let topic = topic.config("cleanup.policy", "compact");
+    let topic = topic.config("max.compaction.lag.ms", 1);
+    site.admin.create_topic(topic).await.unwrap();
+    site.produce("k", 0..RECORDS).await;
+    let last = |end: usize| Vec::from_iter(end - 10..end);
+    until("compaction", async || {
+        site.numbers("k").await == last(RECORDS)
+    })
+    .await;
+    take_point(&site.admin).await;
+    site.restore(Restore::topic("k").named("once")).await;
+    until("compaction", async || {
+        site.numbers("once").await == last(RECORDS)
+    })
+    .await;
+    site.produce("once", RECORDS..RECORDS + 5).await;
+    site.turn_over().await;
+    site.restore(Restore::topic("once").named("twice")).await;
+    until("compaction", async || {
+        site.numbers("twice").await == last(RECORDS + 5)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trial_has_everything_and_leaves_the_bucket_as_it_is() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (site, point) = Site::filled(&bucket).await;
+    let user = NewUser::new("billing").password("a long secret");
+    site.admin.create_user(user).await.unwrap();
+    take_point(&site.admin).await;
+    site.stop().await;
+    let before = files(bucket.path());
+
+    let trial = Site::empty(&bucket).await;
+    trial
+        .restore(Restore::cluster(&point.cluster_id).trial())
+        .await;
+    assert_eq!(trial.admin.users(None).await.unwrap()[0].name, "billing");
+    trial.produce("t", RECORDS..RECORDS + 3).await;
+    assert_eq!(trial.numbers("t").await, Vec::from_iter(0..RECORDS + 3));
+    assert!(trial.finding("REMOTE_HELD").await.contains("trial"));
+    assert!(trial.admin.request_point().await.is_err());
+    assert!(trial.admin.release_hold().await.is_err());
+    let again = trial.admin.restore(Restore::cluster(&point.cluster_id));
+    assert!(again.await.unwrap_err().to_string().contains("empty"));
+    trial.stop().await;
+    assert_eq!(files(bucket.path()), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_is_restored_beside_its_original_keeps_its_records() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (original, point) = Site::filled(&bucket).await;
+    let restored = Site::empty(&bucket).await;
+    restored.restore(Restore::cluster(&point.cluster_id)).await;
+    assert!(original.finding("REMOTE_SHARED").await.contains("claims/"));
+    original.admin.delete_topic("t", None).await.unwrap();
+    original.turn_over().await;
+    assert_eq!(restored.numbers("t").await, all());
+
+    original.stop().await;
+    restored.release(&point).await;
+    let restored = Site::start(restored.stop().await, &bucket).await;
+    assert_eq!(restored.numbers("t").await, all());
+    restored.admin.delete_topic("t", None).await.unwrap();
+    until("its objects to go", async || {
+        recorded(&bucket, &point).is_empty()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_point_of_a_restore_is_collected_like_any_other() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (original, point) = Site::filled(&bucket).await;
+    original.stop().await;
+    let restored = Site::empty(&bucket).await;
+    restored.restore(Restore::cluster(&point.cluster_id)).await;
+    restored.release(&point).await;
+    assert_eq!(restored.numbers("t").await, all());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clone_on_the_same_bucket_harms_nothing() {
+    let bucket = tempfile::tempdir().unwrap();
+    let data = Site::filled(&bucket).await.0.stop().await;
+    let copy = tempfile::tempdir().unwrap();
+    let mut copying = Command::new("cp");
+    copying
+        .arg("-a")
+        .arg(data.path().join("."))
+        .arg(copy.path());
+    assert!(copying.status().unwrap().success());
+    let (one, other) = tokio::join!(Site::start(data, &bucket), Site::start(copy, &bucket));
+    for site in [&one, &other] {
+        assert!(site.finding("REMOTE_SHARED").await.contains("a copy"));
+    }
+    one.admin.delete_topic("t", None).await.unwrap();
+    other.produce("t", RECORDS..RECORDS + 3).await;
+    other.until_evicted(RECORDS + 3).await;
+    tokio::join!(one.turn_over(), other.turn_over());
+    assert_eq!(other.numbers("t").await, Vec::from_iter(0..RECORDS + 3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verify_names_what_is_absent_or_damaged() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (site, point) = Site::filled(&bucket).await;
+    let lost = async |reads| {
+        let verify = async || {
+            site.admin
+                .verify_point(None, None, reads, |_| ())
+                .await
+                .ok()
+        };
+        let verified = eventually(verify).await;
+        assert_eq!(verified.objects, RECORDS as u64);
+        BTreeSet::from_iter(verified.lost.into_iter().map(|it| it.offsets.start))
+    };
+    assert!(lost(true).await.is_empty());
+    let chunk = |offset| {
+        let is_it = |path: &PathBuf| path.to_str().unwrap().contains(&format!("/{offset:020}-"));
+        recorded(&bucket, &point).into_iter().find(is_it).unwrap()
+    };
+    std::fs::remove_file(chunk(3)).unwrap();
+    let mut bytes = std::fs::read(chunk(35)).unwrap();
+    bytes[500] ^= 1;
+    std::fs::write(chunk(35), bytes).unwrap();
+    assert_eq!(lost(false).await, [3].into());
+    assert_eq!(lost(true).await, [3, 35].into());
+    assert!(site.finding("REMOTE_MISSING").await.contains("verify"));
+}
