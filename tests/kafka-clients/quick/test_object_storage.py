@@ -1,10 +1,12 @@
 """Records that only the bucket has."""
 
+from contextlib import closing
 from pathlib import Path
+from typing import Any
 
 from harness.brokers import Highwater
 from harness.java import tool
-from harness.processes import wait_for
+from harness.processes import TIMEOUT_S, wait_for
 from harness.rdkafka import Client, values
 
 
@@ -30,3 +32,28 @@ def test_clients_read_evicted_transactions_at_both_isolation_levels(tmp_path: Pa
         )
         read = tool("consumer.ConsoleConsumer", broker.bootstrap, arguments)
         assert read.split()[:2] == ["first", "second"]
+
+
+def test_a_consumer_at_the_end_outlasts_its_leader_while_the_bucket_is_gone(tmp_path: Path) -> None:
+    (tmp_path / "bucket").mkdir()
+    settings = {"remote.url": tmp_path / "bucket", "remote.check_ms": 20}
+    with Highwater(tmp_path, 3, settings) as brokers:
+        brokers.cli("topic create t -p 1 -r 3 -c local.retention.ms=0")
+
+        def partition() -> Any:
+            return brokers.cli_json("topic describe t")[0]["partitions"][0]
+
+        with closing(Client(brokers.bootstrap).consumer("tail")) as consumer:
+            consumer.subscribe(["t"])
+
+            def follow(text: str) -> None:
+                brokers.cli("produce t", text)
+                message = consumer.poll(TIMEOUT_S)
+                assert message is not None
+                assert values([message]) == [text]
+
+            follow("evicted")
+            wait_for("eviction", lambda: partition().get("remote", {}).get("local_start_offset"))
+            (tmp_path / "bucket").rename(tmp_path / "gone")
+            brokers.kill(partition()["leader"])
+            follow("tail")
