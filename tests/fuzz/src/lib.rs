@@ -88,6 +88,7 @@ targets! {
     storage::checkpoint, checkpoint_seeds, 16;
     storage::small_file, small_file_seeds, 16;
     remote::bucket_object, seeds, 4;
+    remote::point, point_seeds, 16;
     mirror::import_checkpoint, seeds, 1;
     schema::avro, avro_seeds, 64;
     schema::protobuf, protobuf_seeds, 64;

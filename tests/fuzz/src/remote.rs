@@ -1,13 +1,14 @@
-//! Chunks and pages, as a bucket gives them.
-//!
-//! The parts of an input are what the log says of an object, its footer, and its frames.
+//! Chunks, pages and points, as a bucket gives them.
 
 use bytes::Bytes;
+use highwater_backup::{Entry, Root, Seed};
+use highwater_controller::backup::PointId;
 use highwater_partition::PartitionMachine;
-use highwater_partition::remote::{Footer, Object, decode_block};
+use highwater_partition::remote::{Footer, Object, SimBucket, decode_block};
 use highwater_proto::internal::v1 as wire;
 use highwater_storage::{FrameKind, NewFrame, Offset, RaftIndex, Term, frame};
 use prost::Message;
+use uuid::Uuid;
 
 use crate::parts;
 
@@ -28,7 +29,8 @@ fn recorded(object: wire::RemoteObject) -> Option<Object> {
     machine.state().remote.objects().first().cloned()
 }
 
-/// What is taken holds exactly the offsets that the log says.
+/// The parts of the input are what the log says of an object, its footer, and its frames. What is
+/// taken holds exactly the offsets that the log says.
 pub(crate) fn bucket_object(input: &[u8]) -> bool {
     let [named, footer, frames] = parts::first(input);
     let Some(object) = wire::RemoteObject::decode(named).ok().and_then(|named| {
@@ -107,5 +109,78 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     vec![
         seed(0, of_chunk, frames.parts().concat()),
         seed(1, of_page, Vec::new()),
+    ]
+}
+
+/// The parts of the input are the message of a root, and an entry. A restore from an entry that is
+/// taken ends with a state that a partition takes, or with an error.
+pub(crate) fn point(input: &[u8]) -> bool {
+    let [root, entry] = parts::first(input);
+    let crc = crc_fast::crc32_iscsi(root).to_le_bytes();
+    let is_root = Root::decode(&[root, &crc, b"HWP1"].concat()).is_ok();
+    let entry = wire::PointEntry::decode(entry).map_err(|error| error.to_string());
+    let Ok(entry) = entry.and_then(Entry::decode) else {
+        return false;
+    };
+    let seed = Seed::of(Some(&entry));
+    let mut end = seed.begins().offset;
+    let sown = seed.sow(&SimBucket::default(), |frames| {
+        end = (frames.iter()).fold(end, |end, frame| end.plus(frame.offset_count));
+        Ok(())
+    });
+    if let (Ok(sown), Some(records)) = (sown, entry.records()) {
+        let machine = PartitionMachine::new(&sown.snapshot, Default::default());
+        assert_eq!(machine.expect("a state").state().next_offset, end);
+        std::hint::black_box(records.bytes());
+    }
+    is_root
+}
+
+pub(crate) fn point_seeds() -> Vec<Vec<u8>> {
+    let id = PointId {
+        cluster: Uuid::nil(),
+        number: 1,
+        tenure: 2,
+    };
+    let part = wire::PointPart {
+        path: format!("{}/points/000000000001-0000000000000002/image", id.cluster),
+        bytes: 1,
+        crc: 0,
+    };
+    let root = wire::PointRoot {
+        version: 1,
+        id: Some(id.into()),
+        image: Some(part.clone()),
+        parts: vec![part],
+        ..Default::default()
+    };
+    let remote = wire::RemoteLog {
+        objects: vec![chunk()],
+        ..Default::default()
+    };
+    let piece = wire::PointPiece {
+        chunk: Some(chunk()),
+        ..Default::default()
+    };
+    let seed = |next_offset, remote, pieces: Vec<_>| {
+        let state = wire::PartitionSnapshot {
+            version: 3,
+            next_offset,
+            remote,
+            ..Default::default()
+        };
+        let entry = wire::PointEntry {
+            topic_id: vec![1; 16].into(),
+            term: 1,
+            state: state.encode_to_vec().into(),
+            is_left_out: pieces.is_empty(),
+            pieces,
+            ..Default::default()
+        };
+        parts::join([root.encode_to_vec(), entry.encode_to_vec()])
+    };
+    vec![
+        seed(2, None, vec![piece]),
+        seed(9, Some(remote), Vec::new()),
     ]
 }
