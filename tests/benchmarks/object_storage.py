@@ -123,6 +123,28 @@ def counts(folder: Path, settings: dict[str, Any]) -> None:
         print(row(["its new replica", f"{number(copied / (1 << 20))} MiB"]))
 
 
+def backup(folder: Path, settings: dict[str, Any], records: Path) -> None:
+    for name in ("old", "new"):
+        (folder / name).mkdir()
+    with Cluster(folder / "old", 3, settings) as cluster:
+        cluster.cli("topic create wide -p 1000 -r 3")
+        (folder / "kib").write_text("".join(f"{it}:{it:120}\n" for it in range(8_000)))
+        cluster.cli("remote backup")
+        cluster.cli(f"produce wide -K : {folder / 'kib'}")
+        with cluster.measure("a point of 1,000 partitions"):
+            cluster.cli("remote backup")
+        cluster.cli("topic delete wide -y")
+        cluster.cli("topic create big -p 1 -r 3")
+        for _ in range(2):
+            cluster.cli(f"produce big {records}")
+        old = cluster.cli_json("remote backup")["cluster_id"]
+    with Cluster(folder / "new", 3, settings) as cluster:
+        with cluster.measure("a partition of 2 GiB restored"):
+            cluster.cli(f"remote restore --cluster {old} -y")
+        copied = cluster.cli_json("topic describe big")[0]["partitions"][0]["log_bytes"]
+        print(row(["each replica", f"{number(copied / (1 << 20))} MiB"]))
+
+
 def hanging(folder: Path, pairs: int) -> None:
     def produce(brokers: Highwater) -> str:
         load = "bench produce --duration 2 --warmup 1"
@@ -135,7 +157,8 @@ def hanging(folder: Path, pairs: int) -> None:
         Highwater(folder / "with", 1, settings) as tiered,
         Highwater(folder / "without") as plain,
     ):
-        wait_for("the bucket", lambda: (tiered.metric(1, "highwater_remote_reads_total") or 0) > 1)
+        tiered.cli("topic create first")
+        tiered.cli("remote backup")
         os.kill(server.pid, signal.SIGSTOP)
         try:
             runs = in_turn(pairs, partial(produce, tiered), partial(produce, plain), warm_up=1)
@@ -147,5 +170,6 @@ def hanging(folder: Path, pairs: int) -> None:
 if __name__ == "__main__":
     with scratch() as first, minio(first) as (_, of_bucket):
         counts(first, of_bucket)
+        backup(first, of_bucket, first / "records")
     with scratch() as second:
         hanging(second, int(sys.argv[1]))
