@@ -54,6 +54,7 @@ def test_a_consumer_at_the_end_outlasts_its_leader_while_the_bucket_is_gone(tmp_
 
             follow("evicted")
             wait_for("eviction", lambda: partition().get("remote", {}).get("local_start_offset"))
+            leader = wait_for("a leader", lambda: partition()["leader"])
             (tmp_path / "bucket").rename(tmp_path / "gone")
-            brokers.kill(partition()["leader"])
+            brokers.kill(leader)
             follow("tail")

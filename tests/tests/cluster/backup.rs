@@ -6,7 +6,7 @@ use std::process::Command;
 
 use highwater_broker::Broker;
 use highwater_client::access::NewUser;
-use highwater_client::{Admin, Client, NewTopic, Point, Reason, Record, Restore, StartOffset};
+use highwater_client::{Admin, Client, NewTopic, Point, Record, Restore, StartOffset};
 use highwater_kit::{eventually, http_get, until};
 use tempfile::TempDir;
 
@@ -123,6 +123,15 @@ impl Site {
         until_restored(&self.admin).await;
     }
 
+    /// It never succeeds, though a point that is dropped meanwhile gives another error.
+    async fn refuses(&self, restore: Restore, cause: &str) {
+        until("the refusal", async || {
+            let refused = self.admin.restore(restore.clone()).await.unwrap_err();
+            refused.to_string().contains(cause)
+        })
+        .await;
+    }
+
     /// Ends the hold, and waits until the cluster that took `old` has no point any more.
     async fn release(&self, old: &Point) {
         eventually(async || self.admin.release_hold().await.ok()).await;
@@ -171,13 +180,11 @@ fn all() -> Vec<usize> {
 async fn a_restored_topic_keeps_the_objects_of_a_deleted_one_and_then_they_go() {
     let bucket = tempfile::tempdir().unwrap();
     let (site, point) = Site::filled(&bucket).await;
-    let refused = site.admin.restore(Restore::topic("t")).await.unwrap_err();
-    assert_eq!(refused.reason(), Reason::TopicAlreadyExists);
+    site.refuses(Restore::topic("t"), "exists already").await;
     site.restore(Restore::topic("t").named("copy")).await;
     site.admin.delete_topic("t", None).await.unwrap();
     site.turn_over().await;
-    let refused = site.admin.restore(Restore::topic("t")).await.unwrap_err();
-    assert_eq!(refused.reason(), Reason::PolicyViolation);
+    site.refuses(Restore::topic("t"), "no point that").await;
     site.produce("copy", RECORDS..RECORDS + 1).await;
     assert_eq!(site.numbers("copy").await, Vec::from_iter(0..=RECORDS));
 
@@ -242,8 +249,8 @@ async fn a_trial_has_everything_and_leaves_the_bucket_as_it_is() {
     assert!(trial.finding("REMOTE_HELD").await.contains("trial"));
     assert!(trial.admin.request_point().await.is_err());
     assert!(trial.admin.release_hold().await.is_err());
-    let again = trial.admin.restore(Restore::cluster(&point.cluster_id));
-    assert!(again.await.unwrap_err().to_string().contains("empty"));
+    let again = Restore::cluster(&point.cluster_id);
+    trial.refuses(again, "only an empty cluster").await;
     trial.stop().await;
     assert_eq!(files(bucket.path()), before);
 }
