@@ -179,8 +179,10 @@ impl World {
         let batches = frames.into_iter().filter(|it| it.kind == FrameKind::Batch);
         let held = records(batches.map(|it| (it.base_offset.0, it.payload)), start)?;
         let committed = records(self.ledger.placed_below(group, end), start)?;
-        if (held.iter()).any(|(offset, record)| committed.get(offset) != Some(record)) {
-            return broken(Check::LastValueKept, "a record was changed or moved");
+        if let Some((offset, _)) = held.iter().find(|(at, it)| committed.get(at) != Some(it)) {
+            let (group, known) = (group.0, committed.get(offset));
+            let detail = format!("group {group} has another record at {offset} than {known:?}");
+            return broken(Check::LastValueKept, detail);
         }
         let [held, committed] = [held, committed].map(|all| last_offsets(all, expired_below));
         if held != committed {

@@ -200,6 +200,19 @@ impl Ledger {
         Ok(())
     }
 
+    /// The same for frames without their log: those that are as they were sent are noted.
+    pub(super) fn read_unchanged(&mut self, group: GroupId, frames: &[Frame]) -> Checked {
+        for frame in frames {
+            let header = BatchHeader::parse(&frame.payload).ok();
+            let number = header.map(|it| BatchNumber(it.base_timestamp_ms.unsigned_abs()));
+            let sent = number.and_then(|number| self.sent.get(&number));
+            if sent.is_some_and(|sent| sent.batch[SENT_FROM..] == frame.payload[SENT_FROM..]) {
+                self.found(group, frame, Seen::Read)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Notes where a batch stands; a place once taken stays as it is, and so does a batch.
     fn place(&mut self, group: GroupId, base: u64, number: BatchNumber, seen: Seen) -> Checked {
         let sent = &self.sent[&number];

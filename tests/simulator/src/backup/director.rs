@@ -17,7 +17,7 @@ use super::CLUSTER;
 use crate::bug::Bug;
 use crate::counts::Counter;
 use crate::link::{Link, Step};
-use crate::plan::{COORDINATOR_GROUP, NodeId, is_plain};
+use crate::plan::{COORDINATOR_GROUP, NodeId};
 use crate::process::Hosted;
 use crate::schedule::MS;
 use crate::violation::Checked;
@@ -42,7 +42,7 @@ pub(super) async fn direct(link: Link, bug: Option<Bug>, interval: u64) -> Check
         let is_last = link.is_calm();
         let pause = link.chance().within(MS..=interval);
         link.sleep(pause).await;
-        let Some((draft, captures)) = capture_all(&link, bug, tenure).await? else {
+        let Some((draft, captures)) = capture_all(&link, bug, tenure).await else {
             continue;
         };
         let pause = link.chance().within(0..=200 * MS);
@@ -60,7 +60,7 @@ async fn capture_all(
     link: &Link,
     bug: Option<Bug>,
     tenure: u64,
-) -> Checked<Option<(Draft, Vec<(Leader, Captured)>)>> {
+) -> Option<(Draft, Vec<(Leader, Captured)>)> {
     let (mut draft, groups) = link.once(move |world| world.begin_point(tenure)).await;
     let (mut captures, mut paused) = (Vec::new(), None);
     if let Some(leader) = link.once(|it| it.some_leader(COORDINATOR_GROUP)).await {
@@ -76,7 +76,7 @@ async fn capture_all(
         }
     }
     for group in groups.into_iter().filter(|it| it.0 != COORDINATOR_GROUP) {
-        captures.extend(capture(link, group).await?);
+        captures.extend(capture(link, group).await);
     }
     if let Some((leader, (since, is_quiet))) = paused {
         let resumed = leader.coordinate(link, PointStep::Resume { since }).await;
@@ -90,7 +90,7 @@ async fn capture_all(
             confirmed.push((leader, held));
         }
     }
-    Ok((!confirmed.is_empty()).then_some((draft, confirmed)))
+    (!confirmed.is_empty()).then_some((draft, confirmed))
 }
 
 /// Since when commits wait, and whether those that were under way have ended.
@@ -111,43 +111,29 @@ async fn pause(link: &Link, leader: Leader) -> Option<(std::time::Duration, bool
     paused
 }
 
-async fn capture(link: &Link, group: GroupId) -> Checked<Option<(Leader, Captured)>> {
+async fn capture(link: &Link, group: GroupId) -> Option<(Leader, Captured)> {
     let looking = link.once(move |world| {
         let leader = world.some_leader(group.0)?;
         Some((leader, leader.hosted(world)?.reader.cleaned()))
     });
-    let Some((leader, cleaned)) = looking.await else {
-        return Ok(None);
-    };
+    let (leader, cleaned) = looking.await?;
     let step = Step::Partition(group, partition::Command::Capture);
-    let Some(Response::Partition(partition::Response::Captured(state))) =
-        leader.ask(link, step).await
-    else {
-        return Ok(None);
+    let answer = leader.ask(link, step).await?;
+    let Response::Partition(partition::Response::Captured(state)) = answer else {
+        return None;
     };
     let pinning = link.once(move |world| {
-        let hosted = leader.hosted(world).cloned();
-        let Some(hosted) = hosted.filter(|it| it.reader.cleaned() == cleaned) else {
-            return Ok(None);
-        };
-        let (offsets, log) = (state.offsets(), hosted.reader.pinned());
-        let stays_whole = world.plan.compacts;
-        // The ledger must know all records that the judge meets.
-        if stays_whole && is_plain(group) {
-            let read = log.read(offsets.start, offsets.end, u64::MAX);
-            (world.ledger).read(group, &read.unwrap_or_default().frames, &hosted.reader)?;
-        }
-        let held = match world.bug {
+        let log = leader.hosted(world)?.reader.pinned();
+        (log.cleaned() == cleaned).then(|| match world.bug {
             Some(Bug::TailLeftOut) => Captured::LeftOut(state),
             _ => Captured::Records {
                 state,
                 log,
-                stays_whole,
+                stays_whole: world.plan.compacts,
             },
-        };
-        Ok(Some((leader, held)))
+        })
     });
-    pinning.await
+    Some((leader, pinning.await?))
 }
 
 impl Leader {

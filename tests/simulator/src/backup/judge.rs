@@ -140,6 +140,7 @@ impl World {
         }
         let folders = BTreeSet::from_iter(records.pieces.iter().map(|it| &it.object.name.folder));
         (self.counts).add(Counter::ReusedPieces, (folders.len() > 1).into());
+        self.ledger.read_unchanged(group, &frames)?;
         let state = &records.state;
         let expired_below = state.tombstones_expired_below();
         self.check_keys(group, frames, state.offsets(), expired_below)
