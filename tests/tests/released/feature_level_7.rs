@@ -5,37 +5,29 @@
 //! uploaded. One directory was left by `kill -9`; the other is the same after a start and an
 //! orderly stop.
 
-use highwater_client::{Client, StartOffset};
 use highwater_kit::eventually;
 
-use crate::data::{builder, unpacked};
+use crate::data::unpacked;
+use crate::with_bucket::{start, values};
 
 #[tokio::test]
 async fn a_directory_of_feature_level_7_reads_its_bucket() {
     for name in ["feature-level-7-killed", "feature-level-7-stopped"] {
         let data = unpacked(name);
-        let url = data.path().join("bucket").to_str().unwrap().to_owned();
-        let builder = builder(&data).configure(|config| config.remote.url = url);
-        let broker = builder.start().await.unwrap();
-        let client = Client::connect(broker.address()).await.unwrap();
+        let (broker, client) = start(&data, &data).await;
         // It rises to level 8 with its first point, and deletes nothing until it is told to.
         let hold = eventually(async || client.admin().backup_status().await.unwrap().hold);
         assert_eq!(hold.await, "upgrade");
-        let consumer = client.consumer().topic("t", StartOffset::Earliest);
-        let (mut consumer, mut values) = (consumer.build().await.unwrap(), Vec::new());
-        while let Some(record) = consumer.next_until_end().await.unwrap() {
-            let value = String::from_utf8(record.value.unwrap().into()).unwrap();
-            values.push(value.trim().to_owned());
-        }
+        assert_eq!(client.admin().cluster().await.unwrap().feature_level, 8);
         let last = ["committed", "tail"].map(str::to_owned);
         let expected = (0..40).map(|it| it.to_string()).chain(last);
-        assert_eq!(values, Vec::from_iter(expected));
+        assert_eq!(values(&client, "t").await, Vec::from_iter(expected));
         let remote = client.admin().topic("t").await.unwrap().partitions[0].remote;
         assert_eq!(
             remote.map(|it| (it.end.0, it.local_start.0)),
             Some((43, 43))
         );
-        drop((consumer, client));
+        drop(client);
         broker.shutdown().await;
     }
 }

@@ -4,45 +4,18 @@
 //! open. `k` is compacted, and the group `readers` has read seven records. One directory was left
 //! by `kill -9`; the other is the same after a start and an orderly stop.
 
-use highwater_broker::Broker;
-use highwater_client::{Client, Restore, StartOffset};
+use highwater_client::{Client, Restore};
 use highwater_kit::until;
-use tempfile::TempDir;
 
-use crate::data::{builder, unpacked};
+use crate::data::unpacked;
+use crate::with_bucket::{start, values};
 
 const NAMES: [&str; 2] = ["feature-level-8-killed", "feature-level-8-stopped"];
 
-async fn start(data: &TempDir, golden: &TempDir) -> (Broker, Client) {
-    let url = golden.path().join("bucket").to_str().unwrap().to_owned();
-    let builder = builder(data).configure(|config| {
-        config.remote.url = url;
-        config.groups.offsets_retention_ms = 3_650 * 86_400_000;
-    });
-    let broker = builder.start().await.unwrap();
-    let client = Client::connect(broker.address()).await.unwrap();
-    (broker, client)
-}
-
-async fn values(client: &Client, topic: &str) -> Vec<String> {
-    let consumer = client.consumer().topic(topic, StartOffset::Earliest);
-    let (mut consumer, mut values) = (consumer.build().await.unwrap(), Vec::new());
-    while let Some(record) = consumer.next_until_end().await.unwrap() {
-        let value = String::from_utf8(record.value.unwrap().into()).unwrap();
-        values.push(value.trim().to_owned());
-    }
-    values
-}
-
-async fn check(client: &Client) {
+async fn check(client: &Client, compacted: &[&str]) {
     let expected = (0..40).map(|it| it.to_string()).chain(["committed".into()]);
     assert_eq!(values(client, "t").await, Vec::from_iter(expected));
-    // A point may be less compacted than its log.
-    assert!(
-        values(client, "k")
-            .await
-            .ends_with(&["only".into(), "second".into()])
-    );
+    assert_eq!(values(client, "k").await, compacted);
     let admin = client.admin();
     let offsets = admin.committed_offsets("readers").await.unwrap();
     assert_eq!(Vec::from_iter(offsets.values().map(|it| it.0)), [7]);
@@ -54,7 +27,7 @@ async fn a_directory_of_feature_level_8_has_its_records_and_its_points() {
     for name in NAMES {
         let golden = unpacked(name);
         let (broker, client) = start(&golden, &golden).await;
-        check(&client).await;
+        check(&client, &["only", "second"]).await;
         let admin = client.admin();
         assert_eq!(admin.cluster().await.unwrap().feature_level, 8);
         let status = admin.backup_status().await.unwrap();
@@ -83,7 +56,8 @@ async fn a_bucket_with_points_of_form_1_restores_its_cluster() {
         all.iter().all(|it| it.ready_partitions == it.partitions)
     })
     .await;
-    check(&client).await;
+    // The point names a piece of an earlier one, which is less compacted than the log.
+    check(&client, &["first", "only", "second"]).await;
     assert_eq!(admin.open_transactions().await.unwrap().len(), 0);
     drop((admin, client));
     broker.shutdown().await;

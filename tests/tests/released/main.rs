@@ -24,3 +24,4 @@ mod releases;
 mod tasks;
 mod transactions;
 mod upgrade;
+mod with_bucket;
