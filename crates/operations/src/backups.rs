@@ -145,8 +145,7 @@ impl Backups {
     pub async fn request_point(&self, caller: &Caller) -> Result<u64, ApiError> {
         let image = self.admit(caller).await?;
         let by_default = self.config.remote.enable_by_default;
-        let mut topics = image.client_topics();
-        if image.bucket().is_none() && !topics.any(|it| it.config.tiering.is_uploaded(by_default)) {
+        if image.bucket().is_none() && !image.wants_bucket(by_default) {
             return Err(refused(
                 "no topic is uploaded: create one, or set remote.storage.enable=true for one",
             ));

@@ -14,6 +14,11 @@ impl ClusterImage {
         &self.backup
     }
 
+    /// Whether a client's topic asks for the bucket. `by_default` holds for one that does not say.
+    pub fn wants_bucket(&self, by_default: bool) -> bool {
+        (self.client_topics()).any(|it| it.config.tiering.is_uploaded(by_default))
+    }
+
     fn backup_mut(&mut self) -> &mut Backup {
         Arc::make_mut(&mut self.backup)
     }

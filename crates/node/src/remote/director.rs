@@ -113,9 +113,12 @@ impl Jobs {
         loop {
             looks.tick().await;
             let image = parts.cluster.image();
+            if !self.may_write(&image) {
+                continue;
+            }
             let ready = self.ready_restores(&image);
             let is_due = Instant::now() >= due || image.backup().is_requested || ready > restored;
-            if !is_due || !self.may_write(&image) {
+            if !is_due {
                 continue;
             }
             (due, restored) = (Instant::now() + interval, ready.max(restored));

@@ -76,8 +76,7 @@ impl Parts {
 
     /// An empty cluster writes nothing: it may be about to be restored, or be a drill.
     fn is_wanted(&self, image: &ClusterImage) -> bool {
-        let by_default = self.config.remote.enable_by_default;
-        (image.client_topics()).any(|it| it.config.tiering.is_uploaded(by_default))
+        image.wants_bucket(self.config.remote.enable_by_default)
     }
 
     /// Only the active controller's broker can.
