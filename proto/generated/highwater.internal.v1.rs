@@ -3491,6 +3491,273 @@ pub mod disk_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// The queues of a partition.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PartitionQueues {
+    /// By group.
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<StoredQueue>,
+    /// Those that were dropped lately, by group.
+    #[prost(message, repeated, tag = "2")]
+    pub dropped: ::prost::alloc::vec::Vec<DroppedQueue>,
+    /// Bytes of all frames with events of queues that the log has ever had.
+    #[prost(uint64, tag = "3")]
+    pub event_bytes: u64,
+    /// That number at earlier offsets, oldest first.
+    #[prost(message, repeated, tag = "4")]
+    pub event_marks: ::prost::alloc::vec::Vec<EventMark>,
+}
+/// How many bytes the events of queues had taken before a record.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EventMark {
+    /// Offset of the record.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// The bytes.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+}
+/// A queue that late controls must not bring back.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DroppedQueue {
+    /// Its group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The generation that dropped it.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    /// When, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub timestamp_ms: i64,
+}
+/// The progress of a share group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredQueue {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The generation of the last control that it has seen.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    /// Whether the group was founded over gRPC.
+    #[prost(bool, tag = "3")]
+    pub is_native: bool,
+    /// The index of the entry that last changed it.
+    #[prost(uint64, tag = "4")]
+    pub version: u64,
+    /// The first offset that was never looked at.
+    #[prost(uint64, tag = "5")]
+    pub next_offset: u64,
+    /// The records below that are not done, in order.
+    #[prost(message, repeated, tag = "6")]
+    pub runs: ::prost::alloc::vec::Vec<QueueRun>,
+    /// What has become of records.
+    #[prost(message, optional, tag = "7")]
+    pub totals: ::core::option::Option<QueueTotals>,
+    /// Absent if no dead letter was ever written.
+    #[prost(message, optional, tag = "8")]
+    pub courier: ::core::option::Option<QueueCourier>,
+}
+/// Counts of records.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueTotals {
+    /// Accepted.
+    #[prost(uint64, tag = "1")]
+    pub accepted: u64,
+    /// Rejected.
+    #[prost(uint64, tag = "2")]
+    pub rejected: u64,
+    /// At the delivery limit.
+    #[prost(uint64, tag = "3")]
+    pub exhausted: u64,
+    /// Removed from the log before they were done.
+    #[prost(uint64, tag = "4")]
+    pub lost: u64,
+}
+/// Adjacent records in one state.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueRun {
+    /// The first.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// How many.
+    #[prost(uint64, tag = "2")]
+    pub length: u64,
+    /// How often each was delivered.
+    #[prost(uint32, tag = "3")]
+    pub deliveries: u32,
+    /// Absent: the keys were not looked at.
+    #[prost(oneof = "queue_run::Key", tags = "4, 5")]
+    pub key: ::core::option::Option<queue_run::Key>,
+    /// Absent: available.
+    #[prost(oneof = "queue_run::Status", tags = "6, 7, 8, 9")]
+    pub status: ::core::option::Option<queue_run::Status>,
+}
+/// Nested message and enum types in `QueueRun`.
+pub mod queue_run {
+    /// Absent: the keys were not looked at.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Key {
+        /// The hash of the key of its only record.
+        #[prost(fixed64, tag = "4")]
+        KeyHash(u64),
+        /// They have no keys.
+        #[prost(bool, tag = "5")]
+        Keyless(bool),
+    }
+    /// Absent: available.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Status {
+        /// A worker holds them.
+        #[prost(message, tag = "6")]
+        Locked(super::QueueLock),
+        /// They are due at this time, in milliseconds since the Unix epoch.
+        #[prost(int64, tag = "7")]
+        WaitingUntilMs(i64),
+        /// They wait for their dead letters, with this message.
+        #[prost(string, tag = "8")]
+        Dead(::prost::alloc::string::String),
+        /// Only in a step: they are done.
+        #[prost(bool, tag = "9")]
+        Done(bool),
+    }
+}
+/// Who holds records.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueLock {
+    /// The hash of the member id.
+    #[prost(fixed64, tag = "1")]
+    pub member: u64,
+    /// Whether it holds them through a session of Kafka's protocol.
+    #[prost(bool, tag = "2")]
+    pub in_session: bool,
+    /// The version of the queue from which they were granted.
+    #[prost(uint64, tag = "3")]
+    pub grant: u64,
+}
+/// The producer of a queue's dead letters.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueCourier {
+    /// Its id.
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    /// UUID of the dead-letter topic.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// The partition that it writes to.
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// The sequence of its next batch.
+    #[prost(uint32, tag = "4")]
+    pub sequence: u32,
+    /// The records of that batch, if it may have been sent.
+    #[prost(uint64, repeated, tag = "5")]
+    pub offsets: ::prost::alloc::vec::Vec<u64>,
+}
+/// A change of a queue by its leader.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueStep {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The version of the queue that it changes.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// The new first offset that was never looked at.
+    #[prost(uint64, tag = "3")]
+    pub next_offset: u64,
+    /// The new states of records, applied in this order.
+    #[prost(message, repeated, tag = "4")]
+    pub runs: ::prost::alloc::vec::Vec<QueueRun>,
+    /// What is added to the counts.
+    #[prost(message, optional, tag = "5")]
+    pub totals: ::core::option::Option<QueueTotals>,
+    /// The new courier; absent: unchanged.
+    #[prost(message, optional, tag = "6")]
+    pub courier: ::core::option::Option<QueueCourier>,
+    /// Whether the keys of all records are forgotten first.
+    #[prost(bool, tag = "7")]
+    pub forgets_keys: bool,
+}
+/// What a coordinator tells a partition about a queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueControl {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// A control changes nothing unless this is above the last one that the queue has seen.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    /// What to do.
+    #[prost(enumeration = "QueueAction", tag = "3")]
+    pub action: i32,
+    /// Whether the group was founded over gRPC.
+    #[prost(bool, tag = "4")]
+    pub is_native: bool,
+    /// Where the queue begins; absent: at the end of the log. In the log it is always an offset.
+    #[prost(oneof = "queue_control::Start", tags = "5, 6")]
+    pub start: ::core::option::Option<queue_control::Start>,
+}
+/// Nested message and enum types in `QueueControl`.
+pub mod queue_control {
+    /// Where the queue begins; absent: at the end of the log. In the log it is always an offset.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Start {
+        /// At this offset, or the nearest that the log has.
+        #[prost(uint64, tag = "5")]
+        Offset(u64),
+        /// At the first record that is dated so or later.
+        #[prost(int64, tag = "6")]
+        TimestampMs(i64),
+    }
+}
+/// A control in a partition's log.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueControlled {
+    /// The control.
+    #[prost(message, optional, tag = "1")]
+    pub control: ::core::option::Option<QueueControl>,
+    /// The leader's clock, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "2")]
+    pub timestamp_ms: i64,
+}
+/// What a control does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QueueAction {
+    /// Not valid.
+    Unspecified = 0,
+    /// Create the queue unless it exists.
+    Open = 1,
+    /// Create or replace it.
+    Reset = 2,
+    /// Delete it.
+    Drop = 3,
+}
+impl QueueAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "QUEUE_ACTION_UNSPECIFIED",
+            Self::Open => "QUEUE_ACTION_OPEN",
+            Self::Reset => "QUEUE_ACTION_RESET",
+            Self::Drop => "QUEUE_ACTION_DROP",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUEUE_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "QUEUE_ACTION_OPEN" => Some(Self::Open),
+            "QUEUE_ACTION_RESET" => Some(Self::Reset),
+            "QUEUE_ACTION_DROP" => Some(Self::Drop),
+            _ => None,
+        }
+    }
+}
 /// An object in the bucket: a chunk with frames of one partition, or a page that lists other objects.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoteObject {
@@ -3561,16 +3828,16 @@ pub struct PartitionEvents {
     pub events: ::prost::alloc::vec::Vec<PartitionEvent>,
 }
 /// One event. A replica that meets an event it does not know stops.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartitionEvent {
     /// Which.
-    #[prost(oneof = "partition_event::Event", tags = "1, 2, 3, 10, 8, 11")]
+    #[prost(oneof = "partition_event::Event", tags = "1, 2, 3, 10, 8, 11, 12, 13")]
     pub event: ::core::option::Option<partition_event::Event>,
 }
 /// Nested message and enum types in `PartitionEvent`.
 pub mod partition_event {
     /// Which.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Event {
         /// Records below an offset are gone.
         #[prost(message, tag = "1")]
@@ -3590,6 +3857,12 @@ pub mod partition_event {
         /// An object is in the bucket. Needs feature level 7.
         #[prost(message, tag = "11")]
         ObjectRecorded(super::ObjectRecorded),
+        /// A queue is opened, reset or dropped. Needs feature level 9.
+        #[prost(message, tag = "12")]
+        QueueControlled(super::QueueControlled),
+        /// Records of a queue are locked or acknowledged.
+        #[prost(message, tag = "13")]
+        QueueStep(super::QueueStep),
     }
 }
 /// An object was written to the bucket and read back. One that does not fit the recorded ones changes nothing.
@@ -3642,7 +3915,7 @@ pub struct TimeNoted {
 /// The applied state of a partition at one index. The records themselves are in the log.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartitionSnapshot {
-    /// Form of the snapshot: 3 if it has `remote`, else 2 if it holds state of feature level 3, otherwise 1. A replica that meets another version does not start.
+    /// Form of the snapshot: 4 if it has `queues`, else 3 if it has `remote`, else 2 if it holds state of feature level 3, otherwise 1. A replica that meets another version does not start.
     #[prost(uint32, tag = "1")]
     pub version: u32,
     /// Offset that the next record gets.
@@ -3670,6 +3943,9 @@ pub struct PartitionSnapshot {
     /// Absent: nothing was ever uploaded. Needs version 3.
     #[prost(message, optional, tag = "17")]
     pub remote: ::core::option::Option<RemoteLog>,
+    /// Absent: it never had a queue. Needs version 4.
+    #[prost(message, optional, tag = "18")]
+    pub queues: ::core::option::Option<PartitionQueues>,
 }
 /// What the bucket holds of a partition.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5344,6 +5620,545 @@ pub mod point_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "highwater.internal.v1.PointService";
     impl<T> tonic::server::NamedService for PointServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Who asks, and for which partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueTarget {
+    /// UUID of the cluster, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    /// The number of the broker that asks.
+    #[prost(uint32, tag = "2")]
+    pub asking_broker_id: u32,
+    /// The partition.
+    #[prost(message, optional, tag = "3")]
+    pub partition: ::core::option::Option<PartitionOfTopic>,
+}
+/// Opens, resets or drops a queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ControlQueueRequest {
+    /// Where.
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<QueueTarget>,
+    /// What.
+    #[prost(message, optional, tag = "2")]
+    pub control: ::core::option::Option<QueueControl>,
+}
+/// The control is applied.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ControlQueueResponse {
+    /// The generation of the queue afterwards. If it is above the control's, that was ignored.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+}
+/// Asks where a queue stands.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadQueueRequest {
+    /// Where.
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<QueueTarget>,
+    /// Its group.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+}
+/// Where a queue stands.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadQueueResponse {
+    /// Absent: the group has no queue there.
+    #[prost(message, optional, tag = "1")]
+    pub state: ::core::option::Option<super::super::v1::QueueState>,
+}
+/// Appends a batch.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendDeadLettersRequest {
+    /// Where.
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<QueueTarget>,
+    /// A record batch of an idempotent producer.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub batch: ::prost::bytes::Bytes,
+}
+/// The batch is on the disks of a majority.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendDeadLettersResponse {}
+/// Generated client implementations.
+pub mod queue_leader_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Queues at the leaders of their partitions, on the listener for brokers.
+    #[derive(Debug, Clone)]
+    pub struct QueueLeaderServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl QueueLeaderServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> QueueLeaderServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> QueueLeaderServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            QueueLeaderServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Opens, resets or drops a queue.
+        pub async fn control_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ControlQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ControlQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.QueueLeaderService/ControlQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.QueueLeaderService",
+                        "ControlQueue",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Says where a queue stands.
+        pub async fn read_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.QueueLeaderService/ReadQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.QueueLeaderService",
+                        "ReadQueue",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Appends a batch to a dead-letter topic.
+        pub async fn append_dead_letters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AppendDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendDeadLettersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.QueueLeaderService/AppendDeadLetters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.QueueLeaderService",
+                        "AppendDeadLetters",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod queue_leader_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with QueueLeaderServiceServer.
+    #[async_trait]
+    pub trait QueueLeaderService: std::marker::Send + std::marker::Sync + 'static {
+        /// Opens, resets or drops a queue.
+        async fn control_queue(
+            &self,
+            request: tonic::Request<super::ControlQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ControlQueueResponse>,
+            tonic::Status,
+        >;
+        /// Says where a queue stands.
+        async fn read_queue(
+            &self,
+            request: tonic::Request<super::ReadQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadQueueResponse>,
+            tonic::Status,
+        >;
+        /// Appends a batch to a dead-letter topic.
+        async fn append_dead_letters(
+            &self,
+            request: tonic::Request<super::AppendDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendDeadLettersResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Queues at the leaders of their partitions, on the listener for brokers.
+    #[derive(Debug)]
+    pub struct QueueLeaderServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> QueueLeaderServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for QueueLeaderServiceServer<T>
+    where
+        T: QueueLeaderService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.internal.v1.QueueLeaderService/ControlQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct ControlQueueSvc<T: QueueLeaderService>(pub Arc<T>);
+                    impl<
+                        T: QueueLeaderService,
+                    > tonic::server::UnaryService<super::ControlQueueRequest>
+                    for ControlQueueSvc<T> {
+                        type Response = super::ControlQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ControlQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueLeaderService>::control_queue(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ControlQueueSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.QueueLeaderService/ReadQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadQueueSvc<T: QueueLeaderService>(pub Arc<T>);
+                    impl<
+                        T: QueueLeaderService,
+                    > tonic::server::UnaryService<super::ReadQueueRequest>
+                    for ReadQueueSvc<T> {
+                        type Response = super::ReadQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueLeaderService>::read_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadQueueSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.QueueLeaderService/AppendDeadLetters" => {
+                    #[allow(non_camel_case_types)]
+                    struct AppendDeadLettersSvc<T: QueueLeaderService>(pub Arc<T>);
+                    impl<
+                        T: QueueLeaderService,
+                    > tonic::server::UnaryService<super::AppendDeadLettersRequest>
+                    for AppendDeadLettersSvc<T> {
+                        type Response = super::AppendDeadLettersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AppendDeadLettersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueLeaderService>::append_dead_letters(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AppendDeadLettersSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for QueueLeaderServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.internal.v1.QueueLeaderService";
+    impl<T> tonic::server::NamedService for QueueLeaderServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -1323,6 +1323,2848 @@ pub mod access_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Names a partition. At least one of `topic` and `topic_id` must be given; if both are, they must
+/// name the same topic. The id is the safe form: it never matches a topic that was deleted and
+/// created again under the same name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicPartition {
+    /// Name of the topic.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// UUID of the topic, 16 bytes in network order; empty means by name.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Number of the partition, from 0.
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+}
+/// A record header: a name that may repeat, and a value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Header {
+    /// Name.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// Value; absent means null.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// One record in plain form, for clients that do not build record batches.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Record {
+    /// Key; absent means null. With the partitioning of the client, equal keys share a partition.
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Value; absent means null.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Headers, in order.
+    #[prost(message, repeated, tag = "3")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+    /// Event time in milliseconds since the Unix epoch. In a produce request, absent means now.
+    #[prost(int64, optional, tag = "4")]
+    pub timestamp_ms: ::core::option::Option<i64>,
+    /// Offset of the record. Set in answers; ignored in produce requests.
+    #[prost(uint64, tag = "5")]
+    pub offset: u64,
+}
+/// Plain records, in order.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Records {
+    /// The records; at least one in a produce request.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<Record>,
+}
+/// Why one item of a request failed while others may have succeeded. Whole requests fail with a gRPC status that
+/// carries the same facts as google.rpc.ErrorInfo and RetryInfo.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Error {
+    /// Stable name, for programs: NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE and so on. docs/reference/protocol.md lists all.
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    /// What failed, why, and what to do, for people.
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    /// Facts for programs, such as `leader_broker_id`, `log_start_offset`, `limit`.
+    #[prost(map = "string, string", tag = "3")]
+    pub metadata: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The numeric gRPC status code that goes with the reason.
+    #[prost(int32, tag = "4")]
+    pub grpc_code: i32,
+    /// Whether the same request can succeed later.
+    #[prost(bool, tag = "5")]
+    pub retriable: bool,
+    /// True: surely not carried out. False: it may have been, or may yet be.
+    #[prost(bool, tag = "6")]
+    pub definite: bool,
+    /// How long to wait before trying again, in milliseconds; absent: no advice.
+    #[prost(uint64, optional, tag = "7")]
+    pub retry_after_ms: ::core::option::Option<u64>,
+}
+/// When a produce request is acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Acks {
+    /// Same as ACKS_QUORUM.
+    Unspecified = 0,
+    /// After a majority of the replicas, and at least the topic's `min.insync.replicas`, have the
+    /// batch on disk.
+    Quorum = 1,
+    /// After the leader has the batch on its own disk. The batch is lost if a broker without it
+    /// becomes the leader.
+    Leader = 2,
+    /// Before anything is stored. Losses are not reported. The returned offset is the one that the
+    /// batch is expected to get.
+    None = 3,
+}
+impl Acks {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ACKS_UNSPECIFIED",
+            Self::Quorum => "ACKS_QUORUM",
+            Self::Leader => "ACKS_LEADER",
+            Self::None => "ACKS_NONE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ACKS_UNSPECIFIED" => Some(Self::Unspecified),
+            "ACKS_QUORUM" => Some(Self::Quorum),
+            "ACKS_LEADER" => Some(Self::Leader),
+            "ACKS_NONE" => Some(Self::None),
+            _ => None,
+        }
+    }
+}
+/// Which records of transactions a reader sees. Control batches are never returned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Isolation {
+    /// Same as ISOLATION_COMMITTED.
+    Unspecified = 0,
+    /// All records up to the high watermark, including those of open and aborted transactions.
+    Uncommitted = 1,
+    /// Records up to the last stable offset, without those of aborted transactions.
+    Committed = 2,
+}
+impl Isolation {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ISOLATION_UNSPECIFIED",
+            Self::Uncommitted => "ISOLATION_UNCOMMITTED",
+            Self::Committed => "ISOLATION_COMMITTED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ISOLATION_UNSPECIFIED" => Some(Self::Unspecified),
+            "ISOLATION_UNCOMMITTED" => Some(Self::Uncommitted),
+            "ISOLATION_COMMITTED" => Some(Self::Committed),
+            _ => None,
+        }
+    }
+}
+/// Partitions of one topic.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicPartitions {
+    /// Name of the topic.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// UUID of the topic, 16 bytes; empty means by name, in requests.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Numbers of the partitions.
+    #[prost(uint32, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<u32>,
+}
+/// A member's subscription. A topic that does not exist yet is included once it is created.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Subscription {
+    /// Names of topics.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A regular expression (RE2 syntax) that whole topic names match; empty: none. Both may be given.
+    #[prost(string, tag = "2")]
+    pub topic_regex: ::prost::alloc::string::String,
+    /// For the assignor `task`: the stages that the member can run. Their topics must also be in `topics`.
+    #[prost(message, repeated, tag = "3")]
+    pub stages: ::prost::alloc::vec::Vec<Stage>,
+    /// For the assignor `task`: how many other members should keep a copy of the state of each task.
+    #[prost(uint32, tag = "4")]
+    pub standbys: u32,
+}
+/// Topics that are processed together. A task is a stage at one partition number: that partition of each of its topics.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Stage {
+    /// Its name, unique in the subscription.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Its topics. A topic belongs to at most one stage.
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Version of its state. Only the members that list the highest version get its tasks.
+    #[prost(uint64, tag = "3")]
+    pub format: u64,
+    /// Whether its tasks have state, which makes them expensive to move.
+    #[prost(bool, tag = "4")]
+    pub keeps_state: bool,
+}
+/// A stage at one partition number.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Task {
+    /// Name of the stage.
+    #[prost(string, tag = "1")]
+    pub stage: ::prost::alloc::string::String,
+    /// The partition number.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+}
+/// A member's copy of the state of a task.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskState {
+    /// Name of the stage.
+    #[prost(string, tag = "1")]
+    pub stage: ::prost::alloc::string::String,
+    /// The partition number.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// How many records the member must restore before it can run the task.
+    #[prost(uint64, tag = "3")]
+    pub behind_records: u64,
+}
+/// Joins a group, stays in it, or leaves it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HeartbeatRequest {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The member id: a UUID that the member generates, the same in all its calls.
+    #[prost(string, tag = "2")]
+    pub member_id: ::prost::alloc::string::String,
+    /// 0: join. The epoch of the last response: stay. -1: leave. -2: leave temporarily (static members
+    /// only); the instance keeps its partitions, except those that are due to others, until it returns or its session expires.
+    #[prost(int64, tag = "3")]
+    pub member_epoch: i64,
+    /// Empty, or the name of a static member: one that comes back under a new member id with its old partitions. The same in
+    /// all calls.
+    #[prost(string, tag = "4")]
+    pub instance_id: ::prost::alloc::string::String,
+    /// Empty, or the rack of the member: partitions with a replica there are preferred for it. This
+    /// field and those up to `session_timeout_ms` are read when the member joins.
+    #[prost(string, tag = "5")]
+    pub rack: ::prost::alloc::string::String,
+    /// Name of the client, for people.
+    #[prost(string, tag = "6")]
+    pub client_id: ::prost::alloc::string::String,
+    /// How long the member may take to revoke partitions before it is fenced, in milliseconds. 0: the
+    /// broker's default.
+    #[prost(uint32, tag = "7")]
+    pub rebalance_timeout_ms: u32,
+    /// How long the coordinator waits for a heartbeat before it fences the member, in milliseconds, within the bounds of the
+    /// broker. 0: the broker's default.
+    #[prost(uint32, tag = "8")]
+    pub session_timeout_ms: u32,
+    /// What it wants to read. Needed to join; afterwards absent means unchanged.
+    #[prost(message, optional, tag = "9")]
+    pub subscription: ::core::option::Option<Subscription>,
+    /// The assignor: `uniform` (equal shares, moving as few partitions as possible), `range` (adjacent
+    /// partitions together, and the same partitions of several topics to the same member) or `task`
+    /// (see Stage). Empty: the group's current assignor, initially `uniform`. The group uses the one
+    /// that most members request. Read together with `subscription`.
+    #[prost(string, tag = "10")]
+    pub assignor: ::prost::alloc::string::String,
+    /// All partitions that the member currently owns, by topic id: those that it reads or has not
+    /// finished with.
+    #[prost(message, repeated, tag = "11")]
+    pub owned: ::prost::alloc::vec::Vec<TopicPartitions>,
+    /// How long the coordinator may hold back a response without changes, in milliseconds; at most the
+    /// heartbeat interval. This long poll lets a member learn of changes immediately.
+    #[prost(uint32, tag = "12")]
+    pub max_wait_ms: u32,
+    /// Those of `owned` that the member does not read at the moment because its user paused them. Only shown to people.
+    #[prost(message, repeated, tag = "13")]
+    pub paused: ::prost::alloc::vec::Vec<TopicPartitions>,
+    /// For the assignor `task`: all tasks whose state the member has or is restoring.
+    #[prost(message, repeated, tag = "14")]
+    pub task_states: ::prost::alloc::vec::Vec<TaskState>,
+}
+/// The coordinator's response to a heartbeat.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HeartbeatResponse {
+    /// Its epoch: the one to send next, and to commit with.
+    #[prost(int64, tag = "1")]
+    pub member_epoch: i64,
+    /// When to send the next heartbeat at the latest, in milliseconds.
+    #[prost(uint32, tag = "2")]
+    pub heartbeat_interval_ms: u32,
+    /// The member's new assignment; absent if it equals `owned`. The member must revoke all other
+    /// partitions.
+    #[prost(message, optional, tag = "3")]
+    pub assignment: ::core::option::Option<Assignment>,
+    /// The session timeout in force, in milliseconds.
+    #[prost(uint32, tag = "4")]
+    pub session_timeout_ms: u32,
+    /// With the assignor `task`: all tasks whose state the member should keep up to date without running them.
+    #[prost(message, repeated, tag = "5")]
+    pub standbys: ::prost::alloc::vec::Vec<Task>,
+    /// Empty, or a sentence to log: the member id is in use on several connections, so that records are processed twice.
+    #[prost(string, tag = "6")]
+    pub warning: ::prost::alloc::string::String,
+}
+/// Partitions of a member.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Assignment {
+    /// All of them.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<TopicPartitions>,
+}
+/// An offset to commit.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OffsetToCommit {
+    /// Of which partition.
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<TopicPartition>,
+    /// The offset of the next record to read.
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    /// Leader epoch of the record before it, as fetched; absent: not known.
+    #[prost(uint64, optional, tag = "3")]
+    pub leader_epoch: ::core::option::Option<u64>,
+    /// Free text stored with the offset.
+    #[prost(string, tag = "4")]
+    pub metadata: ::prost::alloc::string::String,
+}
+/// Commits offsets.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommitOffsetsRequest {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The committing member. Empty: a commit from outside the group, accepted only while the group
+    /// has no members. Operators use this to set offsets, and so do clients that assign partitions
+    /// themselves.
+    #[prost(string, tag = "2")]
+    pub member_id: ::prost::alloc::string::String,
+    /// The member's epoch. It is valid for partitions that the member has owned since that epoch or
+    /// before.
+    #[prost(int64, tag = "3")]
+    pub member_epoch: i64,
+    /// The offsets. Each partition at most once.
+    #[prost(message, repeated, tag = "4")]
+    pub offsets: ::prost::alloc::vec::Vec<OffsetToCommit>,
+}
+/// The outcome for one offset.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommittedOffsetResult {
+    /// Which partition.
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<TopicPartition>,
+    /// Present: the operation failed for this partition, for this reason.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+}
+/// One result per offset, in order.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommitOffsetsResponse {
+    /// The results.
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<CommittedOffsetResult>,
+}
+/// Asks for committed offsets.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchOffsetsRequest {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The partitions; empty: all that have a committed offset.
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
+    /// The calling member; empty if the caller is not a member. A member must send its current epoch.
+    #[prost(string, tag = "3")]
+    pub member_id: ::prost::alloc::string::String,
+    /// The member's epoch.
+    #[prost(int64, tag = "4")]
+    pub member_epoch: i64,
+}
+/// A committed offset.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommittedOffset {
+    /// Of which partition.
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<TopicPartition>,
+    /// Present: it could not be answered, for this reason.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+    /// The offset of the next record to read; absent: none was committed.
+    #[prost(uint64, optional, tag = "3")]
+    pub offset: ::core::option::Option<u64>,
+    /// Leader epoch of the record before it; absent: the commit did not include it.
+    #[prost(uint64, optional, tag = "4")]
+    pub leader_epoch: ::core::option::Option<u64>,
+    /// Free text stored with the offset.
+    #[prost(string, tag = "5")]
+    pub metadata: ::prost::alloc::string::String,
+    /// When it was committed, in milliseconds since the Unix epoch; 0 if no offset was committed.
+    #[prost(int64, tag = "6")]
+    pub committed_at_ms: i64,
+}
+/// One answer per partition that was asked for, in order.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchOffsetsResponse {
+    /// The answers.
+    #[prost(message, repeated, tag = "1")]
+    pub offsets: ::prost::alloc::vec::Vec<CommittedOffset>,
+    /// If all partitions were asked for: those for which a transaction has staged a newer offset and
+    /// did not end within a second. A request that names one fails with UNSTABLE_OFFSET_COMMIT.
+    #[prost(message, repeated, tag = "2")]
+    pub unstable: ::prost::alloc::vec::Vec<TopicPartitions>,
+}
+/// Deletes committed offsets.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeleteOffsetsRequest {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// Of which partitions.
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
+}
+/// One result per partition, in order.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeleteOffsetsResponse {
+    /// The results.
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<CommittedOffsetResult>,
+}
+/// A member of a group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GroupMember {
+    /// Its id.
+    #[prost(string, tag = "1")]
+    pub member_id: ::prost::alloc::string::String,
+    /// Its instance id; empty if it is not a static member.
+    #[prost(string, tag = "2")]
+    pub instance_id: ::prost::alloc::string::String,
+    /// The name that its client gave itself.
+    #[prost(string, tag = "3")]
+    pub client_id: ::prost::alloc::string::String,
+    /// Its rack; empty if it gave none.
+    #[prost(string, tag = "4")]
+    pub rack: ::prost::alloc::string::String,
+    /// Its epoch.
+    #[prost(int64, tag = "5")]
+    pub member_epoch: i64,
+    /// Its state.
+    #[prost(enumeration = "MemberState", tag = "6")]
+    pub state: i32,
+    /// Its subscription.
+    #[prost(message, optional, tag = "7")]
+    pub subscription: ::core::option::Option<Subscription>,
+    /// Its current assignment: the partitions that it owns or may take.
+    #[prost(message, repeated, tag = "8")]
+    pub assigned: ::prost::alloc::vec::Vec<TopicPartitions>,
+    /// The partitions that it has yet to revoke.
+    #[prost(message, repeated, tag = "9")]
+    pub revoking: ::prost::alloc::vec::Vec<TopicPartitions>,
+    /// Its target assignment.
+    #[prost(message, repeated, tag = "10")]
+    pub target: ::prost::alloc::vec::Vec<TopicPartitions>,
+    /// Its session timeout in milliseconds.
+    #[prost(uint32, tag = "11")]
+    pub session_timeout_ms: u32,
+    /// The assignor that it wants; empty: any.
+    #[prost(string, tag = "12")]
+    pub assignor: ::prost::alloc::string::String,
+    /// How long it may take to revoke partitions, in milliseconds.
+    #[prost(uint32, tag = "13")]
+    pub rebalance_timeout_ms: u32,
+    /// Its timers on the coordinator; absent if the coordinator has only just become the leader.
+    #[prost(message, optional, tag = "14")]
+    pub clock: ::core::option::Option<MemberClock>,
+    /// The partitions that it last reported as paused by its user.
+    #[prost(message, repeated, tag = "15")]
+    pub paused: ::prost::alloc::vec::Vec<TopicPartitions>,
+    /// The same partitions, each with the duration of its pause.
+    #[prost(message, repeated, tag = "16")]
+    pub paused_for: ::prost::alloc::vec::Vec<PausedPartition>,
+    /// Several connections send heartbeats with this member id. Each of them reads all of its partitions.
+    #[prost(bool, tag = "17")]
+    pub id_is_shared: bool,
+    /// The IP address that it joined from; empty if that is not known.
+    #[prost(string, tag = "18")]
+    pub client_host: ::prost::alloc::string::String,
+}
+/// A partition that a member has paused.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PausedPartition {
+    /// The partition.
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<TopicPartition>,
+    /// Milliseconds since the member first reported the pause. A new coordinator restarts the count at
+    /// the next heartbeat.
+    #[prost(uint64, tag = "2")]
+    pub told_ms_ago: u64,
+}
+/// A member's timers. A new coordinator restarts them, in the member's favour.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberClock {
+    /// Time since its last heartbeat, or since the coordinator began to lead, in milliseconds.
+    #[prost(uint64, tag = "1")]
+    pub heard_ms_ago: u64,
+    /// Milliseconds until it is removed unless it sends a heartbeat.
+    #[prost(uint64, tag = "2")]
+    pub session_ends_in_ms: u64,
+    /// Present while it must revoke partitions: milliseconds until it is removed unless it revokes
+    /// them.
+    #[prost(uint64, optional, tag = "3")]
+    pub revoke_ends_in_ms: ::core::option::Option<u64>,
+}
+/// A member that the coordinator evicted, and that has not rejoined under its id.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FencedMember {
+    /// Its id.
+    #[prost(string, tag = "1")]
+    pub member_id: ::prost::alloc::string::String,
+    /// Its instance id; empty if it was not a static member.
+    #[prost(string, tag = "2")]
+    pub instance_id: ::prost::alloc::string::String,
+    /// The name that its client gave itself.
+    #[prost(string, tag = "3")]
+    pub client_id: ::prost::alloc::string::String,
+    /// Why it was removed.
+    #[prost(enumeration = "RemovalReason", tag = "4")]
+    pub reason: i32,
+    /// When, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "5")]
+    pub fenced_at_ms: i64,
+    /// The partitions that it had then.
+    #[prost(message, repeated, tag = "6")]
+    pub had: ::prost::alloc::vec::Vec<TopicPartitions>,
+}
+/// A group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribedGroup {
+    /// Its id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// Present: it could not be described, for this reason.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+    /// Its state.
+    #[prost(enumeration = "GroupState", tag = "3")]
+    pub state: i32,
+    /// Its epoch, which grows with each change of members, subscriptions or topics.
+    #[prost(int64, tag = "4")]
+    pub epoch: i64,
+    /// Its assignor.
+    #[prost(string, tag = "5")]
+    pub assignor: ::prost::alloc::string::String,
+    /// Its members, by id.
+    #[prost(message, repeated, tag = "6")]
+    pub members: ::prost::alloc::vec::Vec<GroupMember>,
+    /// The broker that coordinates it.
+    #[prost(uint32, tag = "7")]
+    pub coordinator_broker_id: u32,
+    /// When it became empty, in milliseconds since the Unix epoch; absent while it has members.
+    #[prost(int64, optional, tag = "8")]
+    pub empty_since_ms: ::core::option::Option<i64>,
+    /// Recently evicted members, newest first. Includes only evictions that the current coordinator
+    /// made and still remembers.
+    #[prost(message, repeated, tag = "9")]
+    pub fenced: ::prost::alloc::vec::Vec<FencedMember>,
+    /// Present: the group uses Kafka's classic protocol with this protocol type, such as `consumer` or
+    /// `connect`. `epoch` is then its generation, and `assignor` the protocol that its members chose.
+    /// During a rebalance, members are REVOKING until they have joined again, and then WAITING.
+    #[prost(string, optional, tag = "10")]
+    pub classic_protocol_type: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Asks about groups.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeGroupsRequest {
+    /// The groups. A group that another broker coordinates gets NOT_COORDINATOR.
+    #[prost(string, repeated, tag = "1")]
+    pub group_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// One answer per group, in order.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeGroupsResponse {
+    /// The answers.
+    #[prost(message, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<DescribedGroup>,
+}
+/// Asks for all groups.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListGroupsRequest {}
+/// A group in a list.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedGroup {
+    /// Its id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// Its state.
+    #[prost(enumeration = "GroupState", tag = "2")]
+    pub state: i32,
+    /// Number of members.
+    #[prost(uint32, tag = "3")]
+    pub members: u32,
+    /// Number of partitions with a committed offset.
+    #[prost(uint32, tag = "4")]
+    pub committed_partitions: u32,
+    /// Present: the group uses Kafka's classic protocol with this protocol type.
+    #[prost(string, optional, tag = "5")]
+    pub classic_protocol_type: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// A share of all groups that another broker coordinates, or that currently has no coordinator.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ElsewhereCoordinated {
+    /// Number of the share.
+    #[prost(uint32, tag = "1")]
+    pub coordinator: u32,
+    /// The broker that coordinates it; absent: none at the moment, try again.
+    #[prost(uint32, optional, tag = "2")]
+    pub broker_id: ::core::option::Option<u32>,
+}
+/// The groups that the broker coordinates. For a complete list, also ask the coordinator of each
+/// missing share.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListGroupsResponse {
+    /// Groups, by id.
+    #[prost(message, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<ListedGroup>,
+    /// The broker that answered.
+    #[prost(uint32, tag = "2")]
+    pub broker_id: u32,
+    /// Shares that are missing here.
+    #[prost(message, repeated, tag = "3")]
+    pub elsewhere: ::prost::alloc::vec::Vec<ElsewhereCoordinated>,
+}
+/// Deletes a group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGroupRequest {
+    /// Which.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+}
+/// The group is deleted.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGroupResponse {}
+/// The state of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum GroupState {
+    /// Not set.
+    Unspecified = 0,
+    /// It has no members; it may have offsets.
+    Empty = 1,
+    /// Members are converging on the target assignment.
+    Reconciling = 2,
+    /// Every member has what it is assigned.
+    Stable = 3,
+}
+impl GroupState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "GROUP_STATE_UNSPECIFIED",
+            Self::Empty => "GROUP_STATE_EMPTY",
+            Self::Reconciling => "GROUP_STATE_RECONCILING",
+            Self::Stable => "GROUP_STATE_STABLE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "GROUP_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "GROUP_STATE_EMPTY" => Some(Self::Empty),
+            "GROUP_STATE_RECONCILING" => Some(Self::Reconciling),
+            "GROUP_STATE_STABLE" => Some(Self::Stable),
+            _ => None,
+        }
+    }
+}
+/// The state of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MemberState {
+    /// Not set.
+    Unspecified = 0,
+    /// It owns what it is assigned.
+    Stable = 1,
+    /// It must revoke partitions and has not confirmed that yet.
+    Revoking = 2,
+    /// It waits for partitions that other members have not revoked yet.
+    Waiting = 3,
+    /// It is a static member that left and may be back.
+    Away = 4,
+}
+impl MemberState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MEMBER_STATE_UNSPECIFIED",
+            Self::Stable => "MEMBER_STATE_STABLE",
+            Self::Revoking => "MEMBER_STATE_REVOKING",
+            Self::Waiting => "MEMBER_STATE_WAITING",
+            Self::Away => "MEMBER_STATE_AWAY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MEMBER_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "MEMBER_STATE_STABLE" => Some(Self::Stable),
+            "MEMBER_STATE_REVOKING" => Some(Self::Revoking),
+            "MEMBER_STATE_WAITING" => Some(Self::Waiting),
+            "MEMBER_STATE_AWAY" => Some(Self::Away),
+            _ => None,
+        }
+    }
+}
+/// Why a member was removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RemovalReason {
+    /// Not set.
+    Unspecified = 0,
+    /// It sent no heartbeat within its session timeout.
+    Session = 1,
+    /// It did not revoke partitions within its rebalance timeout.
+    Rebalance = 2,
+}
+impl RemovalReason {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REMOVAL_REASON_UNSPECIFIED",
+            Self::Session => "REMOVAL_REASON_SESSION",
+            Self::Rebalance => "REMOVAL_REASON_REBALANCE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REMOVAL_REASON_UNSPECIFIED" => Some(Self::Unspecified),
+            "REMOVAL_REASON_SESSION" => Some(Self::Session),
+            "REMOVAL_REASON_REBALANCE" => Some(Self::Rebalance),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod groups_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Consumer groups: partition assignment and committed offsets.
+    ///
+    /// Each group has a coordinator, which is one of the brokers and changes as brokers come and go.
+    /// Every broker answers these calls: one that does not coordinate the group refuses with
+    /// NOT_COORDINATOR and names the coordinator in `coordinator_broker_id`. A client can therefore
+    /// start at any broker and look up the address in the cluster's metadata. While the coordinator is
+    /// being elected the refusal is COORDINATOR_NOT_AVAILABLE: try again. Reads are never stale: after a
+    /// commit, no call reports the offset as absent or returns an older one.
+    ///
+    /// The protocol is that of KIP-848: the coordinator computes the assignment, and members follow it one by one without
+    /// stopping the others. A member
+    ///
+    /// 1. generates a member id (a random UUID) and sends Heartbeat with member epoch 0 and its
+    ///   subscription and settings;
+    /// 1. sends the next Heartbeat after `heartbeat_interval_ms`, or at once after it has revoked
+    ///   partitions, with its latest epoch and all partitions that it currently owns;
+    /// 1. on an answer with an assignment, stops reading the partitions that are no longer assigned,
+    ///   commits, and omits them from `owned` in its next Heartbeat; reads new partitions from their
+    ///   committed offsets;
+    /// 1. on FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID drops all its partitions (they may belong to
+    ///   others already) and restarts at step 1;
+    /// 1. leaves with Heartbeat and member epoch -1 (or -2: a member with an instance id that will be back).
+    #[derive(Debug, Clone)]
+    pub struct GroupsServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl GroupsServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> GroupsServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> GroupsServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            GroupsServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Joins a group, stays in it, learns the assignment, and leaves.
+        pub async fn heartbeat(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HeartbeatRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HeartbeatResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.GroupsService/Heartbeat",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.GroupsService", "Heartbeat"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Commits offsets for the group. The answer comes when they are durable on a majority of the
+        /// coordinator's replicas.
+        pub async fn commit_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CommitOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CommitOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.GroupsService/CommitOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.GroupsService", "CommitOffsets"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns committed offsets.
+        pub async fn fetch_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FetchOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.GroupsService/FetchOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.GroupsService", "FetchOffsets"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes committed offsets of partitions that no member of the group is subscribed to.
+        pub async fn delete_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.GroupsService/DeleteOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.GroupsService", "DeleteOffsets"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Describes the members, assignment and state of groups.
+        pub async fn describe_groups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeGroupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.GroupsService/DescribeGroups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.GroupsService", "DescribeGroups"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the groups that the broker coordinates, and says which brokers coordinate the others.
+        pub async fn list_groups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.GroupsService/ListGroups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.GroupsService", "ListGroups"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a group without members, with all its committed offsets.
+        pub async fn delete_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.GroupsService/DeleteGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.GroupsService", "DeleteGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod groups_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with GroupsServiceServer.
+    #[async_trait]
+    pub trait GroupsService: std::marker::Send + std::marker::Sync + 'static {
+        /// Joins a group, stays in it, learns the assignment, and leaves.
+        async fn heartbeat(
+            &self,
+            request: tonic::Request<super::HeartbeatRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HeartbeatResponse>,
+            tonic::Status,
+        >;
+        /// Commits offsets for the group. The answer comes when they are durable on a majority of the
+        /// coordinator's replicas.
+        async fn commit_offsets(
+            &self,
+            request: tonic::Request<super::CommitOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CommitOffsetsResponse>,
+            tonic::Status,
+        >;
+        /// Returns committed offsets.
+        async fn fetch_offsets(
+            &self,
+            request: tonic::Request<super::FetchOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchOffsetsResponse>,
+            tonic::Status,
+        >;
+        /// Deletes committed offsets of partitions that no member of the group is subscribed to.
+        async fn delete_offsets(
+            &self,
+            request: tonic::Request<super::DeleteOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteOffsetsResponse>,
+            tonic::Status,
+        >;
+        /// Describes the members, assignment and state of groups.
+        async fn describe_groups(
+            &self,
+            request: tonic::Request<super::DescribeGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeGroupsResponse>,
+            tonic::Status,
+        >;
+        /// Lists the groups that the broker coordinates, and says which brokers coordinate the others.
+        async fn list_groups(
+            &self,
+            request: tonic::Request<super::ListGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a group without members, with all its committed offsets.
+        async fn delete_group(
+            &self,
+            request: tonic::Request<super::DeleteGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGroupResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Consumer groups: partition assignment and committed offsets.
+    ///
+    /// Each group has a coordinator, which is one of the brokers and changes as brokers come and go.
+    /// Every broker answers these calls: one that does not coordinate the group refuses with
+    /// NOT_COORDINATOR and names the coordinator in `coordinator_broker_id`. A client can therefore
+    /// start at any broker and look up the address in the cluster's metadata. While the coordinator is
+    /// being elected the refusal is COORDINATOR_NOT_AVAILABLE: try again. Reads are never stale: after a
+    /// commit, no call reports the offset as absent or returns an older one.
+    ///
+    /// The protocol is that of KIP-848: the coordinator computes the assignment, and members follow it one by one without
+    /// stopping the others. A member
+    ///
+    /// 1. generates a member id (a random UUID) and sends Heartbeat with member epoch 0 and its
+    ///   subscription and settings;
+    /// 1. sends the next Heartbeat after `heartbeat_interval_ms`, or at once after it has revoked
+    ///   partitions, with its latest epoch and all partitions that it currently owns;
+    /// 1. on an answer with an assignment, stops reading the partitions that are no longer assigned,
+    ///   commits, and omits them from `owned` in its next Heartbeat; reads new partitions from their
+    ///   committed offsets;
+    /// 1. on FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID drops all its partitions (they may belong to
+    ///   others already) and restarts at step 1;
+    /// 1. leaves with Heartbeat and member epoch -1 (or -2: a member with an instance id that will be back).
+    #[derive(Debug)]
+    pub struct GroupsServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> GroupsServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for GroupsServiceServer<T>
+    where
+        T: GroupsService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.GroupsService/Heartbeat" => {
+                    #[allow(non_camel_case_types)]
+                    struct HeartbeatSvc<T: GroupsService>(pub Arc<T>);
+                    impl<
+                        T: GroupsService,
+                    > tonic::server::UnaryService<super::HeartbeatRequest>
+                    for HeartbeatSvc<T> {
+                        type Response = super::HeartbeatResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HeartbeatRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupsService>::heartbeat(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HeartbeatSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.GroupsService/CommitOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct CommitOffsetsSvc<T: GroupsService>(pub Arc<T>);
+                    impl<
+                        T: GroupsService,
+                    > tonic::server::UnaryService<super::CommitOffsetsRequest>
+                    for CommitOffsetsSvc<T> {
+                        type Response = super::CommitOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CommitOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupsService>::commit_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CommitOffsetsSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.GroupsService/FetchOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchOffsetsSvc<T: GroupsService>(pub Arc<T>);
+                    impl<
+                        T: GroupsService,
+                    > tonic::server::UnaryService<super::FetchOffsetsRequest>
+                    for FetchOffsetsSvc<T> {
+                        type Response = super::FetchOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupsService>::fetch_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchOffsetsSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.GroupsService/DeleteOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteOffsetsSvc<T: GroupsService>(pub Arc<T>);
+                    impl<
+                        T: GroupsService,
+                    > tonic::server::UnaryService<super::DeleteOffsetsRequest>
+                    for DeleteOffsetsSvc<T> {
+                        type Response = super::DeleteOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupsService>::delete_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteOffsetsSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.GroupsService/DescribeGroups" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeGroupsSvc<T: GroupsService>(pub Arc<T>);
+                    impl<
+                        T: GroupsService,
+                    > tonic::server::UnaryService<super::DescribeGroupsRequest>
+                    for DescribeGroupsSvc<T> {
+                        type Response = super::DescribeGroupsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeGroupsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupsService>::describe_groups(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeGroupsSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.GroupsService/ListGroups" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListGroupsSvc<T: GroupsService>(pub Arc<T>);
+                    impl<
+                        T: GroupsService,
+                    > tonic::server::UnaryService<super::ListGroupsRequest>
+                    for ListGroupsSvc<T> {
+                        type Response = super::ListGroupsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListGroupsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupsService>::list_groups(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListGroupsSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.GroupsService/DeleteGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteGroupSvc<T: GroupsService>(pub Arc<T>);
+                    impl<
+                        T: GroupsService,
+                    > tonic::server::UnaryService<super::DeleteGroupRequest>
+                    for DeleteGroupSvc<T> {
+                        type Response = super::DeleteGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupsService>::delete_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteGroupSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for GroupsServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.GroupsService";
+    impl<T> tonic::server::NamedService for GroupsServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Joins a share group, stays in it, or leaves it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueHeartbeatRequest {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// A UUID that the member generates, the same in all its calls.
+    #[prost(string, tag = "2")]
+    pub member_id: ::prost::alloc::string::String,
+    /// 0: join. The epoch of the last response: stay. -1: leave.
+    #[prost(int64, tag = "3")]
+    pub member_epoch: i64,
+    /// Name of the client, for people. Read when the member joins.
+    #[prost(string, tag = "4")]
+    pub client_id: ::prost::alloc::string::String,
+    /// The topics to take records from. Needed to join; afterwards none means unchanged.
+    #[prost(string, repeated, tag = "5")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The coordinator's response to a heartbeat.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueHeartbeatResponse {
+    /// The epoch for the next heartbeat; -1 after leaving.
+    #[prost(int64, tag = "1")]
+    pub member_epoch: i64,
+    /// When to send it, in milliseconds.
+    #[prost(uint32, tag = "2")]
+    pub heartbeat_interval_ms: u32,
+    /// The partitions to take records from; absent: unchanged.
+    #[prost(message, optional, tag = "3")]
+    pub assignment: ::core::option::Option<QueueAssignment>,
+}
+/// The partitions of a member. Other members have them too.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueAssignment {
+    /// By topic.
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<TopicPartitions>,
+}
+/// A verdict on adjacent records of one grant.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Acknowledgement {
+    /// The first record.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// How many records; 0 means 1.
+    #[prost(uint32, tag = "2")]
+    pub count: u32,
+    /// The `grant` with which they were delivered.
+    #[prost(uint64, tag = "3")]
+    pub grant: u64,
+    /// The verdict.
+    #[prost(enumeration = "Verdict", tag = "4")]
+    pub verdict: i32,
+    /// With VERDICT_RELEASE: the pause before the next delivery, in milliseconds; absent: the group's back-off.
+    #[prost(uint64, optional, tag = "5")]
+    pub retry_after_ms: ::core::option::Option<u64>,
+    /// With VERDICT_REJECT: why. Its first 200 bytes go into a header of the dead letter.
+    #[prost(string, tag = "6")]
+    pub message: ::prost::alloc::string::String,
+}
+/// A partition, and what a worker says about its records.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueuePartitionRequest {
+    /// Which.
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<TopicPartition>,
+    /// In the order of their offsets, without overlaps.
+    #[prost(message, repeated, tag = "2")]
+    pub acknowledgements: ::prost::alloc::vec::Vec<Acknowledgement>,
+}
+/// Acknowledges records, and asks for new ones.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TakeRequest {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The member.
+    #[prost(string, tag = "2")]
+    pub member_id: ::prost::alloc::string::String,
+    /// Each partition once. Earlier ones are served first, so rotate them.
+    #[prost(message, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<QueuePartitionRequest>,
+    /// At most this many records over all partitions; must not be 0.
+    #[prost(uint32, tag = "4")]
+    pub max_records: u32,
+    /// At most this many bytes of them, but one record at least; 0 means the broker's default (1 MiB).
+    #[prost(uint32, tag = "5")]
+    pub max_bytes: u32,
+    /// How long to wait for a record, in milliseconds. The results of acknowledgements wait as well.
+    #[prost(uint32, tag = "6")]
+    pub max_wait_ms: u32,
+}
+/// The records that were taken.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TakeResponse {
+    /// Only the partitions with records, acknowledgements or an error.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<QueuePartitionResponse>,
+    /// How long the records are locked, in milliseconds.
+    #[prost(uint32, tag = "2")]
+    pub lock_duration_ms: u32,
+}
+/// What happened in one partition.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueuePartitionResponse {
+    /// Which; as asked for, with the topic's id.
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<TopicPartition>,
+    /// Present: no record was taken, for this reason.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+    /// Those of the acknowledgements that failed.
+    #[prost(message, repeated, tag = "3")]
+    pub failed: ::prost::alloc::vec::Vec<FailedAcknowledgement>,
+    /// The records, in the order of their offsets.
+    #[prost(message, repeated, tag = "4")]
+    pub deliveries: ::prost::alloc::vec::Vec<Delivery>,
+}
+/// An acknowledgement that failed as a whole.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FailedAcknowledgement {
+    /// Its place among those of its partition, from 0.
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    /// Why. INVALID_RECORD_STATE: the lock has ended. If the error is retriable, send it again.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+}
+/// A record that is locked for the worker.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Delivery {
+    /// The record.
+    #[prost(message, optional, tag = "1")]
+    pub record: ::core::option::Option<Record>,
+    /// How often it was delivered, this time included.
+    #[prost(uint32, tag = "2")]
+    pub delivery_count: u32,
+    /// Names this delivery in acknowledgements.
+    #[prost(uint64, tag = "3")]
+    pub grant: u64,
+}
+/// Acknowledges records.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettleRequest {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The member.
+    #[prost(string, tag = "2")]
+    pub member_id: ::prost::alloc::string::String,
+    /// Each partition once.
+    #[prost(message, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<QueuePartitionRequest>,
+}
+/// The results of acknowledgements.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettleResponse {
+    /// One for each partition with acknowledgements.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<QueuePartitionResponse>,
+    /// How long a renewed lock lasts, in milliseconds.
+    #[prost(uint32, tag = "2")]
+    pub lock_duration_ms: u32,
+}
+/// Asks for the queues of a group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeQueuesRequest {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+}
+/// The queues of a group in the topics that the caller may describe.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeQueuesResponse {
+    /// By topic and partition.
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<QueueDescription>,
+}
+/// One queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueDescription {
+    /// Its partition, with the topic's name and id.
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<TopicPartition>,
+    /// Present: its leader did not answer, for this reason.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+    /// Absent if there is an error, or the queue is not open yet.
+    #[prost(message, optional, tag = "3")]
+    pub state: ::core::option::Option<QueueState>,
+}
+/// Where a queue stands. Its lag is `available + locked + waiting + blocked + dead`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueState {
+    /// The first offset that is not done.
+    #[prost(uint64, tag = "1")]
+    pub start_offset: u64,
+    /// The first offset that was never looked at.
+    #[prost(uint64, tag = "2")]
+    pub next_offset: u64,
+    /// Records that can be delivered. All offsets from `next_offset` to the end count as such.
+    #[prost(uint64, tag = "3")]
+    pub available: u64,
+    /// Records that a worker holds.
+    #[prost(uint64, tag = "4")]
+    pub locked: u64,
+    /// Records that wait for their back-off or due time.
+    #[prost(uint64, tag = "5")]
+    pub waiting: u64,
+    /// Records that wait for an earlier one of their key.
+    #[prost(uint64, tag = "6")]
+    pub blocked: u64,
+    /// Records that wait for their copy to the dead-letter topic.
+    #[prost(uint64, tag = "7")]
+    pub dead: u64,
+    /// Offsets that retention or a trim has removed before they were done. This and the next three count from the last reset.
+    #[prost(uint64, tag = "8")]
+    pub lost: u64,
+    /// Records that were accepted.
+    #[prost(uint64, tag = "9")]
+    pub accepted: u64,
+    /// Records that were rejected.
+    #[prost(uint64, tag = "10")]
+    pub rejected: u64,
+    /// Records that reached the delivery limit.
+    #[prost(uint64, tag = "11")]
+    pub exhausted: u64,
+    /// The timestamp of the oldest record that is not done; absent if there is none, or it is not on the leader's disk.
+    #[prost(int64, optional, tag = "12")]
+    pub oldest_timestamp_ms: ::core::option::Option<i64>,
+    /// How often that record was delivered.
+    #[prost(uint32, tag = "13")]
+    pub oldest_delivery_count: u32,
+    /// What keeps records from being delivered.
+    #[prost(enumeration = "QueueObstacle", tag = "14")]
+    pub obstacle: i32,
+    /// With QUEUE_OBSTACLE_KEY_BLOCKED: the record that the first blocked one waits for.
+    #[prost(uint64, tag = "15")]
+    pub blocking_offset: u64,
+    /// When the next waiting record is due, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "16")]
+    pub next_due_ms: ::core::option::Option<i64>,
+    /// Why dead letters cannot be written; empty if nothing has failed.
+    #[prost(string, tag = "17")]
+    pub dead_letter_error: ::prost::alloc::string::String,
+    /// Whether it leaves out the records of open and aborted transactions.
+    #[prost(bool, tag = "18")]
+    pub reads_committed: bool,
+    /// Term of the leader that answered.
+    #[prost(uint64, tag = "19")]
+    pub leader_epoch: u64,
+}
+/// Where a queue is to begin.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueReset {
+    /// Its partition.
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<TopicPartition>,
+    /// The offset of the first record to deliver. It is moved into the log if it lies outside.
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+}
+/// Lets queues begin again. Their locks, counts and dead records are forgotten.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ResetQueuesRequest {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// Each partition once.
+    #[prost(message, repeated, tag = "2")]
+    pub queues: ::prost::alloc::vec::Vec<QueueReset>,
+}
+/// The queues are reset.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResetQueuesResponse {}
+/// Deletes queues.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteQueuesRequest {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// Names of the topics.
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The queues are deleted.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteQueuesResponse {}
+/// Asks for the configs of a group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeGroupConfigsRequest {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+}
+/// Changes configs of a group, all or none.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlterGroupConfigsRequest {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The configs to set.
+    #[prost(map = "string, string", tag = "2")]
+    pub set: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Those that get their default back.
+    #[prost(string, repeated, tag = "3")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only check the change.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+}
+/// The configs of a group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GroupConfigs {
+    /// By name.
+    #[prost(message, repeated, tag = "1")]
+    pub configs: ::prost::alloc::vec::Vec<GroupConfig>,
+}
+/// One config of a group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupConfig {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Its value.
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+    /// Whether it was set, or has its default.
+    #[prost(bool, tag = "3")]
+    pub is_set: bool,
+    /// What it means.
+    #[prost(string, tag = "4")]
+    pub help: ::prost::alloc::string::String,
+}
+/// What a worker says about a record that it holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Verdict {
+    /// Not valid.
+    Unspecified = 0,
+    /// It is done. Accepting it again succeeds.
+    Accept = 1,
+    /// Deliver it again, unless it has reached the delivery limit.
+    Release = 2,
+    /// Never deliver it again. It goes to the dead-letter topic, if the group has one.
+    Reject = 3,
+    /// Keep it locked for another `lock_duration_ms`.
+    Renew = 4,
+    /// The worker has not looked at it: release it, and do not count the delivery.
+    GiveBack = 5,
+}
+impl Verdict {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "VERDICT_UNSPECIFIED",
+            Self::Accept => "VERDICT_ACCEPT",
+            Self::Release => "VERDICT_RELEASE",
+            Self::Reject => "VERDICT_REJECT",
+            Self::Renew => "VERDICT_RENEW",
+            Self::GiveBack => "VERDICT_GIVE_BACK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "VERDICT_UNSPECIFIED" => Some(Self::Unspecified),
+            "VERDICT_ACCEPT" => Some(Self::Accept),
+            "VERDICT_RELEASE" => Some(Self::Release),
+            "VERDICT_REJECT" => Some(Self::Reject),
+            "VERDICT_RENEW" => Some(Self::Renew),
+            "VERDICT_GIVE_BACK" => Some(Self::GiveBack),
+            _ => None,
+        }
+    }
+}
+/// Why a queue with unfinished records delivers none of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QueueObstacle {
+    /// Nothing: it has records to deliver, or all are locked or done.
+    Unspecified = 0,
+    /// Workers hold `share.partition.max.record.locks` records.
+    LocksFull = 1,
+    /// It has too many unfinished records to look at further ones.
+    QueueFull = 2,
+    /// Records wait for an earlier one of their key.
+    KeyBlocked = 3,
+    /// Records wait for their back-off or due time.
+    BackingOff = 4,
+    /// Dead letters cannot be written.
+    DeadLetterBlocked = 5,
+}
+impl QueueObstacle {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "QUEUE_OBSTACLE_UNSPECIFIED",
+            Self::LocksFull => "QUEUE_OBSTACLE_LOCKS_FULL",
+            Self::QueueFull => "QUEUE_OBSTACLE_QUEUE_FULL",
+            Self::KeyBlocked => "QUEUE_OBSTACLE_KEY_BLOCKED",
+            Self::BackingOff => "QUEUE_OBSTACLE_BACKING_OFF",
+            Self::DeadLetterBlocked => "QUEUE_OBSTACLE_DEAD_LETTER_BLOCKED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUEUE_OBSTACLE_UNSPECIFIED" => Some(Self::Unspecified),
+            "QUEUE_OBSTACLE_LOCKS_FULL" => Some(Self::LocksFull),
+            "QUEUE_OBSTACLE_QUEUE_FULL" => Some(Self::QueueFull),
+            "QUEUE_OBSTACLE_KEY_BLOCKED" => Some(Self::KeyBlocked),
+            "QUEUE_OBSTACLE_BACKING_OFF" => Some(Self::BackingOff),
+            "QUEUE_OBSTACLE_DEAD_LETTER_BLOCKED" => Some(Self::DeadLetterBlocked),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod queues_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Queues: any number of workers take single records of a partition, and acknowledge each.
+    ///
+    /// A queue is the progress of a share group in one partition. A worker
+    ///
+    /// 1. generates a member id (a random UUID) and sends Heartbeat with member epoch 0 to the group's
+    ///   coordinator, which it finds as for GroupsService. It repeats that after `heartbeat_interval_ms`,
+    ///   with the epoch of the last answer;
+    /// 1. sends Take to the leaders of its assigned partitions. Each record that it gets is locked for it;
+    /// 1. accepts, releases or rejects each record, or renews its lock, with Settle or the next Take;
+    /// 1. leaves with Heartbeat and member epoch -1.
+    ///
+    /// A lock outlives connections and leaders, and ends after `lock_duration_ms`. The record is then delivered again.
+    /// ListGroups, DescribeGroups and DeleteGroup of GroupsService cover share groups too.
+    #[derive(Debug, Clone)]
+    pub struct QueuesServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl QueuesServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> QueuesServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> QueuesServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            QueuesServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Joins a share group, stays in it, learns the assignment, and leaves. At the group's coordinator.
+        pub async fn heartbeat(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueHeartbeatRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueHeartbeatResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueuesService/Heartbeat",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueuesService", "Heartbeat"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acknowledges records, and waits for new ones. At the leader of the partitions.
+        pub async fn take(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TakeRequest>,
+        ) -> std::result::Result<tonic::Response<super::TakeResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueuesService/Take",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueuesService", "Take"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acknowledges records. At the leader of the partitions. The answer comes when that is durable on a majority.
+        pub async fn settle(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SettleRequest>,
+        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueuesService/Settle",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueuesService", "Settle"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Describes the queues of a share group. At its coordinator.
+        pub async fn describe(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeQueuesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueuesService/Describe",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueuesService", "Describe"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lets queues of a group without members begin again, and creates the group if needed. At its coordinator.
+        pub async fn reset(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResetQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResetQueuesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueuesService/Reset",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueuesService", "Reset"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes the queues that a group without members has in some topics. At its coordinator.
+        pub async fn delete(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteQueuesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueuesService/Delete",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueuesService", "Delete"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the configs of a group, which need not exist. At any broker.
+        pub async fn describe_configs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeGroupConfigsRequest>,
+        ) -> std::result::Result<tonic::Response<super::GroupConfigs>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueuesService/DescribeConfigs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.QueuesService", "DescribeConfigs"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes them. The answer comes when all live brokers have the change. At any broker.
+        pub async fn alter_configs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterGroupConfigsRequest>,
+        ) -> std::result::Result<tonic::Response<super::GroupConfigs>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueuesService/AlterConfigs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueuesService", "AlterConfigs"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod queues_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with QueuesServiceServer.
+    #[async_trait]
+    pub trait QueuesService: std::marker::Send + std::marker::Sync + 'static {
+        /// Joins a share group, stays in it, learns the assignment, and leaves. At the group's coordinator.
+        async fn heartbeat(
+            &self,
+            request: tonic::Request<super::QueueHeartbeatRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueHeartbeatResponse>,
+            tonic::Status,
+        >;
+        /// Acknowledges records, and waits for new ones. At the leader of the partitions.
+        async fn take(
+            &self,
+            request: tonic::Request<super::TakeRequest>,
+        ) -> std::result::Result<tonic::Response<super::TakeResponse>, tonic::Status>;
+        /// Acknowledges records. At the leader of the partitions. The answer comes when that is durable on a majority.
+        async fn settle(
+            &self,
+            request: tonic::Request<super::SettleRequest>,
+        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
+        /// Describes the queues of a share group. At its coordinator.
+        async fn describe(
+            &self,
+            request: tonic::Request<super::DescribeQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeQueuesResponse>,
+            tonic::Status,
+        >;
+        /// Lets queues of a group without members begin again, and creates the group if needed. At its coordinator.
+        async fn reset(
+            &self,
+            request: tonic::Request<super::ResetQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResetQueuesResponse>,
+            tonic::Status,
+        >;
+        /// Deletes the queues that a group without members has in some topics. At its coordinator.
+        async fn delete(
+            &self,
+            request: tonic::Request<super::DeleteQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteQueuesResponse>,
+            tonic::Status,
+        >;
+        /// Returns the configs of a group, which need not exist. At any broker.
+        async fn describe_configs(
+            &self,
+            request: tonic::Request<super::DescribeGroupConfigsRequest>,
+        ) -> std::result::Result<tonic::Response<super::GroupConfigs>, tonic::Status>;
+        /// Changes them. The answer comes when all live brokers have the change. At any broker.
+        async fn alter_configs(
+            &self,
+            request: tonic::Request<super::AlterGroupConfigsRequest>,
+        ) -> std::result::Result<tonic::Response<super::GroupConfigs>, tonic::Status>;
+    }
+    /// Queues: any number of workers take single records of a partition, and acknowledge each.
+    ///
+    /// A queue is the progress of a share group in one partition. A worker
+    ///
+    /// 1. generates a member id (a random UUID) and sends Heartbeat with member epoch 0 to the group's
+    ///   coordinator, which it finds as for GroupsService. It repeats that after `heartbeat_interval_ms`,
+    ///   with the epoch of the last answer;
+    /// 1. sends Take to the leaders of its assigned partitions. Each record that it gets is locked for it;
+    /// 1. accepts, releases or rejects each record, or renews its lock, with Settle or the next Take;
+    /// 1. leaves with Heartbeat and member epoch -1.
+    ///
+    /// A lock outlives connections and leaders, and ends after `lock_duration_ms`. The record is then delivered again.
+    /// ListGroups, DescribeGroups and DeleteGroup of GroupsService cover share groups too.
+    #[derive(Debug)]
+    pub struct QueuesServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> QueuesServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for QueuesServiceServer<T>
+    where
+        T: QueuesService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.QueuesService/Heartbeat" => {
+                    #[allow(non_camel_case_types)]
+                    struct HeartbeatSvc<T: QueuesService>(pub Arc<T>);
+                    impl<
+                        T: QueuesService,
+                    > tonic::server::UnaryService<super::QueueHeartbeatRequest>
+                    for HeartbeatSvc<T> {
+                        type Response = super::QueueHeartbeatResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueHeartbeatRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueuesService>::heartbeat(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HeartbeatSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueuesService/Take" => {
+                    #[allow(non_camel_case_types)]
+                    struct TakeSvc<T: QueuesService>(pub Arc<T>);
+                    impl<
+                        T: QueuesService,
+                    > tonic::server::UnaryService<super::TakeRequest> for TakeSvc<T> {
+                        type Response = super::TakeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TakeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueuesService>::take(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TakeSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueuesService/Settle" => {
+                    #[allow(non_camel_case_types)]
+                    struct SettleSvc<T: QueuesService>(pub Arc<T>);
+                    impl<
+                        T: QueuesService,
+                    > tonic::server::UnaryService<super::SettleRequest>
+                    for SettleSvc<T> {
+                        type Response = super::SettleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SettleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueuesService>::settle(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SettleSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueuesService/Describe" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeSvc<T: QueuesService>(pub Arc<T>);
+                    impl<
+                        T: QueuesService,
+                    > tonic::server::UnaryService<super::DescribeQueuesRequest>
+                    for DescribeSvc<T> {
+                        type Response = super::DescribeQueuesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeQueuesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueuesService>::describe(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueuesService/Reset" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResetSvc<T: QueuesService>(pub Arc<T>);
+                    impl<
+                        T: QueuesService,
+                    > tonic::server::UnaryService<super::ResetQueuesRequest>
+                    for ResetSvc<T> {
+                        type Response = super::ResetQueuesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResetQueuesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueuesService>::reset(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResetSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueuesService/Delete" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteSvc<T: QueuesService>(pub Arc<T>);
+                    impl<
+                        T: QueuesService,
+                    > tonic::server::UnaryService<super::DeleteQueuesRequest>
+                    for DeleteSvc<T> {
+                        type Response = super::DeleteQueuesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteQueuesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueuesService>::delete(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueuesService/DescribeConfigs" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeConfigsSvc<T: QueuesService>(pub Arc<T>);
+                    impl<
+                        T: QueuesService,
+                    > tonic::server::UnaryService<super::DescribeGroupConfigsRequest>
+                    for DescribeConfigsSvc<T> {
+                        type Response = super::GroupConfigs;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeGroupConfigsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueuesService>::describe_configs(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeConfigsSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueuesService/AlterConfigs" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterConfigsSvc<T: QueuesService>(pub Arc<T>);
+                    impl<
+                        T: QueuesService,
+                    > tonic::server::UnaryService<super::AlterGroupConfigsRequest>
+                    for AlterConfigsSvc<T> {
+                        type Response = super::GroupConfigs;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterGroupConfigsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueuesService>::alter_configs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterConfigsSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for QueuesServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.QueuesService";
+    impl<T> tonic::server::NamedService for QueuesServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// A broker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Broker {
@@ -2077,159 +4919,6 @@ pub mod cluster_service_server {
     pub const SERVICE_NAME: &str = "highwater.v1.ClusterService";
     impl<T> tonic::server::NamedService for ClusterServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// Names a partition. At least one of `topic` and `topic_id` must be given; if both are, they must
-/// name the same topic. The id is the safe form: it never matches a topic that was deleted and
-/// created again under the same name.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TopicPartition {
-    /// Name of the topic.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// UUID of the topic, 16 bytes in network order; empty means by name.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub topic_id: ::prost::bytes::Bytes,
-    /// Number of the partition, from 0.
-    #[prost(uint32, tag = "3")]
-    pub partition: u32,
-}
-/// A record header: a name that may repeat, and a value.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Header {
-    /// Name.
-    #[prost(string, tag = "1")]
-    pub key: ::prost::alloc::string::String,
-    /// Value; absent means null.
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    pub value: ::core::option::Option<::prost::bytes::Bytes>,
-}
-/// One record in plain form, for clients that do not build record batches.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Record {
-    /// Key; absent means null. With the partitioning of the client, equal keys share a partition.
-    #[prost(bytes = "bytes", optional, tag = "1")]
-    pub key: ::core::option::Option<::prost::bytes::Bytes>,
-    /// Value; absent means null.
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    pub value: ::core::option::Option<::prost::bytes::Bytes>,
-    /// Headers, in order.
-    #[prost(message, repeated, tag = "3")]
-    pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// Event time in milliseconds since the Unix epoch. In a produce request, absent means now.
-    #[prost(int64, optional, tag = "4")]
-    pub timestamp_ms: ::core::option::Option<i64>,
-    /// Offset of the record. Set in answers; ignored in produce requests.
-    #[prost(uint64, tag = "5")]
-    pub offset: u64,
-}
-/// Plain records, in order.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Records {
-    /// The records; at least one in a produce request.
-    #[prost(message, repeated, tag = "1")]
-    pub records: ::prost::alloc::vec::Vec<Record>,
-}
-/// Why one item of a request failed while others may have succeeded. Whole requests fail with a gRPC status that
-/// carries the same facts as google.rpc.ErrorInfo and RetryInfo.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Error {
-    /// Stable name, for programs: NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE and so on. docs/reference/protocol.md lists all.
-    #[prost(string, tag = "1")]
-    pub reason: ::prost::alloc::string::String,
-    /// What failed, why, and what to do, for people.
-    #[prost(string, tag = "2")]
-    pub message: ::prost::alloc::string::String,
-    /// Facts for programs, such as `leader_broker_id`, `log_start_offset`, `limit`.
-    #[prost(map = "string, string", tag = "3")]
-    pub metadata: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// The numeric gRPC status code that goes with the reason.
-    #[prost(int32, tag = "4")]
-    pub grpc_code: i32,
-    /// Whether the same request can succeed later.
-    #[prost(bool, tag = "5")]
-    pub retriable: bool,
-    /// True: surely not carried out. False: it may have been, or may yet be.
-    #[prost(bool, tag = "6")]
-    pub definite: bool,
-    /// How long to wait before trying again, in milliseconds; absent: no advice.
-    #[prost(uint64, optional, tag = "7")]
-    pub retry_after_ms: ::core::option::Option<u64>,
-}
-/// When a produce request is acknowledged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Acks {
-    /// Same as ACKS_QUORUM.
-    Unspecified = 0,
-    /// After a majority of the replicas, and at least the topic's `min.insync.replicas`, have the
-    /// batch on disk.
-    Quorum = 1,
-    /// After the leader has the batch on its own disk. The batch is lost if a broker without it
-    /// becomes the leader.
-    Leader = 2,
-    /// Before anything is stored. Losses are not reported. The returned offset is the one that the
-    /// batch is expected to get.
-    None = 3,
-}
-impl Acks {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "ACKS_UNSPECIFIED",
-            Self::Quorum => "ACKS_QUORUM",
-            Self::Leader => "ACKS_LEADER",
-            Self::None => "ACKS_NONE",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "ACKS_UNSPECIFIED" => Some(Self::Unspecified),
-            "ACKS_QUORUM" => Some(Self::Quorum),
-            "ACKS_LEADER" => Some(Self::Leader),
-            "ACKS_NONE" => Some(Self::None),
-            _ => None,
-        }
-    }
-}
-/// Which records of transactions a reader sees. Control batches are never returned.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Isolation {
-    /// Same as ISOLATION_COMMITTED.
-    Unspecified = 0,
-    /// All records up to the high watermark, including those of open and aborted transactions.
-    Uncommitted = 1,
-    /// Records up to the last stable offset, without those of aborted transactions.
-    Committed = 2,
-}
-impl Isolation {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "ISOLATION_UNSPECIFIED",
-            Self::Uncommitted => "ISOLATION_UNCOMMITTED",
-            Self::Committed => "ISOLATION_COMMITTED",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "ISOLATION_UNSPECIFIED" => Some(Self::Unspecified),
-            "ISOLATION_UNCOMMITTED" => Some(Self::Uncommitted),
-            "ISOLATION_COMMITTED" => Some(Self::Committed),
-            _ => None,
-        }
     }
 }
 /// Asks for a new topic.
@@ -4995,1416 +7684,6 @@ pub mod fetch_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "highwater.v1.FetchService";
     impl<T> tonic::server::NamedService for FetchServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// Partitions of one topic.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TopicPartitions {
-    /// Name of the topic.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// UUID of the topic, 16 bytes; empty means by name, in requests.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub topic_id: ::prost::bytes::Bytes,
-    /// Numbers of the partitions.
-    #[prost(uint32, repeated, tag = "3")]
-    pub partitions: ::prost::alloc::vec::Vec<u32>,
-}
-/// A member's subscription. A topic that does not exist yet is included once it is created.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Subscription {
-    /// Names of topics.
-    #[prost(string, repeated, tag = "1")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// A regular expression (RE2 syntax) that whole topic names match; empty: none. Both may be given.
-    #[prost(string, tag = "2")]
-    pub topic_regex: ::prost::alloc::string::String,
-    /// For the assignor `task`: the stages that the member can run. Their topics must also be in `topics`.
-    #[prost(message, repeated, tag = "3")]
-    pub stages: ::prost::alloc::vec::Vec<Stage>,
-    /// For the assignor `task`: how many other members should keep a copy of the state of each task.
-    #[prost(uint32, tag = "4")]
-    pub standbys: u32,
-}
-/// Topics that are processed together. A task is a stage at one partition number: that partition of each of its topics.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Stage {
-    /// Its name, unique in the subscription.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// Its topics. A topic belongs to at most one stage.
-    #[prost(string, repeated, tag = "2")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Version of its state. Only the members that list the highest version get its tasks.
-    #[prost(uint64, tag = "3")]
-    pub format: u64,
-    /// Whether its tasks have state, which makes them expensive to move.
-    #[prost(bool, tag = "4")]
-    pub keeps_state: bool,
-}
-/// A stage at one partition number.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Task {
-    /// Name of the stage.
-    #[prost(string, tag = "1")]
-    pub stage: ::prost::alloc::string::String,
-    /// The partition number.
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-}
-/// A member's copy of the state of a task.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TaskState {
-    /// Name of the stage.
-    #[prost(string, tag = "1")]
-    pub stage: ::prost::alloc::string::String,
-    /// The partition number.
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    /// How many records the member must restore before it can run the task.
-    #[prost(uint64, tag = "3")]
-    pub behind_records: u64,
-}
-/// Joins a group, stays in it, or leaves it.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct HeartbeatRequest {
-    /// The group.
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    /// The member id: a UUID that the member generates, the same in all its calls.
-    #[prost(string, tag = "2")]
-    pub member_id: ::prost::alloc::string::String,
-    /// 0: join. The epoch of the last response: stay. -1: leave. -2: leave temporarily (static members
-    /// only); the instance keeps its partitions, except those that are due to others, until it returns or its session expires.
-    #[prost(int64, tag = "3")]
-    pub member_epoch: i64,
-    /// Empty, or the name of a static member: one that comes back under a new member id with its old partitions. The same in
-    /// all calls.
-    #[prost(string, tag = "4")]
-    pub instance_id: ::prost::alloc::string::String,
-    /// Empty, or the rack of the member: partitions with a replica there are preferred for it. This
-    /// field and those up to `session_timeout_ms` are read when the member joins.
-    #[prost(string, tag = "5")]
-    pub rack: ::prost::alloc::string::String,
-    /// Name of the client, for people.
-    #[prost(string, tag = "6")]
-    pub client_id: ::prost::alloc::string::String,
-    /// How long the member may take to revoke partitions before it is fenced, in milliseconds. 0: the
-    /// broker's default.
-    #[prost(uint32, tag = "7")]
-    pub rebalance_timeout_ms: u32,
-    /// How long the coordinator waits for a heartbeat before it fences the member, in milliseconds, within the bounds of the
-    /// broker. 0: the broker's default.
-    #[prost(uint32, tag = "8")]
-    pub session_timeout_ms: u32,
-    /// What it wants to read. Needed to join; afterwards absent means unchanged.
-    #[prost(message, optional, tag = "9")]
-    pub subscription: ::core::option::Option<Subscription>,
-    /// The assignor: `uniform` (equal shares, moving as few partitions as possible), `range` (adjacent
-    /// partitions together, and the same partitions of several topics to the same member) or `task`
-    /// (see Stage). Empty: the group's current assignor, initially `uniform`. The group uses the one
-    /// that most members request. Read together with `subscription`.
-    #[prost(string, tag = "10")]
-    pub assignor: ::prost::alloc::string::String,
-    /// All partitions that the member currently owns, by topic id: those that it reads or has not
-    /// finished with.
-    #[prost(message, repeated, tag = "11")]
-    pub owned: ::prost::alloc::vec::Vec<TopicPartitions>,
-    /// How long the coordinator may hold back a response without changes, in milliseconds; at most the
-    /// heartbeat interval. This long poll lets a member learn of changes immediately.
-    #[prost(uint32, tag = "12")]
-    pub max_wait_ms: u32,
-    /// Those of `owned` that the member does not read at the moment because its user paused them. Only shown to people.
-    #[prost(message, repeated, tag = "13")]
-    pub paused: ::prost::alloc::vec::Vec<TopicPartitions>,
-    /// For the assignor `task`: all tasks whose state the member has or is restoring.
-    #[prost(message, repeated, tag = "14")]
-    pub task_states: ::prost::alloc::vec::Vec<TaskState>,
-}
-/// The coordinator's response to a heartbeat.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct HeartbeatResponse {
-    /// Its epoch: the one to send next, and to commit with.
-    #[prost(int64, tag = "1")]
-    pub member_epoch: i64,
-    /// When to send the next heartbeat at the latest, in milliseconds.
-    #[prost(uint32, tag = "2")]
-    pub heartbeat_interval_ms: u32,
-    /// The member's new assignment; absent if it equals `owned`. The member must revoke all other
-    /// partitions.
-    #[prost(message, optional, tag = "3")]
-    pub assignment: ::core::option::Option<Assignment>,
-    /// The session timeout in force, in milliseconds.
-    #[prost(uint32, tag = "4")]
-    pub session_timeout_ms: u32,
-    /// With the assignor `task`: all tasks whose state the member should keep up to date without running them.
-    #[prost(message, repeated, tag = "5")]
-    pub standbys: ::prost::alloc::vec::Vec<Task>,
-    /// Empty, or a sentence to log: the member id is in use on several connections, so that records are processed twice.
-    #[prost(string, tag = "6")]
-    pub warning: ::prost::alloc::string::String,
-}
-/// Partitions of a member.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Assignment {
-    /// All of them.
-    #[prost(message, repeated, tag = "1")]
-    pub partitions: ::prost::alloc::vec::Vec<TopicPartitions>,
-}
-/// An offset to commit.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct OffsetToCommit {
-    /// Of which partition.
-    #[prost(message, optional, tag = "1")]
-    pub partition: ::core::option::Option<TopicPartition>,
-    /// The offset of the next record to read.
-    #[prost(uint64, tag = "2")]
-    pub offset: u64,
-    /// Leader epoch of the record before it, as fetched; absent: not known.
-    #[prost(uint64, optional, tag = "3")]
-    pub leader_epoch: ::core::option::Option<u64>,
-    /// Free text stored with the offset.
-    #[prost(string, tag = "4")]
-    pub metadata: ::prost::alloc::string::String,
-}
-/// Commits offsets.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CommitOffsetsRequest {
-    /// The group.
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    /// The committing member. Empty: a commit from outside the group, accepted only while the group
-    /// has no members. Operators use this to set offsets, and so do clients that assign partitions
-    /// themselves.
-    #[prost(string, tag = "2")]
-    pub member_id: ::prost::alloc::string::String,
-    /// The member's epoch. It is valid for partitions that the member has owned since that epoch or
-    /// before.
-    #[prost(int64, tag = "3")]
-    pub member_epoch: i64,
-    /// The offsets. Each partition at most once.
-    #[prost(message, repeated, tag = "4")]
-    pub offsets: ::prost::alloc::vec::Vec<OffsetToCommit>,
-}
-/// The outcome for one offset.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CommittedOffsetResult {
-    /// Which partition.
-    #[prost(message, optional, tag = "1")]
-    pub partition: ::core::option::Option<TopicPartition>,
-    /// Present: the operation failed for this partition, for this reason.
-    #[prost(message, optional, tag = "2")]
-    pub error: ::core::option::Option<Error>,
-}
-/// One result per offset, in order.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CommitOffsetsResponse {
-    /// The results.
-    #[prost(message, repeated, tag = "1")]
-    pub results: ::prost::alloc::vec::Vec<CommittedOffsetResult>,
-}
-/// Asks for committed offsets.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FetchOffsetsRequest {
-    /// The group.
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    /// The partitions; empty: all that have a committed offset.
-    #[prost(message, repeated, tag = "2")]
-    pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
-    /// The calling member; empty if the caller is not a member. A member must send its current epoch.
-    #[prost(string, tag = "3")]
-    pub member_id: ::prost::alloc::string::String,
-    /// The member's epoch.
-    #[prost(int64, tag = "4")]
-    pub member_epoch: i64,
-}
-/// A committed offset.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CommittedOffset {
-    /// Of which partition.
-    #[prost(message, optional, tag = "1")]
-    pub partition: ::core::option::Option<TopicPartition>,
-    /// Present: it could not be answered, for this reason.
-    #[prost(message, optional, tag = "2")]
-    pub error: ::core::option::Option<Error>,
-    /// The offset of the next record to read; absent: none was committed.
-    #[prost(uint64, optional, tag = "3")]
-    pub offset: ::core::option::Option<u64>,
-    /// Leader epoch of the record before it; absent: the commit did not include it.
-    #[prost(uint64, optional, tag = "4")]
-    pub leader_epoch: ::core::option::Option<u64>,
-    /// Free text stored with the offset.
-    #[prost(string, tag = "5")]
-    pub metadata: ::prost::alloc::string::String,
-    /// When it was committed, in milliseconds since the Unix epoch; 0 if no offset was committed.
-    #[prost(int64, tag = "6")]
-    pub committed_at_ms: i64,
-}
-/// One answer per partition that was asked for, in order.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FetchOffsetsResponse {
-    /// The answers.
-    #[prost(message, repeated, tag = "1")]
-    pub offsets: ::prost::alloc::vec::Vec<CommittedOffset>,
-    /// If all partitions were asked for: those for which a transaction has staged a newer offset and
-    /// did not end within a second. A request that names one fails with UNSTABLE_OFFSET_COMMIT.
-    #[prost(message, repeated, tag = "2")]
-    pub unstable: ::prost::alloc::vec::Vec<TopicPartitions>,
-}
-/// Deletes committed offsets.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DeleteOffsetsRequest {
-    /// The group.
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    /// Of which partitions.
-    #[prost(message, repeated, tag = "2")]
-    pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
-}
-/// One result per partition, in order.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DeleteOffsetsResponse {
-    /// The results.
-    #[prost(message, repeated, tag = "1")]
-    pub results: ::prost::alloc::vec::Vec<CommittedOffsetResult>,
-}
-/// A member of a group.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct GroupMember {
-    /// Its id.
-    #[prost(string, tag = "1")]
-    pub member_id: ::prost::alloc::string::String,
-    /// Its instance id; empty if it is not a static member.
-    #[prost(string, tag = "2")]
-    pub instance_id: ::prost::alloc::string::String,
-    /// The name that its client gave itself.
-    #[prost(string, tag = "3")]
-    pub client_id: ::prost::alloc::string::String,
-    /// Its rack; empty if it gave none.
-    #[prost(string, tag = "4")]
-    pub rack: ::prost::alloc::string::String,
-    /// Its epoch.
-    #[prost(int64, tag = "5")]
-    pub member_epoch: i64,
-    /// Its state.
-    #[prost(enumeration = "MemberState", tag = "6")]
-    pub state: i32,
-    /// Its subscription.
-    #[prost(message, optional, tag = "7")]
-    pub subscription: ::core::option::Option<Subscription>,
-    /// Its current assignment: the partitions that it owns or may take.
-    #[prost(message, repeated, tag = "8")]
-    pub assigned: ::prost::alloc::vec::Vec<TopicPartitions>,
-    /// The partitions that it has yet to revoke.
-    #[prost(message, repeated, tag = "9")]
-    pub revoking: ::prost::alloc::vec::Vec<TopicPartitions>,
-    /// Its target assignment.
-    #[prost(message, repeated, tag = "10")]
-    pub target: ::prost::alloc::vec::Vec<TopicPartitions>,
-    /// Its session timeout in milliseconds.
-    #[prost(uint32, tag = "11")]
-    pub session_timeout_ms: u32,
-    /// The assignor that it wants; empty: any.
-    #[prost(string, tag = "12")]
-    pub assignor: ::prost::alloc::string::String,
-    /// How long it may take to revoke partitions, in milliseconds.
-    #[prost(uint32, tag = "13")]
-    pub rebalance_timeout_ms: u32,
-    /// Its timers on the coordinator; absent if the coordinator has only just become the leader.
-    #[prost(message, optional, tag = "14")]
-    pub clock: ::core::option::Option<MemberClock>,
-    /// The partitions that it last reported as paused by its user.
-    #[prost(message, repeated, tag = "15")]
-    pub paused: ::prost::alloc::vec::Vec<TopicPartitions>,
-    /// The same partitions, each with the duration of its pause.
-    #[prost(message, repeated, tag = "16")]
-    pub paused_for: ::prost::alloc::vec::Vec<PausedPartition>,
-    /// Several connections send heartbeats with this member id. Each of them reads all of its partitions.
-    #[prost(bool, tag = "17")]
-    pub id_is_shared: bool,
-    /// The IP address that it joined from; empty if that is not known.
-    #[prost(string, tag = "18")]
-    pub client_host: ::prost::alloc::string::String,
-}
-/// A partition that a member has paused.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PausedPartition {
-    /// The partition.
-    #[prost(message, optional, tag = "1")]
-    pub partition: ::core::option::Option<TopicPartition>,
-    /// Milliseconds since the member first reported the pause. A new coordinator restarts the count at
-    /// the next heartbeat.
-    #[prost(uint64, tag = "2")]
-    pub told_ms_ago: u64,
-}
-/// A member's timers. A new coordinator restarts them, in the member's favour.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MemberClock {
-    /// Time since its last heartbeat, or since the coordinator began to lead, in milliseconds.
-    #[prost(uint64, tag = "1")]
-    pub heard_ms_ago: u64,
-    /// Milliseconds until it is removed unless it sends a heartbeat.
-    #[prost(uint64, tag = "2")]
-    pub session_ends_in_ms: u64,
-    /// Present while it must revoke partitions: milliseconds until it is removed unless it revokes
-    /// them.
-    #[prost(uint64, optional, tag = "3")]
-    pub revoke_ends_in_ms: ::core::option::Option<u64>,
-}
-/// A member that the coordinator evicted, and that has not rejoined under its id.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FencedMember {
-    /// Its id.
-    #[prost(string, tag = "1")]
-    pub member_id: ::prost::alloc::string::String,
-    /// Its instance id; empty if it was not a static member.
-    #[prost(string, tag = "2")]
-    pub instance_id: ::prost::alloc::string::String,
-    /// The name that its client gave itself.
-    #[prost(string, tag = "3")]
-    pub client_id: ::prost::alloc::string::String,
-    /// Why it was removed.
-    #[prost(enumeration = "RemovalReason", tag = "4")]
-    pub reason: i32,
-    /// When, in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "5")]
-    pub fenced_at_ms: i64,
-    /// The partitions that it had then.
-    #[prost(message, repeated, tag = "6")]
-    pub had: ::prost::alloc::vec::Vec<TopicPartitions>,
-}
-/// A group.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DescribedGroup {
-    /// Its id.
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    /// Present: it could not be described, for this reason.
-    #[prost(message, optional, tag = "2")]
-    pub error: ::core::option::Option<Error>,
-    /// Its state.
-    #[prost(enumeration = "GroupState", tag = "3")]
-    pub state: i32,
-    /// Its epoch, which grows with each change of members, subscriptions or topics.
-    #[prost(int64, tag = "4")]
-    pub epoch: i64,
-    /// Its assignor.
-    #[prost(string, tag = "5")]
-    pub assignor: ::prost::alloc::string::String,
-    /// Its members, by id.
-    #[prost(message, repeated, tag = "6")]
-    pub members: ::prost::alloc::vec::Vec<GroupMember>,
-    /// The broker that coordinates it.
-    #[prost(uint32, tag = "7")]
-    pub coordinator_broker_id: u32,
-    /// When it became empty, in milliseconds since the Unix epoch; absent while it has members.
-    #[prost(int64, optional, tag = "8")]
-    pub empty_since_ms: ::core::option::Option<i64>,
-    /// Recently evicted members, newest first. Includes only evictions that the current coordinator
-    /// made and still remembers.
-    #[prost(message, repeated, tag = "9")]
-    pub fenced: ::prost::alloc::vec::Vec<FencedMember>,
-    /// Present: the group uses Kafka's classic protocol with this protocol type, such as `consumer` or
-    /// `connect`. `epoch` is then its generation, and `assignor` the protocol that its members chose.
-    /// During a rebalance, members are REVOKING until they have joined again, and then WAITING.
-    #[prost(string, optional, tag = "10")]
-    pub classic_protocol_type: ::core::option::Option<::prost::alloc::string::String>,
-}
-/// Asks about groups.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeGroupsRequest {
-    /// The groups. A group that another broker coordinates gets NOT_COORDINATOR.
-    #[prost(string, repeated, tag = "1")]
-    pub group_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// One answer per group, in order.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DescribeGroupsResponse {
-    /// The answers.
-    #[prost(message, repeated, tag = "1")]
-    pub groups: ::prost::alloc::vec::Vec<DescribedGroup>,
-}
-/// Asks for all groups.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListGroupsRequest {}
-/// A group in a list.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListedGroup {
-    /// Its id.
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    /// Its state.
-    #[prost(enumeration = "GroupState", tag = "2")]
-    pub state: i32,
-    /// Number of members.
-    #[prost(uint32, tag = "3")]
-    pub members: u32,
-    /// Number of partitions with a committed offset.
-    #[prost(uint32, tag = "4")]
-    pub committed_partitions: u32,
-    /// Present: the group uses Kafka's classic protocol with this protocol type.
-    #[prost(string, optional, tag = "5")]
-    pub classic_protocol_type: ::core::option::Option<::prost::alloc::string::String>,
-}
-/// A share of all groups that another broker coordinates, or that currently has no coordinator.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ElsewhereCoordinated {
-    /// Number of the share.
-    #[prost(uint32, tag = "1")]
-    pub coordinator: u32,
-    /// The broker that coordinates it; absent: none at the moment, try again.
-    #[prost(uint32, optional, tag = "2")]
-    pub broker_id: ::core::option::Option<u32>,
-}
-/// The groups that the broker coordinates. For a complete list, also ask the coordinator of each
-/// missing share.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListGroupsResponse {
-    /// Groups, by id.
-    #[prost(message, repeated, tag = "1")]
-    pub groups: ::prost::alloc::vec::Vec<ListedGroup>,
-    /// The broker that answered.
-    #[prost(uint32, tag = "2")]
-    pub broker_id: u32,
-    /// Shares that are missing here.
-    #[prost(message, repeated, tag = "3")]
-    pub elsewhere: ::prost::alloc::vec::Vec<ElsewhereCoordinated>,
-}
-/// Deletes a group.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteGroupRequest {
-    /// Which.
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-}
-/// The group is deleted.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteGroupResponse {}
-/// The state of a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum GroupState {
-    /// Not set.
-    Unspecified = 0,
-    /// It has no members; it may have offsets.
-    Empty = 1,
-    /// Members are converging on the target assignment.
-    Reconciling = 2,
-    /// Every member has what it is assigned.
-    Stable = 3,
-}
-impl GroupState {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "GROUP_STATE_UNSPECIFIED",
-            Self::Empty => "GROUP_STATE_EMPTY",
-            Self::Reconciling => "GROUP_STATE_RECONCILING",
-            Self::Stable => "GROUP_STATE_STABLE",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "GROUP_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "GROUP_STATE_EMPTY" => Some(Self::Empty),
-            "GROUP_STATE_RECONCILING" => Some(Self::Reconciling),
-            "GROUP_STATE_STABLE" => Some(Self::Stable),
-            _ => None,
-        }
-    }
-}
-/// The state of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum MemberState {
-    /// Not set.
-    Unspecified = 0,
-    /// It owns what it is assigned.
-    Stable = 1,
-    /// It must revoke partitions and has not confirmed that yet.
-    Revoking = 2,
-    /// It waits for partitions that other members have not revoked yet.
-    Waiting = 3,
-    /// It is a static member that left and may be back.
-    Away = 4,
-}
-impl MemberState {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "MEMBER_STATE_UNSPECIFIED",
-            Self::Stable => "MEMBER_STATE_STABLE",
-            Self::Revoking => "MEMBER_STATE_REVOKING",
-            Self::Waiting => "MEMBER_STATE_WAITING",
-            Self::Away => "MEMBER_STATE_AWAY",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "MEMBER_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "MEMBER_STATE_STABLE" => Some(Self::Stable),
-            "MEMBER_STATE_REVOKING" => Some(Self::Revoking),
-            "MEMBER_STATE_WAITING" => Some(Self::Waiting),
-            "MEMBER_STATE_AWAY" => Some(Self::Away),
-            _ => None,
-        }
-    }
-}
-/// Why a member was removed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum RemovalReason {
-    /// Not set.
-    Unspecified = 0,
-    /// It sent no heartbeat within its session timeout.
-    Session = 1,
-    /// It did not revoke partitions within its rebalance timeout.
-    Rebalance = 2,
-}
-impl RemovalReason {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "REMOVAL_REASON_UNSPECIFIED",
-            Self::Session => "REMOVAL_REASON_SESSION",
-            Self::Rebalance => "REMOVAL_REASON_REBALANCE",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "REMOVAL_REASON_UNSPECIFIED" => Some(Self::Unspecified),
-            "REMOVAL_REASON_SESSION" => Some(Self::Session),
-            "REMOVAL_REASON_REBALANCE" => Some(Self::Rebalance),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod groups_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Consumer groups: partition assignment and committed offsets.
-    ///
-    /// Each group has a coordinator, which is one of the brokers and changes as brokers come and go.
-    /// Every broker answers these calls: one that does not coordinate the group refuses with
-    /// NOT_COORDINATOR and names the coordinator in `coordinator_broker_id`. A client can therefore
-    /// start at any broker and look up the address in the cluster's metadata. While the coordinator is
-    /// being elected the refusal is COORDINATOR_NOT_AVAILABLE: try again. Reads are never stale: after a
-    /// commit, no call reports the offset as absent or returns an older one.
-    ///
-    /// The protocol is that of KIP-848: the coordinator computes the assignment, and members follow it one by one without
-    /// stopping the others. A member
-    ///
-    /// 1. generates a member id (a random UUID) and sends Heartbeat with member epoch 0 and its
-    ///   subscription and settings;
-    /// 1. sends the next Heartbeat after `heartbeat_interval_ms`, or at once after it has revoked
-    ///   partitions, with its latest epoch and all partitions that it currently owns;
-    /// 1. on an answer with an assignment, stops reading the partitions that are no longer assigned,
-    ///   commits, and omits them from `owned` in its next Heartbeat; reads new partitions from their
-    ///   committed offsets;
-    /// 1. on FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID drops all its partitions (they may belong to
-    ///   others already) and restarts at step 1;
-    /// 1. leaves with Heartbeat and member epoch -1 (or -2: a member with an instance id that will be back).
-    #[derive(Debug, Clone)]
-    pub struct GroupsServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl GroupsServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> GroupsServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> GroupsServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            GroupsServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Joins a group, stays in it, learns the assignment, and leaves.
-        pub async fn heartbeat(
-            &mut self,
-            request: impl tonic::IntoRequest<super::HeartbeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HeartbeatResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::SizedCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.GroupsService/Heartbeat",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.GroupsService", "Heartbeat"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Commits offsets for the group. The answer comes when they are durable on a majority of the
-        /// coordinator's replicas.
-        pub async fn commit_offsets(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CommitOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CommitOffsetsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::SizedCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.GroupsService/CommitOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.GroupsService", "CommitOffsets"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns committed offsets.
-        pub async fn fetch_offsets(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FetchOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FetchOffsetsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::SizedCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.GroupsService/FetchOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.GroupsService", "FetchOffsets"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes committed offsets of partitions that no member of the group is subscribed to.
-        pub async fn delete_offsets(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteOffsetsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::SizedCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.GroupsService/DeleteOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.GroupsService", "DeleteOffsets"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Describes the members, assignment and state of groups.
-        pub async fn describe_groups(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DescribeGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeGroupsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::SizedCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.GroupsService/DescribeGroups",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.GroupsService", "DescribeGroups"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists the groups that the broker coordinates, and says which brokers coordinate the others.
-        pub async fn list_groups(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGroupsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::SizedCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.GroupsService/ListGroups",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.GroupsService", "ListGroups"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a group without members, with all its committed offsets.
-        pub async fn delete_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::SizedCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.GroupsService/DeleteGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.GroupsService", "DeleteGroup"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod groups_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with GroupsServiceServer.
-    #[async_trait]
-    pub trait GroupsService: std::marker::Send + std::marker::Sync + 'static {
-        /// Joins a group, stays in it, learns the assignment, and leaves.
-        async fn heartbeat(
-            &self,
-            request: tonic::Request<super::HeartbeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HeartbeatResponse>,
-            tonic::Status,
-        >;
-        /// Commits offsets for the group. The answer comes when they are durable on a majority of the
-        /// coordinator's replicas.
-        async fn commit_offsets(
-            &self,
-            request: tonic::Request<super::CommitOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CommitOffsetsResponse>,
-            tonic::Status,
-        >;
-        /// Returns committed offsets.
-        async fn fetch_offsets(
-            &self,
-            request: tonic::Request<super::FetchOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FetchOffsetsResponse>,
-            tonic::Status,
-        >;
-        /// Deletes committed offsets of partitions that no member of the group is subscribed to.
-        async fn delete_offsets(
-            &self,
-            request: tonic::Request<super::DeleteOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteOffsetsResponse>,
-            tonic::Status,
-        >;
-        /// Describes the members, assignment and state of groups.
-        async fn describe_groups(
-            &self,
-            request: tonic::Request<super::DescribeGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeGroupsResponse>,
-            tonic::Status,
-        >;
-        /// Lists the groups that the broker coordinates, and says which brokers coordinate the others.
-        async fn list_groups(
-            &self,
-            request: tonic::Request<super::ListGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGroupsResponse>,
-            tonic::Status,
-        >;
-        /// Deletes a group without members, with all its committed offsets.
-        async fn delete_group(
-            &self,
-            request: tonic::Request<super::DeleteGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteGroupResponse>,
-            tonic::Status,
-        >;
-    }
-    /// Consumer groups: partition assignment and committed offsets.
-    ///
-    /// Each group has a coordinator, which is one of the brokers and changes as brokers come and go.
-    /// Every broker answers these calls: one that does not coordinate the group refuses with
-    /// NOT_COORDINATOR and names the coordinator in `coordinator_broker_id`. A client can therefore
-    /// start at any broker and look up the address in the cluster's metadata. While the coordinator is
-    /// being elected the refusal is COORDINATOR_NOT_AVAILABLE: try again. Reads are never stale: after a
-    /// commit, no call reports the offset as absent or returns an older one.
-    ///
-    /// The protocol is that of KIP-848: the coordinator computes the assignment, and members follow it one by one without
-    /// stopping the others. A member
-    ///
-    /// 1. generates a member id (a random UUID) and sends Heartbeat with member epoch 0 and its
-    ///   subscription and settings;
-    /// 1. sends the next Heartbeat after `heartbeat_interval_ms`, or at once after it has revoked
-    ///   partitions, with its latest epoch and all partitions that it currently owns;
-    /// 1. on an answer with an assignment, stops reading the partitions that are no longer assigned,
-    ///   commits, and omits them from `owned` in its next Heartbeat; reads new partitions from their
-    ///   committed offsets;
-    /// 1. on FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID drops all its partitions (they may belong to
-    ///   others already) and restarts at step 1;
-    /// 1. leaves with Heartbeat and member epoch -1 (or -2: a member with an instance id that will be back).
-    #[derive(Debug)]
-    pub struct GroupsServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> GroupsServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for GroupsServiceServer<T>
-    where
-        T: GroupsService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/highwater.v1.GroupsService/Heartbeat" => {
-                    #[allow(non_camel_case_types)]
-                    struct HeartbeatSvc<T: GroupsService>(pub Arc<T>);
-                    impl<
-                        T: GroupsService,
-                    > tonic::server::UnaryService<super::HeartbeatRequest>
-                    for HeartbeatSvc<T> {
-                        type Response = super::HeartbeatResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HeartbeatRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupsService>::heartbeat(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HeartbeatSvc(inner);
-                        let codec = crate::SizedCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.GroupsService/CommitOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct CommitOffsetsSvc<T: GroupsService>(pub Arc<T>);
-                    impl<
-                        T: GroupsService,
-                    > tonic::server::UnaryService<super::CommitOffsetsRequest>
-                    for CommitOffsetsSvc<T> {
-                        type Response = super::CommitOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CommitOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupsService>::commit_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CommitOffsetsSvc(inner);
-                        let codec = crate::SizedCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.GroupsService/FetchOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchOffsetsSvc<T: GroupsService>(pub Arc<T>);
-                    impl<
-                        T: GroupsService,
-                    > tonic::server::UnaryService<super::FetchOffsetsRequest>
-                    for FetchOffsetsSvc<T> {
-                        type Response = super::FetchOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupsService>::fetch_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchOffsetsSvc(inner);
-                        let codec = crate::SizedCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.GroupsService/DeleteOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteOffsetsSvc<T: GroupsService>(pub Arc<T>);
-                    impl<
-                        T: GroupsService,
-                    > tonic::server::UnaryService<super::DeleteOffsetsRequest>
-                    for DeleteOffsetsSvc<T> {
-                        type Response = super::DeleteOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupsService>::delete_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteOffsetsSvc(inner);
-                        let codec = crate::SizedCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.GroupsService/DescribeGroups" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeGroupsSvc<T: GroupsService>(pub Arc<T>);
-                    impl<
-                        T: GroupsService,
-                    > tonic::server::UnaryService<super::DescribeGroupsRequest>
-                    for DescribeGroupsSvc<T> {
-                        type Response = super::DescribeGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeGroupsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupsService>::describe_groups(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeGroupsSvc(inner);
-                        let codec = crate::SizedCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.GroupsService/ListGroups" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListGroupsSvc<T: GroupsService>(pub Arc<T>);
-                    impl<
-                        T: GroupsService,
-                    > tonic::server::UnaryService<super::ListGroupsRequest>
-                    for ListGroupsSvc<T> {
-                        type Response = super::ListGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListGroupsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupsService>::list_groups(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListGroupsSvc(inner);
-                        let codec = crate::SizedCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.GroupsService/DeleteGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteGroupSvc<T: GroupsService>(pub Arc<T>);
-                    impl<
-                        T: GroupsService,
-                    > tonic::server::UnaryService<super::DeleteGroupRequest>
-                    for DeleteGroupSvc<T> {
-                        type Response = super::DeleteGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupsService>::delete_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteGroupSvc(inner);
-                        let codec = crate::SizedCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for GroupsServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "highwater.v1.GroupsService";
-    impl<T> tonic::server::NamedService for GroupsServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -9,6 +9,7 @@ mod error;
 mod finding;
 mod ids;
 pub mod lag;
+pub mod queue;
 mod re2;
 mod reason;
 mod topic_name;

@@ -214,6 +214,13 @@ reasons! {
     RebalanceInProgress "REBALANCE_IN_PROGRESS" FailedPrecondition No None
         "The classic group is rebalancing; join again."
 
+    // Queues.
+    InvalidRecordState "INVALID_RECORD_STATE" FailedPrecondition No None
+        "The member does not hold the record: its lock has ended, and it may be delivered again."
+    QueueNotOpen "QUEUE_NOT_OPEN" Unavailable Yes None
+        "The share group has no queue in this partition; join the group, and take from the \
+         partitions that it assigns."
+
     // Schemas.
     InvalidSchema "INVALID_SCHEMA" InvalidArgument No None
         "The text is not a schema of its format, or what it refers to does not exist."

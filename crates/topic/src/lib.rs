@@ -4,10 +4,12 @@
 
 mod config;
 pub mod config_keys;
+mod share;
 mod tiering;
 
 pub use config::{
     CleanupPolicy, Compaction, MAX_BATCH_BYTES, Recompression, TimestampType, TopicConfig,
     Validation,
 };
+pub use share::{OffsetReset, ShareConfig};
 pub use tiering::Tiering;
