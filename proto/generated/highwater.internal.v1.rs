@@ -3542,7 +3542,7 @@ pub struct StoredQueue {
     /// Whether the group was founded over gRPC.
     #[prost(bool, tag = "3")]
     pub is_native: bool,
-    /// The index of the entry that last changed it.
+    /// Rises with each step and each reset.
     #[prost(uint64, tag = "4")]
     pub version: u64,
     /// The first offset that was never looked at.
@@ -3648,8 +3648,8 @@ pub struct QueueCourier {
     #[prost(uint32, tag = "3")]
     pub partition: u32,
     /// The sequence of its next batch.
-    #[prost(uint32, tag = "4")]
-    pub sequence: u32,
+    #[prost(int32, tag = "4")]
+    pub sequence: i32,
     /// The records of that batch, if it may have been sent.
     #[prost(uint64, repeated, tag = "5")]
     pub offsets: ::prost::alloc::vec::Vec<u64>,

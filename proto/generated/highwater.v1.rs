@@ -2966,7 +2966,7 @@ pub struct TakeRequest {
     /// The member.
     #[prost(string, tag = "2")]
     pub member_id: ::prost::alloc::string::String,
-    /// Each partition once. Earlier ones are served first, so rotate them.
+    /// Each partition once.
     #[prost(message, repeated, tag = "3")]
     pub partitions: ::prost::alloc::vec::Vec<QueuePartitionRequest>,
     /// At most this many records over all partitions; must not be 0.
@@ -2998,9 +2998,12 @@ pub struct QueuePartitionResponse {
     /// Present: no record was taken, for this reason.
     #[prost(message, optional, tag = "2")]
     pub error: ::core::option::Option<Error>,
-    /// Those of the acknowledgements that failed.
+    /// Those of the acknowledgements that failed by themselves.
     #[prost(message, repeated, tag = "3")]
     pub failed: ::prost::alloc::vec::Vec<FailedAcknowledgement>,
+    /// Present: all acknowledgements failed, for this reason. If it is retriable, send them again.
+    #[prost(message, optional, tag = "5")]
+    pub settle_error: ::core::option::Option<Error>,
     /// The records, in the order of their offsets.
     #[prost(message, repeated, tag = "4")]
     pub deliveries: ::prost::alloc::vec::Vec<Delivery>,
@@ -3011,7 +3014,7 @@ pub struct FailedAcknowledgement {
     /// Its place among those of its partition, from 0.
     #[prost(uint32, tag = "1")]
     pub index: u32,
-    /// Why. INVALID_RECORD_STATE: the lock has ended. If the error is retriable, send it again.
+    /// Why. INVALID_RECORD_STATE: the lock has ended. Only the first ten of a partition have a message.
     #[prost(message, optional, tag = "2")]
     pub error: ::core::option::Option<Error>,
 }

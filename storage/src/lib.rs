@@ -38,7 +38,7 @@ pub mod sync;
 pub use checkpoint::{CapturedLog, Checkpoint, LazySnapshot};
 pub use config::Config;
 pub use error::{Error, Result, Scope};
-pub use frame::{Frame, FrameKind, NewFrame};
+pub use frame::{Frame, FrameKind, NewFrame, frame_bytes};
 pub use identity::{Format, Identity};
 pub use ids::{LogId, Offset, RaftIndex, Term};
 pub use inspect::{Detail, inspect};

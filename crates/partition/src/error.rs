@@ -5,6 +5,7 @@ use highwater_proto::{ProducerEpoch, ProducerId, Reason, Sequence};
 use highwater_storage::Offset;
 
 use crate::producer_limits::NoRoom;
+use crate::queue::MAX_QUEUES;
 
 /// Why a partition refused a command. All but [`Refusal::Indefinite`] and a
 /// [`Refusal::NotEnoughReplicas`] after the append are definite: the command wrote nothing.
@@ -126,6 +127,15 @@ pub enum Error {
         /// The limit.
         limit: usize,
     },
+    /// The partition has [`MAX_QUEUES`].
+    #[error(
+        "the partition has {MAX_QUEUES} queues, which is the most: delete a share group that reads \
+         it, or that group's queues in this topic"
+    )]
+    TooManyQueues,
+    /// A step was drafted for a queue that is being opened, reset or dropped.
+    #[error("the queue is being reset or deleted, and nothing was changed: try again")]
+    QueueChanged,
     /// A trim beyond the high watermark.
     #[error("{}", describe_out_of_range(*offset, *log_start, *high_watermark))]
     OffsetOutOfRange {
@@ -173,7 +183,8 @@ impl Error {
             Self::TooManyProducers(_) => Reason::Throttled,
             Self::TransactionOpen { .. } | Self::TransactionEnded { .. } => Reason::InvalidTxnState,
             Self::Unverified { .. } => Reason::ConcurrentTransactions,
-            Self::TooManyAborted { .. } => Reason::LimitExceeded,
+            Self::TooManyAborted { .. } | Self::TooManyQueues => Reason::LimitExceeded,
+            Self::QueueChanged => Reason::QueueNotOpen,
             Self::OffsetOutOfRange { .. } => Reason::OffsetOutOfRange,
             Self::Malformed { .. } | Self::MissingKey { .. } => Reason::InvalidRecord,
             Self::Refused(refusal) => {

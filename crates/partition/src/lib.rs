@@ -12,7 +12,7 @@
 //! [`TransactionTable`] holds the open and aborted transactions.
 //!
 //! [`compaction`] removes the records that later ones with the same key have replaced, and
-//! [`remote`] knows those that are in object storage.
+//! [`remote`] knows those that are in object storage. [`queue`] has the progress of share groups.
 
 mod aborted;
 pub mod compaction;
@@ -27,6 +27,7 @@ mod point_state;
 mod producer_budget;
 mod producer_limits;
 mod producers;
+pub mod queue;
 pub mod remote;
 mod replica;
 pub mod retention;

@@ -4,6 +4,7 @@
 //! They are removed from the front when applied, and from the back when retracted.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 
 use highwater_proto::ProducerId;
 use highwater_proto::batch::ProducerStamp;
@@ -20,6 +21,8 @@ use super::state::Events;
 pub(super) struct Pending {
     proposals: VecDeque<Proposal>,
     by_producer: HashMap<ProducerId, VecDeque<Step>>,
+    /// The groups whose queues the proposals change, in log order.
+    queues: VecDeque<(RaftIndex, Arc<str>)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,6 +106,11 @@ impl Pending {
         last.is_some_and(|step| step.is_eviction)
     }
 
+    /// The groups whose queues the proposals change.
+    pub(super) fn queues(&self) -> impl Iterator<Item = &str> {
+        self.queues.iter().map(|(_, group)| &**group)
+    }
+
     /// A batch was proposed.
     pub(super) fn push_batch(
         &mut self,
@@ -130,6 +138,8 @@ impl Pending {
 
     /// Events were proposed that set a log start and forget producers.
     pub(super) fn push_events(&mut self, index: RaftIndex, next_offset: Offset, events: Events) {
+        let group = events.queue.as_ref().map(|it| Arc::clone(it.group()));
+        self.queues.extend(group.map(|group| (index, group)));
         for id in &events.expired {
             let step = Step {
                 index,
@@ -157,6 +167,7 @@ impl Pending {
 
     /// Everything up to `index` is applied.
     pub(super) fn applied(&mut self, index: RaftIndex) {
+        while self.queues.pop_front_if(|(at, _)| *at <= index).is_some() {}
         while let Some(first) = self.proposals.pop_front_if(|first| first.index <= index) {
             for id in first.producers {
                 self.remove_step(id, VecDeque::pop_front);
@@ -166,6 +177,7 @@ impl Pending {
 
     /// Retracts the proposals at `from` and above.
     pub(super) fn retract(&mut self, from: RaftIndex) {
+        self.queues.retain(|(at, _)| *at < from);
         while let Some(last) = self.proposals.pop_back_if(|last| last.index >= from) {
             for id in last.producers.into_iter().rev() {
                 self.remove_step(id, VecDeque::pop_back);

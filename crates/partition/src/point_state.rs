@@ -43,6 +43,7 @@ impl PointState {
             marks: Arc::clone(&applied.marks),
             delete_horizon: Arc::clone(&applied.delete_horizon),
             remote: Arc::clone(&applied.remote),
+            queues: Arc::clone(&applied.queues),
             ..State::default()
         };
         if log_start > state.log_start {
@@ -99,6 +100,14 @@ impl PointState {
         self
     }
 
+    /// The state of a partition that comes back as that of another topic, where no group has a
+    /// queue.
+    #[must_use]
+    pub fn without_queues(mut self) -> Self {
+        self.state.queues = Arc::default();
+        self
+    }
+
     /// Aborts the open transactions. `aborted` are those of frames that were written to the bucket
     /// earlier: compaction may have removed them from the log and the state since.
     ///
@@ -108,6 +117,7 @@ impl PointState {
         let mut state = self.state;
         // The restored log is compacted anew.
         state.delete_horizon = Arc::default();
+        state.queues = Arc::new(state.queues.restored());
         state.transactions.remember(aborted);
         let mut aborts = Vec::new();
         for open in state.transactions.view().open.clone() {

@@ -184,6 +184,7 @@ impl Machine for PartitionReplica {
         let log_start = state.log_start.max(self.stored_from).min(state.next_offset);
         let stable = state.last_stable_offset().max(log_start);
         self.shared.publish(log_start, stable, state.next_offset);
+        self.shared.share_queues(&state.queues);
     }
 }
 

@@ -122,6 +122,11 @@ pub fn new_log_start(
     };
     let mut end = None;
     for segment in segments.iter().filter(live) {
+        if !has_records(segment) {
+            // It holds only events, and goes with the next segment that has records.
+            bytes_kept -= segment.bytes;
+            continue;
+        }
         let may_leave = segment.sealed && segment.next_offset <= last_stable_offset;
         let without = bytes_kept - segment.bytes;
         let is_too_much = config

@@ -1,5 +1,6 @@
 //! What readers see of a partition without asking its shard.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
@@ -18,6 +19,7 @@ use super::leaderships::Leaderships;
 use super::log::Searches;
 use super::marks::TimeMarks;
 use super::producer_limits::{NoRoom, ProducerCount, ProducerLimits};
+use super::queue::Queues;
 use super::remote::{Object, Remote};
 use super::state::State;
 use super::transactions::TransactionView;
@@ -108,6 +110,10 @@ pub struct PartitionShared {
     delete_horizon: ArcSwap<DeleteHorizon>,
     remote: ArcSwap<Remote>,
     evicted_below: AtomicU64,
+    queues: ArcSwap<Queues>,
+    queue_watchers: Arc<Watchers>,
+    /// By group. Written by those who send dead letters.
+    dead_letter_errors: Mutex<BTreeMap<Arc<str>, String>>,
     /// Written by those who read the bucket.
     lost_object: ArcSwapOption<LostObject>,
     /// Written by the cleaner.
@@ -141,6 +147,9 @@ impl PartitionShared {
             delete_horizon: ArcSwap::default(),
             remote: ArcSwap::default(),
             evicted_below: AtomicU64::new(0),
+            queues: ArcSwap::default(),
+            queue_watchers: Arc::default(),
+            dead_letter_errors: Mutex::default(),
             lost_object: ArcSwapOption::default(),
             compaction: ArcSwapOption::default(),
             searches: Searches::default(),
@@ -312,6 +321,33 @@ impl PartitionShared {
         self.watchers.wake();
     }
 
+    /// The queues. They lie within any offsets that are loaded afterwards.
+    pub fn queues(&self) -> Arc<Queues> {
+        self.queues.load_full()
+    }
+
+    /// As [`watch`](Self::watch), for the changes of the queues.
+    pub fn watch_queues(&self, notify: Arc<Notify>) -> Watch {
+        self.queue_watchers.add(notify, 0)
+    }
+
+    /// Why this leader cannot write the dead letters of a group.
+    pub fn dead_letter_error(&self, group: &str) -> Option<String> {
+        let errors = self.dead_letter_errors.lock();
+        let errors = errors.unwrap_or_else(PoisonError::into_inner);
+        errors.get(group).cloned()
+    }
+
+    /// Notes that, or with `None` that nothing fails.
+    pub fn set_dead_letter_error(&self, group: &Arc<str>, error: Option<String>) {
+        let errors = self.dead_letter_errors.lock();
+        let mut errors = errors.unwrap_or_else(PoisonError::into_inner);
+        match error {
+            Some(error) => errors.insert(Arc::clone(group), error),
+            None => errors.remove(group),
+        };
+    }
+
     /// What the cleaner last said of this replica.
     pub fn compaction(&self) -> Option<Arc<compaction::Status>> {
         self.compaction.load_full()
@@ -413,6 +449,14 @@ impl PartitionShared {
         update(&self.remote, &state.remote);
         update(&self.transactions, state.transactions.view());
         update(&self.delete_horizon, &state.delete_horizon);
+    }
+
+    /// Shows readers the queues, after the offsets that these count on.
+    pub(super) fn share_queues(&self, queues: &Arc<Queues>) {
+        if !Arc::ptr_eq(&self.queues.load(), queues) {
+            self.queues.store(Arc::clone(queues));
+            self.queue_watchers.wake();
+        }
     }
 
     pub(super) fn set_producer_count(&self, count: ProducerCount) {

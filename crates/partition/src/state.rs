@@ -10,7 +10,7 @@ use highwater_proto::ProducerId;
 use highwater_proto::batch::{BatchHeader, TimestampType};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::transaction::Marker;
-use highwater_storage::{Frame, FrameKind, Offset};
+use highwater_storage::{Frame, FrameKind, Offset, frame_bytes};
 use prost::Message;
 
 use super::compaction::{CleaningNote, DeleteHorizon};
@@ -18,6 +18,7 @@ use super::evicted::EvictedProducers;
 use super::marks::TimeMarks;
 use super::producer_limits::ProducerCount;
 use super::producers::{ProducerSummary, ProducerTable, StoredBatch};
+use super::queue::{self, Queues};
 use super::remote::{Object, Remote};
 use super::transactions::{OpenTransaction, TransactionTable};
 
@@ -27,6 +28,8 @@ pub(super) const VERSION: u32 = 1;
 const LEVEL_3_VERSION: u32 = 2;
 /// Version of a snapshot of a partition that has used object storage.
 const REMOTE_VERSION: u32 = 3;
+/// Version of a snapshot of a partition that has had a queue.
+const QUEUES_VERSION: u32 = 4;
 
 /// The replicated state.
 ///
@@ -49,6 +52,8 @@ pub struct State {
     pub delete_horizon: Arc<DeleteHorizon>,
     /// What is in object storage.
     pub remote: Arc<Remote>,
+    /// The progress of share groups.
+    pub queues: Arc<Queues>,
 }
 
 /// A snapshot that no known version wrote.
@@ -165,6 +170,9 @@ impl State {
         {
             return Err(format!("{object} ends beyond offset {}", self.next_offset));
         }
+        if let Some(event) = &events.queue {
+            event.check(self.next_offset)?;
+        }
         if let Some(log_start) = events.log_start {
             if log_start < self.log_start || log_start > self.next_offset {
                 return Err(format!(
@@ -180,6 +188,10 @@ impl State {
             if fits && recorded.moves_aborted && end > self.transactions.view().moved_below {
                 self.transactions.move_aborted_below(end);
             }
+        }
+        if let Some(event) = events.queue {
+            let bytes = frame_bytes(u32::try_from(data.len()).unwrap_or(u32::MAX));
+            Arc::make_mut(&mut self.queues).apply(event, bytes, self.log_start, self.next_offset);
         }
         if let Some(marker) = &events.marker {
             self.transactions.apply_marker(marker, self.next_offset);
@@ -211,6 +223,9 @@ impl State {
         if self.remote.has_expired(log_start) {
             Arc::make_mut(&mut self.remote).forget_below(log_start);
         }
+        if !self.queues.is_unused() {
+            Arc::make_mut(&mut self.queues).trim(log_start);
+        }
     }
 
     /// The state as bytes; equal states give equal bytes.
@@ -218,8 +233,11 @@ impl State {
         let transactions = self.transactions.encode();
         let delete_horizon = self.delete_horizon.encode();
         let remote = self.remote.encode(self.transactions.view().moved_below);
+        let queues = self.queues.encode();
         let snapshot = wire::PartitionSnapshot {
-            version: if remote.is_some() {
+            version: if queues.is_some() {
+                QUEUES_VERSION
+            } else if remote.is_some() {
                 REMOTE_VERSION
             } else if transactions.is_some() || delete_horizon.is_some() {
                 LEVEL_3_VERSION
@@ -234,6 +252,7 @@ impl State {
             time_marks: Some(self.marks.encode()),
             delete_horizon,
             remote,
+            queues,
         };
         snapshot.encode_to_vec().into()
     }
@@ -246,7 +265,7 @@ impl State {
         let bad = |reason: String| BadSnapshot { reason };
         let snapshot =
             wire::PartitionSnapshot::decode(snapshot).map_err(|error| bad(error.to_string()))?;
-        if ![VERSION, LEVEL_3_VERSION, REMOTE_VERSION].contains(&snapshot.version) {
+        if !(VERSION..=QUEUES_VERSION).contains(&snapshot.version) {
             return Err(bad(format!("version {} is not known", snapshot.version)));
         }
         let next_offset = Offset(snapshot.next_offset);
@@ -264,6 +283,7 @@ impl State {
             transactions: TransactionTable::decode(transactions, log_start, moved_below)
                 .map_err(bad)?,
             remote: Arc::new(Remote::decode(remote).map_err(bad)?),
+            queues: Arc::new(Queues::decode(snapshot.queues).map_err(bad)?),
             producers: ProducerTable::decode(snapshot.producers).map_err(bad)?,
             evicted: EvictedProducers::decode(&snapshot.evicted_producers).map_err(bad)?,
             marks: Arc::new(marks),
@@ -279,6 +299,7 @@ impl State {
             return Err("its log start lies beyond its next offset".to_owned());
         }
         self.producers.check(self.next_offset)?;
+        self.queues.check(self.log_start, self.next_offset)?;
         self.remote.check(self.log_start..self.next_offset)?;
         if self.transactions.view().moved_below > self.remote.end().max(self.log_start) {
             return Err("no chunk has the aborted transactions that it has moved".to_owned());
@@ -320,6 +341,8 @@ pub(super) struct Events {
     pub(super) cleaning: Option<CleaningNote>,
     /// An object that is in the bucket.
     pub(super) recorded: Option<Recorded>,
+    /// A change of a queue.
+    pub(super) queue: Option<queue::Event>,
 }
 
 /// The event that records an object.
@@ -359,6 +382,7 @@ impl Events {
                 moves_aborted: recorded.moves_aborted,
             })
         }));
+        events.extend(self.queue.as_ref().map(queue::Event::encode));
         let wrap = |event| wire::PartitionEvent { event: Some(event) };
         let message = wire::PartitionEvents {
             version: VERSION,
@@ -399,6 +423,10 @@ pub(super) fn decode_events(data: &[u8]) -> Result<Events, String> {
                     moves_aborted: recorded.moves_aborted,
                 });
             }
+            Some(Event::QueueControlled(control)) => {
+                events.queue = Some(queue::Event::of_control(control)?);
+            }
+            Some(Event::QueueStep(step)) => events.queue = Some(queue::Event::of_step(step)?),
             None => return Err("it holds an event of an unknown kind".to_owned()),
         }
     }

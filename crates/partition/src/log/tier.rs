@@ -151,6 +151,7 @@ impl PartitionLog {
         let by_size = config.size_limit_bytes().and_then(|limit| {
             let end = self.shared.remote().next_place(held.start);
             let tail = self.local.estimated_bytes(end.offset..Offset(u64::MAX));
+            let tail = tail.saturating_sub(self.shared.queues().event_bytes().from(end.offset));
             let surplus = (end.bytes + tail).checked_sub(limit)?;
             let is_kept = |span: &Span| span.bytes.end > surplus;
             let is_whole = |span: &Span| span.bytes.start >= surplus;

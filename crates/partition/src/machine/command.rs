@@ -3,11 +3,13 @@
 use bytes::Bytes;
 use highwater_consensus::machine::Timestamp;
 use highwater_proto::batch::BatchHeader;
+use highwater_proto::queue::Control;
 use highwater_proto::transaction::Marker;
 use highwater_storage::Offset;
 
 use crate::point_state::PointState;
 use crate::producers::ProducerSummary;
+use crate::queue::Step;
 use crate::remote::Object;
 use crate::transactions::OpenTransaction;
 
@@ -75,6 +77,10 @@ pub enum Command {
     /// Record an object that this term's leader has written and read back. One that does not fit
     /// the recorded ones changes nothing.
     RecordObject(Box<Object>),
+    /// Open, reset or drop a queue. One that is to begin at a time begins at the end of the log.
+    ControlQueue(Control),
+    /// Apply a step, if its queue is as it was when the step was drafted.
+    StepQueue(Box<Step>),
     /// Give the applied state, for a point of the backup.
     Capture,
     /// List the producers that are remembered.
@@ -135,6 +141,13 @@ pub enum Response {
     TimeNoted,
     /// The object is recorded, or never will be. The state says which.
     ObjectSettled,
+    /// The control is applied, or was ignored.
+    QueueControlled {
+        /// The queue's generation: the control's, or a higher one.
+        generation: u64,
+    },
+    /// The step is applied.
+    QueueStepped,
     /// The applied state.
     Captured(Box<PointState>),
     /// The producers of committed batches, by id.

@@ -590,6 +590,7 @@ fn a_snapshot_of_another_version_is_refused() {
 #[test]
 fn events_and_snapshot_have_their_bytes() {
     let events = Events {
+        queue: None,
         cleaning: None,
         log_start: Some(Offset(5)),
         expired: vec![ProducerId(3)],

@@ -1,0 +1,128 @@
+//! What the leader of a queue keeps in memory only: when its locks end.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use highwater_storage::Offset;
+
+use super::progress::Queue;
+use super::run::Run;
+
+/// Locks are looked through at most so many times in their duration.
+const LOOKS_PER_LOCK: u32 = 100;
+/// Deadlines of locks that have ended are forgotten once there are this many more than twice the
+/// locks.
+const SPARE: u64 = 64;
+
+/// The deadlines of one queue in one term, on the leader's monotonic clock. A lock that it does not
+/// know, as after a change of leader, gets its full duration.
+#[derive(Debug)]
+pub struct Deadlines {
+    /// By grant.
+    granted: BTreeMap<u64, Duration>,
+    /// Each with the grant that was renewed.
+    renewed: BTreeMap<Offset, (u64, Duration)>,
+    /// No lock ends before it.
+    earliest: Option<Duration>,
+    /// Whether the locks of earlier leaders' sessions are released.
+    has_taken_over: bool,
+    /// The records below the offset were in the log at that time, in milliseconds.
+    sighting: (Offset, i64),
+}
+
+impl Default for Deadlines {
+    fn default() -> Self {
+        Self {
+            granted: BTreeMap::new(),
+            renewed: BTreeMap::new(),
+            earliest: Some(Duration::ZERO),
+            has_taken_over: false,
+            sighting: (Offset(0), 0),
+        }
+    }
+}
+
+impl Deadlines {
+    /// When a draft should [expire](super::Draft::expire) locks.
+    pub fn earliest(&self) -> Option<Duration> {
+        self.earliest
+    }
+
+    /// The step with this grant is applied, and has left `queue`. Its locks last `until` then.
+    pub fn applied(&mut self, grant: u64, queue: &Queue, until: Duration) {
+        self.has_taken_over = true;
+        self.granted.insert(grant, until);
+        self.not_after(until);
+        let locks = queue.unfinished.counts().locked;
+        if (self.granted.len() + self.renewed.len()) as u64 > 4 * locks + SPARE {
+            let grants = queue.unfinished.locked().filter_map(Run::lock);
+            let grants = BTreeSet::from_iter(grants.map(|lock| lock.grant));
+            self.granted.retain(|grant, _| grants.contains(grant));
+            self.renewed.retain(|offset, (grant, _)| {
+                let lock = queue.unfinished.at(*offset).and_then(Run::lock);
+                lock.is_some_and(|lock| lock.grant == *grant)
+            });
+        }
+    }
+
+    /// A step was refused, or its outcome is not known. The locks are looked through `again` then.
+    pub fn failed(&mut self, again: Duration) {
+        self.not_after(again);
+    }
+
+    pub(super) fn has_taken_over(&self) -> bool {
+        self.has_taken_over
+    }
+
+    pub(super) fn set_taken_over(&mut self) {
+        self.has_taken_over = true;
+    }
+
+    pub(super) fn renew(&mut self, run: &Run, until: Duration) {
+        if let Some(lock) = run.lock() {
+            let offsets = (run.offsets.start.0..run.offsets.end.0).map(Offset);
+            (self.renewed).extend(offsets.map(|offset| (offset, (lock.grant, until))));
+        }
+    }
+
+    /// The locked records whose time is up `at` this time. A lock lasts for `duration`.
+    pub(super) fn expired(&mut self, queue: &Queue, at: Duration, duration: Duration) -> Vec<Run> {
+        if self.earliest.take_if(|earliest| *earliest <= at).is_none() {
+            return Vec::new();
+        }
+        let (mut expired, mut later) = (Vec::new(), Vec::new());
+        for run in queue.unfinished.locked() {
+            let grant = run.lock().map_or(0, |lock| lock.grant);
+            let until = *self.granted.entry(grant).or_insert(at + duration);
+            if until > at {
+                later.push(until);
+                continue;
+            }
+            let mut from = run.offsets.start;
+            for (offset, (renewed, until)) in self.renewed.range(run.offsets.clone()) {
+                if *renewed == grant && *until > at {
+                    later.push(*until);
+                    expired.push(run.at(from..*offset));
+                    from = offset.plus(1);
+                }
+            }
+            expired.push(run.at(from..run.offsets.end));
+        }
+        let soonest = at + duration / LOOKS_PER_LOCK;
+        self.earliest = later.into_iter().min().map(|until| until.max(soonest));
+        expired.retain(|run| !run.offsets.is_empty());
+        expired
+    }
+
+    /// When this leader first saw the record at `offset`, or later. The log now goes up to `end`.
+    pub(super) fn seen(&mut self, offset: Offset, end: Offset, now_ms: i64) -> i64 {
+        if offset >= self.sighting.0 {
+            self.sighting = (end, now_ms);
+        }
+        self.sighting.1
+    }
+
+    fn not_after(&mut self, time: Duration) {
+        self.earliest = Some(self.earliest.map_or(time, |earliest| earliest.min(time)));
+    }
+}

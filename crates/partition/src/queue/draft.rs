@@ -1,0 +1,192 @@
+//! The leader's next step of a queue.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_storage::Offset;
+use highwater_topic::ShareConfig;
+
+use super::Queues;
+use super::deadlines::Deadlines;
+use super::progress::{Courier, Queue, Step, Totals};
+use super::run::{RecordState, Run, Status};
+
+/// The most waiting runs that one step makes available.
+const DUE_AT_ONCE: usize = 10_000;
+
+/// Where the log and the clocks stand.
+#[derive(Clone, Copy, Debug)]
+pub struct Moment {
+    /// The offset up to which the group may read.
+    pub end: Offset,
+    /// Milliseconds since the Unix epoch; `None` while the clock is in doubt.
+    pub now_ms: Option<i64>,
+    /// The leader's monotonic clock.
+    pub at: Duration,
+}
+
+/// A copy of a queue that remembers how it is changed. Each change sees those before it.
+#[derive(Debug)]
+pub struct Draft<'a> {
+    pub(super) queue: Queue,
+    pub(super) step: Step,
+    pub(super) config: &'a ShareConfig,
+    pub(super) moment: Moment,
+    pub(super) deadlines: &'a mut Deadlines,
+    /// The weight at which the queue stops looking ahead.
+    pub(super) capacity: u64,
+    /// Records that it has looked at and not granted.
+    pub(super) passed: u64,
+    is_changed: bool,
+}
+
+impl<'a> Draft<'a> {
+    /// `None` if the group has no queue.
+    pub fn new(
+        queues: &Queues,
+        group: &Arc<str>,
+        config: &'a ShareConfig,
+        moment: Moment,
+        deadlines: &'a mut Deadlines,
+    ) -> Option<Self> {
+        let queue = queues.get(group)?;
+        let forgets_keys = !config.orders_by_key && queue.unfinished.has_keys();
+        let mut draft = Self {
+            queue: queue.clone(),
+            step: Step {
+                group: Arc::clone(group),
+                version: queue.version,
+                next: queue.next,
+                forgets_keys,
+                changes: Vec::new(),
+                totals: Totals::default(),
+                courier: None,
+            },
+            config,
+            moment,
+            deadlines,
+            capacity: queues.capacity_of(queue),
+            passed: 0,
+            is_changed: forgets_keys,
+        };
+        if forgets_keys {
+            draft.queue.forget_keys();
+        }
+        if !draft.deadlines.has_taken_over() {
+            draft.take_over();
+        }
+        if config.dead_letter_topic.is_none() {
+            for dead in Vec::from_iter(draft.queue.unfinished.dead().cloned()) {
+                draft.set(dead.offsets, None);
+            }
+        }
+        Some(draft)
+    }
+
+    /// Kafka's clients drop their acknowledgements when the leader changes. That is no failure of
+    /// the records, so they neither back off nor are exhausted.
+    fn take_over(&mut self) {
+        let in_session = |run: &&Run| run.lock().is_some_and(|lock| lock.holder.in_session);
+        for run in Vec::from_iter(self.queue.unfinished.locked().filter(in_session).cloned()) {
+            self.set_status(run, Status::Available);
+        }
+    }
+
+    /// Ends the locks whose time is up.
+    pub fn expire(&mut self) {
+        let (at, lock) = (self.moment.at, self.lock_duration());
+        for run in self.deadlines.expired(&self.queue, at, lock) {
+            self.fail(run, None);
+        }
+    }
+
+    /// Makes the records available that are due. Nobody needs that but a taker.
+    pub fn end_waits(&mut self) {
+        let now_ms = self.moment.now_ms;
+        let waiting = self.queue.unfinished.waiting();
+        let due = waiting.take_while(|(due_ms, _)| Some(*due_ms) <= now_ms);
+        for run in Vec::from_iter(due.take(DUE_AT_ONCE).map(|(_, run)| run.clone())) {
+            self.set_status(run, Status::Available);
+        }
+    }
+
+    /// Logs the next batch of dead letters, if `courier` was chosen in this queue as it is: while
+    /// it had the courier `before`.
+    pub fn address(&mut self, before: Option<&Arc<Courier>>, courier: Courier) {
+        if self.queue.courier.as_ref() == before
+            && courier.offsets.iter().all(|offset| self.is_dead(*offset))
+        {
+            self.set_courier(courier);
+        }
+    }
+
+    /// The batch of `courier` is durable in the dead-letter topic, so its records are done.
+    pub fn posted(&mut self, courier: &Courier) {
+        if self.queue.courier.as_deref() != Some(courier) {
+            return;
+        }
+        for offset in &courier.offsets {
+            if self.is_dead(*offset) {
+                self.set(*offset..offset.plus(1), None);
+            }
+        }
+        let records = u32::try_from(courier.offsets.len()).unwrap_or(u32::MAX);
+        self.set_courier(Courier {
+            sequence: courier.sequence.plus(records),
+            offsets: Vec::new(),
+            ..*courier
+        });
+    }
+
+    /// The step to propose; `None` if nothing has changed. Tell the [`Deadlines`] what becomes of
+    /// it, before anything is drafted again.
+    pub fn finish(self) -> Option<Step> {
+        if !self.is_changed {
+            self.deadlines.set_taken_over();
+        }
+        self.is_changed.then_some(self.step)
+    }
+
+    pub(super) fn lock_duration(&self) -> Duration {
+        Duration::from_millis(self.config.lock_ms.into())
+    }
+
+    fn is_dead(&self, offset: Offset) -> bool {
+        let state = self.queue.state_of(offset);
+        state.is_some_and(|state| matches!(state.status, Status::Dead(_)))
+    }
+
+    fn set_courier(&mut self, courier: Courier) {
+        self.queue.courier = Some(Arc::new(courier));
+        self.step.courier.clone_from(&self.queue.courier);
+        self.is_changed = true;
+    }
+
+    pub(super) fn set_status(&mut self, run: Run, status: Status) {
+        self.set(run.offsets, Some(run.state.with(status)));
+    }
+
+    /// Gives records a state, or with `None` finishes them.
+    pub(super) fn set(&mut self, offsets: Range<Offset>, state: Option<RecordState>) {
+        self.pass(offsets.end);
+        self.queue.unfinished.set(offsets.clone(), state.as_ref());
+        match self.step.changes.last_mut() {
+            Some((last, same))
+                if last.end == offsets.start
+                    && *same == state
+                    && state.as_ref().is_none_or(RecordState::can_merge) =>
+            {
+                last.end = offsets.end;
+            }
+            _ => self.step.changes.push((offsets, state)),
+        }
+    }
+
+    /// Notes that the offsets below `next` were looked at.
+    pub(super) fn pass(&mut self, next: Offset) {
+        self.queue.next = self.queue.next.max(next);
+        self.step.next = self.queue.next;
+        self.is_changed = true;
+    }
+}

@@ -1,0 +1,178 @@
+//! How deliveries end.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use highwater_storage::Offset;
+
+use super::draft::Draft;
+use super::run::{Holder, RecordState, Run, Status, count};
+
+/// The longest message of a rejected record, in bytes.
+const MAX_MESSAGE_BYTES: usize = 200;
+const REJECTED: &str = "rejected";
+const EXHAUSTED: &str = "delivery limit reached";
+
+/// A holder's verdict on adjacent records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Acknowledgement {
+    /// The records.
+    pub offsets: Range<Offset>,
+    /// The grant that delivered them. Kafka's protocol does not name it.
+    pub grant: Option<u64>,
+    /// The verdict.
+    pub verdict: Verdict,
+}
+
+/// What a holder says about a record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// It is done.
+    Accept,
+    /// There is no record at the offset.
+    Gap,
+    /// Deliver it again: after so many milliseconds, or else after the group's back-off.
+    Release(Option<u64>),
+    /// Never deliver it again, for this reason. It may be empty.
+    Reject(Arc<str>),
+    /// Keep it locked.
+    Renew,
+    /// It was not looked at, so the delivery does not count.
+    GiveBack,
+}
+
+/// Why an acknowledgement changed nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unsettled {
+    /// The record is done, another's, or nobody's.
+    #[error(
+        "the member does not hold the record at offset {0}: its lock has ended, and it may be \
+         delivered again. Retrying does not help; renew locks, or raise \
+         share.record.lock.duration.ms"
+    )]
+    NotHeld(Offset),
+    /// The offset is beyond all that were delivered.
+    #[error("the record at offset {0} was never delivered: acknowledge only what was taken")]
+    NeverDelivered(Offset),
+    /// The group's config forbids renewals.
+    #[error("locks cannot be renewed: set the group's share.renew.acknowledge.enable to true")]
+    NoRenewal,
+}
+
+impl Draft<'_> {
+    /// Applies acknowledgements that do not overlap, and returns those that fail by their places.
+    /// Those of a session apply together or not at all, as in Kafka.
+    pub fn settle(&mut self, holder: Holder, all: &[Acknowledgement]) -> Vec<(usize, Unsettled)> {
+        let held = Vec::from_iter(all.iter().map(|one| self.held(holder, one)));
+        let failure =
+            |(at, held): (usize, &Result<_, Unsettled>)| Some((at, *held.as_ref().err()?));
+        let failed = Vec::from_iter(held.iter().enumerate().filter_map(failure));
+        if failed.is_empty() || !holder.in_session {
+            for (one, runs) in all.iter().zip(held) {
+                for run in runs.unwrap_or_default() {
+                    self.judge(run, &one.verdict);
+                }
+            }
+        }
+        failed
+    }
+
+    /// Releases all that `holder` has, because its session has ended.
+    pub fn release_all(&mut self, holder: Holder) {
+        let is_its = |run: &&Run| run.lock().is_some_and(|lock| lock.holder == holder);
+        for run in Vec::from_iter(self.queue.unfinished.locked().filter(is_its).cloned()) {
+            self.fail(run, None);
+        }
+    }
+
+    /// The runs to which an acknowledgement applies.
+    fn held(&self, holder: Holder, one: &Acknowledgement) -> Result<Vec<Run>, Unsettled> {
+        if one.verdict == Verdict::Renew && !self.config.allows_renewal {
+            return Err(Unsettled::NoRenewal);
+        }
+        let Range { mut start, end } = one.offsets;
+        if end > self.queue.next {
+            return Err(Unsettled::NeverDelivered(start.max(self.queue.next)));
+        }
+        if holder.in_session {
+            start = start.max(self.queue.start());
+        }
+        // Only a native client repeats an acknowledgement whose answer it has missed.
+        let may_repeat =
+            !holder.in_session && matches!(one.verdict, Verdict::Accept | Verdict::Reject(_));
+        let is_repeated_reject = |run: &Run| {
+            let is_dead = matches!(run.state.status, Status::Dead(_));
+            may_repeat && is_dead && one.verdict != Verdict::Accept
+        };
+        let mut runs = self.queue.unfinished.among(&(start..end));
+        runs.retain(|run| !is_repeated_reject(run));
+        for run in &runs {
+            if run.offsets.start > start && !may_repeat {
+                return Err(Unsettled::NotHeld(start));
+            }
+            let lock = run.lock().filter(|lock| lock.holder == holder);
+            if lock.is_none_or(|lock| one.grant.is_some_and(|grant| grant != lock.grant)) {
+                return Err(Unsettled::NotHeld(run.offsets.start));
+            }
+            start = run.offsets.end;
+        }
+        match start < end && !may_repeat {
+            true => Err(Unsettled::NotHeld(start)),
+            false => Ok(runs),
+        }
+    }
+
+    fn judge(&mut self, run: Run, verdict: &Verdict) {
+        match verdict {
+            Verdict::Accept => {
+                self.step.totals.accepted += run.records();
+                self.set(run.offsets, None);
+            }
+            Verdict::Gap => self.set(run.offsets, None),
+            Verdict::Release(pause_ms) => self.fail(run, *pause_ms),
+            Verdict::Reject(message) => {
+                self.step.totals.rejected += run.records();
+                let has_room = self.queue.weight() <= self.capacity;
+                let kept = &message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)];
+                let is_kept = has_room && !kept.is_empty();
+                self.bury(run, if is_kept { kept } else { REJECTED });
+            }
+            Verdict::Renew => {
+                let until = self.moment.at + self.lock_duration();
+                self.deadlines.renew(&run, until);
+            }
+            Verdict::GiveBack => {
+                let state = RecordState {
+                    deliveries: run.state.deliveries.saturating_sub(1),
+                    ..run.state.with(Status::Available)
+                };
+                self.set(run.offsets, Some(state));
+            }
+        }
+    }
+
+    /// Ends a delivery that has failed.
+    pub(super) fn fail(&mut self, run: Run, pause_ms: Option<u64>) {
+        if run.state.deliveries >= self.config.delivery_limit {
+            self.step.totals.exhausted += count(&run.offsets);
+            return self.bury(run, EXHAUSTED);
+        }
+        let backoff_ms = || self.config.backoff_after_ms(run.state.deliveries);
+        let status = match pause_ms.unwrap_or_else(backoff_ms) {
+            0 => Status::Available,
+            // A clock in doubt may be years ahead. The record then waits until the doubt ends.
+            pause_ms => {
+                let now_ms = self.moment.now_ms;
+                Status::Waiting(now_ms.map_or(0, |now| now.saturating_add_unsigned(pause_ms)))
+            }
+        };
+        self.set_status(run, status);
+    }
+
+    fn bury(&mut self, run: Run, message: &str) {
+        match self.config.dead_letter_topic {
+            Some(_) => self.set_status(run, Status::Dead(message.into())),
+            None => self.set(run.offsets, None),
+        }
+    }
+}
