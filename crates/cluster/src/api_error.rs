@@ -270,6 +270,15 @@ pub fn of_read(error: &partition::ReadError, is_damage_final: bool) -> ApiError 
     }
 }
 
+/// The error for a search of a log that failed.
+pub fn of_search(error: &partition::SearchError, is_damage_final: bool) -> ApiError {
+    match error {
+        partition::SearchError::Read(error) => of_read(error, is_damage_final),
+        partition::SearchError::Header(error) => ApiError::new(Reason::DataLoss, error.to_string()),
+        partition::SearchError::Batch(bad) => of_bad_batch(bad),
+    }
+}
+
 /// The API's form of a failed read from object storage. It is never "out of range".
 pub fn of_tier(error: &partition::TierError) -> ApiError {
     match error {

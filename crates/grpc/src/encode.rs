@@ -8,7 +8,7 @@ use highwater_net::metrics::Metrics;
 use highwater_operations::{
     BrokerMetadata, BrokerState, ClusterMetadata, PartitionMetadata, TopicMetadata,
 };
-use highwater_proto::{ApiError, BrokerId, TopicId, v1};
+use highwater_proto::{ApiError, BrokerId, TopicId, batch, v1};
 use uuid::Uuid;
 
 /// What fits a produce message by default. Producers size their batches by a topic's limit.
@@ -41,6 +41,20 @@ pub(super) fn item_error(metrics: &Metrics, method: &str, error: ApiError) -> v1
 
 pub(super) fn count(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
+}
+
+pub(super) fn record(record: batch::Record) -> v1::Record {
+    let header = |header: batch::Header| v1::Header {
+        key: header.key,
+        value: header.value,
+    };
+    v1::Record {
+        key: record.key,
+        value: record.value,
+        headers: record.headers.map(header).collect(),
+        timestamp_ms: Some(record.timestamp_ms),
+        offset: record.offset.0,
+    }
 }
 
 pub(super) fn health_state(state: HealthState) -> v1::HealthState {

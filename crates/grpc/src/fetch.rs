@@ -19,7 +19,7 @@ use v1::fetch_service_server::FetchService;
 use v1::fetched_partition::Data;
 
 use super::decode::{caller, invalid, isolation, partition};
-use super::encode::topic_id;
+use super::encode::{record, topic_id};
 use super::subscribe::{Subscription, SubscriptionStream};
 
 /// The fetch service.
@@ -193,56 +193,47 @@ pub(super) fn data(found: Found) -> Option<Data> {
         Found::Nothing | Found::Awaits(_) | Found::Loading | Found::Nearer(_) => None,
         Found::Batches(batches) => Some(Data::RecordBatches(v1::RecordBatches { batches })),
         Found::Records(records) => {
-            let records = records.into_iter().map(|record| v1::Record {
-                key: record.key,
-                value: record.value,
-                headers: record
-                    .headers
-                    .map(|header| v1::Header {
-                        key: header.key,
-                        value: header.value,
-                    })
-                    .collect(),
-                timestamp_ms: Some(record.timestamp_ms),
-                offset: record.offset.0,
-            });
-            let records = records.collect();
+            let records = records.into_iter().map(record).collect();
             Some(Data::Records(v1::Records { records }))
         }
     }
 }
 
 fn check(config: &FetchConfig, request: &v1::FetchRequest) -> Result<(), ApiError> {
-    let out_of_range = |field: &str, value: u32, limit: &'static str, most: u32| {
-        invalid(format!("`{field}` is {value}, {limit} allows {most}"))
-            .with("limit", limit)
-            .with("most", most)
-    };
     if request.max_bytes == 0 {
         return Err(invalid(
             "`max_bytes` is 0: say how many bytes the answer may have",
         ));
     }
-    if request.max_bytes > config.max_bytes {
-        return Err(out_of_range(
-            "max_bytes",
-            request.max_bytes,
-            "fetch.max_bytes",
-            config.max_bytes,
-        ));
-    }
+    check_at_most(
+        "max_bytes",
+        request.max_bytes,
+        "fetch.max_bytes",
+        config.max_bytes,
+    )?;
     if request.min_bytes > request.max_bytes {
         return Err(invalid(
             "`min_bytes` is more than `max_bytes`: it could never be reached",
         ));
     }
-    if request.max_wait_ms > config.max_wait_ms {
-        return Err(out_of_range(
-            "max_wait_ms",
-            request.max_wait_ms,
-            "fetch.max_wait_ms",
-            config.max_wait_ms,
-        ));
+    check_at_most(
+        "max_wait_ms",
+        request.max_wait_ms,
+        "fetch.max_wait_ms",
+        config.max_wait_ms,
+    )
+}
+
+/// Refuses a field whose value is above the setting `limit`.
+pub(super) fn check_at_most(
+    field: &str,
+    value: u32,
+    limit: &'static str,
+    most: u32,
+) -> Result<(), ApiError> {
+    if value <= most {
+        return Ok(());
     }
-    Ok(())
+    let error = invalid(format!("`{field}` is {value}, {limit} allows {most}"));
+    Err(error.with("limit", limit).with("most", most))
 }

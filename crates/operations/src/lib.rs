@@ -30,6 +30,7 @@ mod ownership;
 mod placement;
 mod position;
 mod produce;
+mod queues;
 mod quorum;
 mod read_pool;
 mod reader;
@@ -71,6 +72,7 @@ pub use highwater_coordinator::{
     classic, transaction,
 };
 pub use highwater_machines::PartitionName;
+pub use highwater_partition::queue::{Acknowledgement, Granted, Holder, Verdict};
 pub use highwater_partition::{FirstSequence, Watch, Watcher};
 pub use isolation::{FilteredBy, Isolation};
 pub use limits::within;
@@ -84,6 +86,10 @@ pub use placement::{Balancing, CopyProgress, Election, Move, Placement};
 pub use produce::{
     Acks, AppendError, Appended, Appender, Outcome, OutcomeQueue, Pending, Writable, Written,
     not_in_time,
+};
+pub use queues::{
+    Exchange, Exchanged, MAX_ACKNOWLEDGEMENTS, PartOutcome, QueuePart, Queues, TakeForm,
+    TakeLimits, Taken,
 };
 pub use quorum::{Quorum, QuorumMember};
 pub use reader::{Form, Found, Marks, PartitionReader, ReadFrom, Reader, Room};

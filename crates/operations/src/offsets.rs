@@ -197,11 +197,7 @@ impl Reader {
                 break found;
             }
         };
-        found.map_err(|error| match error {
-            SearchError::Read(error) => api_error::of_read(&error, partition.is_damage_final()),
-            SearchError::Header(error) => ApiError::new(Reason::DataLoss, error.to_string()),
-            SearchError::Batch(bad) => api_error::of_bad_batch(&bad),
-        })
+        found.map_err(|error| api_error::of_search(&error, partition.is_damage_final()))
     }
 
     async fn after_last_record(

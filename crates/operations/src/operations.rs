@@ -9,8 +9,8 @@ use highwater_net::login::Authenticator;
 use highwater_net::metrics::Metrics;
 
 use crate::{
-    AccessControl, Appender, Backups, Cluster, Groups, Placement, Reader, Recovery, Schemas,
-    Scrubbing, Topics, Transactions,
+    AccessControl, Appender, Backups, Cluster, Groups, Placement, Queues, Reader, Recovery,
+    Schemas, Scrubbing, Topics, Transactions,
 };
 
 /// What the handlers of requests work with.
@@ -24,6 +24,7 @@ pub struct Operations {
     pub appender: Arc<Appender>,
     pub reader: Arc<Reader>,
     pub groups: Groups,
+    pub queues: Arc<Queues>,
     pub transactions: Transactions,
     pub topics: Topics,
     pub schemas: Schemas,

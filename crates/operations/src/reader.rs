@@ -1,6 +1,7 @@
 //! The read path shared by fetches and subscriptions of all protocols. Reads bypass the shards: a
 //! shard publishes the committed offsets, and readers access the log directly.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -279,7 +280,15 @@ impl Reader {
         from.caller
             .may(Permission::Read, Resource::Topic(from.topic()))?;
         let max_bytes = from.max_bytes.min(room.bytes);
-        let Some((mut stored, aborted)) = self.read_isolated(from, end, max_bytes).await? else {
+        let Some((mut stored, aborted)) = self
+            .read_isolated(
+                partition,
+                place.offset..end,
+                max_bytes,
+                (from.isolation, from.filtered_by),
+            )
+            .await?
+        else {
             return Ok(nothing(Found::Loading));
         };
         if form == Form::DenseBatches {
@@ -324,15 +333,16 @@ impl Reader {
         })
     }
 
-    /// Reads the batches below `end` that the reader may see. `None` while they are being loaded.
-    async fn read_isolated(
+    /// Reads the batches among some offsets that a reader may see. `None` while they are being
+    /// loaded.
+    pub(super) async fn read_isolated(
         &self,
-        from: &PartitionReader,
-        end: Offset,
+        partition: &HostedPartition,
+        Range { start: offset, end }: Range<Offset>,
         max_bytes: u64,
+        (isolation, filtered_by): (Isolation, FilteredBy),
     ) -> Result<Option<(StoredBatches, Vec<AbortedTransaction>)>, ApiError> {
-        let offset = from.offset();
-        let (known, end) = match from.partition.log.aborted_from(offset) {
+        let (known, end) = match partition.log.aborted_from(offset) {
             Ok(Some((known, complete_below))) => (known, end.min(complete_below)),
             // A trim just dropped these records' transaction state. The next read reports the trim.
             Ok(None) => {
@@ -341,13 +351,13 @@ impl Reader {
                     Vec::new(),
                 )));
             }
-            Err(_) if from.isolation == Isolation::Uncommitted => (Arc::default(), end),
+            Err(_) if isolation == Isolation::Uncommitted => (Arc::default(), end),
             Err(TierError::Loading) => return Ok(None),
             Err(error) => return Err(api_error::of_tier(&error)),
         };
-        let stored = self.read_past_gaps(&from.partition, offset, end, max_bytes);
+        let stored = self.read_past_gaps(partition, offset, end, max_bytes);
         Ok(stored.await?.map(|mut stored| {
-            let aborted = stored.isolate(offset, &known, from.isolation, from.filtered_by);
+            let aborted = stored.isolate(offset, &known, isolation, filtered_by);
             (stored, aborted)
         }))
     }

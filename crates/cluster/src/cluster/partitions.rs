@@ -88,6 +88,16 @@ impl Partitions {
         self.leaders.of(partition, here.map(AsRef::as_ref)).0
     }
 
+    /// The leader. If none is known, each replica in turn, since being asked starts an election.
+    pub(super) fn broker_to_ask(&self, place: TopicIdPartition, attempt: usize) -> BrokerId {
+        let image = self.cluster.image();
+        let placed = image.partition(place.topic, place.index);
+        let mut replicas = placed.into_iter().flat_map(|it| it.replicas.iter().cycle());
+        (self.leader_of_partition(place))
+            .or_else(|| replicas.nth(attempt).map(|replica| replica.broker))
+            .unwrap_or(self.me())
+    }
+
     /// How many of a restore's partitions have had a leader. A broker without peers announces none.
     pub fn ready_of(&self, image: &ClusterImage, restore: &TopicRestore) -> u32 {
         let (hosted, topic) = (self.hosted.load(), image.topic(restore.topic));

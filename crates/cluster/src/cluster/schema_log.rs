@@ -139,7 +139,7 @@ impl SchemaLog {
         let mut attempt = 0;
         loop {
             let until = by.min(Instant::now() + ATTEMPT);
-            let reading = self.read_at(self.broker_to_ask(attempt), offset);
+            let reading = self.read_at(self.partitions.broker_to_ask(PLACE, attempt), offset);
             let cause = match timeout_at(until, reading).await {
                 Ok(Err(error)) if error.is_retriable() => error.message,
                 Ok(answered) => return answered,
@@ -158,7 +158,7 @@ impl SchemaLog {
     /// # Errors
     /// Those of a produce request.
     pub async fn append(&self, offset: u64, batch: Bytes) -> Result<bool, ApiError> {
-        let broker = self.broker_to_ask(0);
+        let broker = self.partitions.broker_to_ask(PLACE, 0);
         if broker == self.partitions.me() {
             return self.append_here(offset, batch).await;
         }
@@ -172,18 +172,6 @@ impl SchemaLog {
         let answer = timeout_at(by, client.append_to_schema_log(request)).await;
         let unknown = |_| api_error::of_raft(&Refusal::Indefinite);
         Ok(answer.map_err(unknown)??.into_inner().appended)
-    }
-
-    /// The leader. If none is known, each replica in turn, since being asked starts an election.
-    fn broker_to_ask(&self, attempt: usize) -> BrokerId {
-        let image = self.partitions.cluster.image();
-        let placed = image
-            .topic(PLACE.topic)
-            .and_then(|it| it.partition(PLACE.index));
-        let mut replicas = placed.into_iter().flat_map(|it| it.replicas.iter().cycle());
-        (self.partitions.leader_of_partition(PLACE))
-            .or_else(|| replicas.nth(attempt).map(|replica| replica.broker))
-            .unwrap_or(self.partitions.me())
     }
 
     fn client(&self, broker: BrokerId) -> Result<SchemaLogServiceClient<CountedChannel>, ApiError> {

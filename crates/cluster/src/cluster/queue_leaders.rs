@@ -1,0 +1,322 @@
+//! Calls about queues at the leaders of partitions, on whichever broker these are.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use highwater_consensus::machine::Refusal;
+use highwater_consensus::{Acks, Reply};
+use highwater_controller::wire::encode_cluster_id;
+use highwater_machines::{self as replica, HostedPartition, PartitionName, unknown_topic_id};
+use highwater_net::ConnectionInfo;
+use highwater_partition::{self as partition, FirstSequence, PartitionRole, PartitionShared};
+use highwater_proto::batch::BatchHeader;
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::queue::{Control, Start};
+use highwater_proto::transaction::decode_partition;
+use highwater_proto::v1::{QueueObstacle, QueueState};
+use highwater_proto::{ApiError, Reason, TopicIdPartition};
+use highwater_storage::Offset;
+use highwater_topic::{MAX_BATCH_BYTES, ShareConfig};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Request, Response, Status};
+use wire::queue_leader_service_client::QueueLeaderServiceClient;
+use wire::queue_leader_service_server::QueueLeaderService;
+
+use super::watermarks::check_sender;
+use super::{Partitions, high_watermark, unexpected};
+use crate::api_error;
+use crate::peer::{CountedChannel, Peers};
+use crate::trusted_clock::TrustedClock;
+
+/// Bytes of a message with a batch of dead letters, and of a batch's records when it is searched.
+pub const MAX_QUEUE_MESSAGE_BYTES: usize = MAX_BATCH_BYTES as usize + (1 << 20);
+/// The time that a leader gets to answer.
+const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+/// How often, and with which pause, a call looks for the leader.
+const ATTEMPTS: usize = 3;
+const SEARCH_PAUSE: Duration = Duration::from_millis(50);
+/// Memory of a control, for the mailbox.
+const CONTROL_BYTES: usize = 512;
+
+type Client = QueueLeaderServiceClient<CountedChannel>;
+
+/// Asks the leader, and answers other brokers if this one is that.
+#[derive(Clone)]
+pub struct QueueLeaders {
+    pub partitions: Partitions,
+    pub peers: Peers,
+    pub clock: Arc<TrustedClock>,
+}
+
+impl QueueLeaders {
+    /// Opens, resets or drops a queue, and returns its generation: the control's, or a higher one
+    /// if that was ignored.
+    ///
+    /// # Errors
+    /// `UNKNOWN_TOPIC_ID`; `LIMIT_EXCEEDED` if the partition has too many queues; retriable ones.
+    pub async fn control(
+        &self,
+        target: TopicIdPartition,
+        control: &Control,
+    ) -> Result<u64, ApiError> {
+        let there = |mut client: Client, target| async move {
+            let control = Some(control.into());
+            let answer = client.control_queue(wire::ControlQueueRequest { target, control });
+            Ok(answer.await?.into_inner().generation)
+        };
+        let here = || self.control_here(target, control.clone());
+        self.at_leader(target, here, there).await
+    }
+
+    /// Where a queue stands; `None` if the group has none there.
+    ///
+    /// # Errors
+    /// `UNKNOWN_TOPIC_ID`; why the leader does not answer.
+    pub async fn state(
+        &self,
+        target: TopicIdPartition,
+        group: &str,
+    ) -> Result<Option<QueueState>, ApiError> {
+        let there = |mut client: Client, target| async move {
+            let group = group.to_owned();
+            let answer = client.read_queue(wire::ReadQueueRequest { target, group });
+            Ok(answer.await?.into_inner().state)
+        };
+        let here = || self.state_here(target, group);
+        self.at_leader(target, here, there).await
+    }
+
+    /// Appends the batch of an idempotent producer, unless it is stored already.
+    ///
+    /// # Errors
+    /// Those of a produce request.
+    pub async fn append(&self, target: TopicIdPartition, batch: &Bytes) -> Result<(), ApiError> {
+        let there = |mut client: Client, target| async move {
+            let batch = batch.clone();
+            let request = wire::AppendDeadLettersRequest { target, batch };
+            client.append_dead_letters(request).await?;
+            Ok(())
+        };
+        let here = || self.append_here(target, batch.clone());
+        self.at_leader(target, here, there).await
+    }
+
+    async fn at_leader<T, H, R>(
+        &self,
+        target: TopicIdPartition,
+        here: impl Fn() -> H,
+        there: impl Fn(Client, Option<wire::QueueTarget>) -> R,
+    ) -> Result<T, ApiError>
+    where
+        H: Future<Output = Result<T, ApiError>>,
+        R: Future<Output = Result<T, ApiError>>,
+    {
+        let me = self.partitions.me();
+        let mut attempt = 0;
+        loop {
+            if self
+                .partitions
+                .cluster
+                .image()
+                .topic(target.topic)
+                .is_none()
+            {
+                return Err(unknown_topic_id(target.topic));
+            }
+            let broker = self.partitions.broker_to_ask(target, attempt);
+            let asking = async {
+                if broker == me {
+                    return here().await;
+                }
+                let named = wire::QueueTarget {
+                    cluster_id: encode_cluster_id(self.peers.cluster_id().unwrap_or_default()),
+                    asking_broker_id: me.0,
+                    partition: Some(target.into()),
+                };
+                there(Client::new(self.peers.channel(broker)?), Some(named)).await
+            };
+            let Ok(answer) = timeout(ANSWER_LIMIT, asking).await else {
+                return Err(api_error::of_raft(&Refusal::Indefinite));
+            };
+            attempt += 1;
+            match answer {
+                Err(error) if error.is_retriable() && attempt < ATTEMPTS => {}
+                answer => return answer,
+            }
+            sleep(SEARCH_PAUSE).await;
+        }
+    }
+
+    /// The asking broker knows the topic, so one that is unknown here is still to come.
+    async fn led_here(&self, target: TopicIdPartition) -> Result<Arc<HostedPartition>, ApiError> {
+        let here = self.partitions.find(PartitionName {
+            topic: "",
+            topic_id: Some(target.topic),
+            partition: target.index.0,
+        });
+        let here = here.map_err(|_| not_leader())?;
+        let role = here.await_leader(Instant::now() + ANSWER_LIMIT).await;
+        let leads = role.is_some_and(PartitionRole::is_serving);
+        leads.then_some(here).ok_or_else(not_leader)
+    }
+
+    async fn control_here(
+        &self,
+        target: TopicIdPartition,
+        mut control: Control,
+    ) -> Result<u64, ApiError> {
+        let here = self.led_here(target).await?;
+        if let Some(Start::Time(time_ms)) = control.action.start() {
+            let (log, held) = (Arc::clone(&here.log), here.log.committed());
+            let end = held.end;
+            let finding = move || log.find_time(held, time_ms, MAX_QUEUE_MESSAGE_BYTES);
+            let found = spawn_blocking(finding).await.map_err(|_| unexpected())?;
+            let found = found.map_err(|it| api_error::of_search(&it, here.is_damage_final()))?;
+            let offset = found.map_or(end, |(offset, _)| offset);
+            control.action = control.action.starting(Start::Offset(offset.0));
+        }
+        let command = partition::Command::ControlQueue(control);
+        let answer = here.execute(command, CONTROL_BYTES, Instant::now() + ANSWER_LIMIT);
+        match answer.await.map_err(api_error::of_replica)? {
+            partition::Response::QueueControlled { generation } => Ok(generation),
+            _ => Err(unexpected()),
+        }
+    }
+
+    async fn state_here(
+        &self,
+        target: TopicIdPartition,
+        group: &str,
+    ) -> Result<Option<QueueState>, ApiError> {
+        let here = self.led_here(target).await?;
+        let confirmed = high_watermark(&here, Offset(u64::MAX)).await;
+        confirmed.ok_or_else(not_leader)?;
+        let config = self.partitions.cluster.image().share_config(group);
+        let (group, now_ms) = (group.to_owned(), self.clock.now().map(|now| now.0));
+        let describing = spawn_blocking(move || queue_state(&here, &group, &config, now_ms));
+        describing.await.map_err(|_| unexpected())
+    }
+
+    async fn append_here(&self, target: TopicIdPartition, batch: Bytes) -> Result<(), ApiError> {
+        let here = self.led_here(target).await?;
+        let header = BatchHeader::parse(&batch).map_err(|it| ApiError::from(&it))?;
+        let min_in_sync = here.shared.config().min_insync_replicas as usize;
+        let (bytes, (reply, answer)) = (batch.len(), Reply::once());
+        let command = partition::Command::Produce {
+            batch,
+            header,
+            first_sequence: FirstSequence::Any,
+            transaction: None,
+        };
+        here.send(command, bytes, Acks::Quorum { min_in_sync }, reply);
+        match answer.await.unwrap_or(Err(Refusal::Indefinite.into())) {
+            Ok(_) | Err(replica::Error::Partition(partition::Error::DuplicateSequence { .. })) => {
+                Ok(())
+            }
+            Err(error) => Err(api_error::of_replica(error)),
+        }
+    }
+
+    fn checked<T>(
+        &self,
+        request: &Request<T>,
+        target: Option<&wire::QueueTarget>,
+    ) -> Result<TopicIdPartition, Status> {
+        let target = target.cloned().unwrap_or_default();
+        let origin = request.extensions().get::<ConnectionInfo>();
+        let sender = (&target.cluster_id[..], target.asking_broker_id);
+        check_sender(&self.partitions.cluster, origin, sender)?;
+        Ok(decode_partition(target.partition).map_err(malformed)?)
+    }
+}
+
+/// The offset up to which a queue with this config reads.
+pub fn queue_end(shared: &PartitionShared, config: &ShareConfig, is_native: bool) -> Offset {
+    match config.reads_committed(is_native) {
+        true => shared.last_stable_offset(),
+        false => shared.high_watermark(),
+    }
+}
+
+/// Where the queue of a group stands in a partition that is led here. Blocks, for the times of
+/// records on this broker's disk.
+pub fn queue_state(
+    here: &HostedPartition,
+    group: &str,
+    config: &ShareConfig,
+    now_ms: Option<i64>,
+) -> Option<QueueState> {
+    let (shared, log) = (&here.shared, here.log.without_tier());
+    let queues = shared.queues();
+    let queue = queues.get(group)?;
+    let end = queue_end(shared, config, queue.is_native());
+    let error = shared.dead_letter_error(group);
+    let mut state = queues.describe(queue, config, (end, now_ms), error.is_some());
+    state.dead_letter_error = error.filter(|_| state.dead > 0).unwrap_or_default();
+    if let PartitionRole::Serving { term } = shared.role() {
+        state.leader_epoch = term.0;
+    }
+    let most = MAX_QUEUE_MESSAGE_BYTES;
+    let oldest = (queue.start() < end).then(|| log.record_time(queue.start()..end, most));
+    let oldest = oldest.and_then(|found| found.ok()?);
+    state.oldest_timestamp_ms = oldest.map(|(_, time_ms)| time_ms).filter(|it| *it >= 0);
+    // A delay has no state: the records wait from the first on that is too young.
+    let delays = config.delay_ms > 0 && queue.next() < end;
+    let young_ms = now_ms.map(|now| now.saturating_sub_unsigned(config.delay_ms) + 1);
+    let young = young_ms.filter(|_| delays);
+    let young = young.and_then(|since| log.find_time(queue.next()..end, since, most).ok()?);
+    if let Some((offset, time_ms)) = young {
+        let (delayed, due_ms) = (
+            end.0 - offset.0,
+            time_ms.saturating_add_unsigned(config.delay_ms),
+        );
+        state.available = state.available.saturating_sub(delayed);
+        state.waiting += delayed;
+        state.next_due_ms = Some(state.next_due_ms.map_or(due_ms, |it| it.min(due_ms)));
+        if state.available == 0 && state.obstacle() == QueueObstacle::Unspecified {
+            state.set_obstacle(QueueObstacle::BackingOff);
+        }
+    }
+    Some(state)
+}
+
+#[tonic::async_trait]
+impl QueueLeaderService for QueueLeaders {
+    async fn control_queue(
+        &self,
+        request: Request<wire::ControlQueueRequest>,
+    ) -> Result<Response<wire::ControlQueueResponse>, Status> {
+        let target = self.checked(&request, request.get_ref().target.as_ref())?;
+        let control = Control::decode(request.into_inner().control).map_err(malformed)?;
+        let generation = self.control_here(target, control).await?;
+        Ok(Response::new(wire::ControlQueueResponse { generation }))
+    }
+
+    async fn read_queue(
+        &self,
+        request: Request<wire::ReadQueueRequest>,
+    ) -> Result<Response<wire::ReadQueueResponse>, Status> {
+        let target = self.checked(&request, request.get_ref().target.as_ref())?;
+        let state = self.state_here(target, &request.into_inner().group).await?;
+        Ok(Response::new(wire::ReadQueueResponse { state }))
+    }
+
+    async fn append_dead_letters(
+        &self,
+        request: Request<wire::AppendDeadLettersRequest>,
+    ) -> Result<Response<wire::AppendDeadLettersResponse>, Status> {
+        let target = self.checked(&request, request.get_ref().target.as_ref())?;
+        self.append_here(target, request.into_inner().batch).await?;
+        Ok(Response::new(wire::AppendDeadLettersResponse {}))
+    }
+}
+
+fn not_leader() -> ApiError {
+    api_error::of_raft(&Refusal::NotLeader { leader: None })
+}
+
+fn malformed(problem: String) -> ApiError {
+    ApiError::new(Reason::InvalidRequest, problem)
+}

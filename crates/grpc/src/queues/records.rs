@@ -1,0 +1,161 @@
+//! Taking and acknowledging the records of queues.
+
+use std::time::Duration;
+
+use highwater_net::access::Caller;
+use highwater_net::budget::Charge;
+use highwater_operations::{
+    Acknowledgement, Exchange, Exchanged, Holder, Operations, PartOutcome, QueuePart, TakeForm,
+    TakeLimits, Taken, Verdict,
+};
+use highwater_proto::{ApiError, v1};
+use highwater_storage::Offset;
+use tokio::time::Instant;
+
+use crate::decode::{invalid, partition};
+use crate::encode::{count, item_error, record, topic_id};
+use crate::fetch::check_at_most;
+
+/// How many failed acknowledgements of a partition get a message.
+const EXPLAINED: usize = 10;
+
+pub(super) async fn take(
+    operations: &Operations,
+    caller: &Caller,
+    request: v1::TakeRequest,
+) -> Result<(v1::TakeResponse, Charge), ApiError> {
+    let fetch = &operations.config.fetch;
+    if request.max_records == 0 {
+        return Err(invalid(
+            "`max_records` is 0: say how many records to take, or call Settle",
+        ));
+    }
+    check_at_most("max_bytes", request.max_bytes, "fetch.max_bytes", fetch.max_bytes)?;
+    check_at_most("max_wait_ms", request.max_wait_ms, "fetch.max_wait_ms", fetch.max_wait_ms)?;
+    let limits = TakeLimits {
+        max_records: request.max_records,
+        max_bytes: request.max_bytes,
+        form: TakeForm::Records,
+        deadline: Instant::now() + Duration::from_millis(request.max_wait_ms.into()),
+    };
+    let asked = &request.partitions;
+    let exchange = decode(&request.group_id, &request.member_id, asked, Some(limits))?;
+    let Exchanged { parts, lock_ms, charge } = operations.queues.exchange(caller, exchange).await?;
+    let response = v1::TakeResponse {
+        partitions: encode(operations, "Take", asked, parts),
+        lock_duration_ms: lock_ms,
+    };
+    Ok((response, charge))
+}
+
+pub(super) async fn settle(
+    operations: &Operations,
+    caller: &Caller,
+    request: v1::SettleRequest,
+) -> Result<v1::SettleResponse, ApiError> {
+    let asked = &request.partitions;
+    let exchange = decode(&request.group_id, &request.member_id, asked, None)?;
+    let exchanged = operations.queues.exchange(caller, exchange).await?;
+    Ok(v1::SettleResponse {
+        partitions: encode(operations, "Settle", asked, exchanged.parts),
+        lock_duration_ms: exchanged.lock_ms,
+    })
+}
+
+fn decode<'a>(
+    group: &'a str,
+    member_id: &str,
+    asked: &'a [v1::QueuePartitionRequest],
+    take: Option<TakeLimits>,
+) -> Result<Exchange<'a>, ApiError> {
+    if member_id.is_empty() {
+        return Err(invalid("`member_id` is empty: send that of the heartbeats"));
+    }
+    let part = |asked: &'a v1::QueuePartitionRequest| {
+        let acknowledgements = asked.acknowledgements.iter().map(acknowledgement);
+        Ok(QueuePart {
+            partition: partition(asked.partition.as_ref()),
+            acknowledgements: acknowledgements.collect::<Result<_, ApiError>>()?,
+            takes: true,
+        })
+    };
+    Ok(Exchange {
+        group,
+        holder: Holder::native(member_id),
+        parts: asked.iter().map(part).collect::<Result<_, ApiError>>()?,
+        take,
+    })
+}
+
+fn acknowledgement(one: &v1::Acknowledgement) -> Result<Acknowledgement, ApiError> {
+    let verdict = match one.verdict() {
+        v1::Verdict::Accept => Verdict::Accept,
+        v1::Verdict::Release => Verdict::Release(one.retry_after_ms),
+        v1::Verdict::Reject => Verdict::Reject(one.message.as_str().into()),
+        v1::Verdict::Renew => Verdict::Renew,
+        v1::Verdict::GiveBack => Verdict::GiveBack,
+        v1::Verdict::Unspecified => {
+            let verdict = one.verdict;
+            return Err(invalid(format!(
+                "`verdict` is {verdict}, which is not a known value"
+            )));
+        }
+    };
+    Ok(Acknowledgement {
+        offsets: Offset(one.offset)..Offset(one.offset.saturating_add(one.count.max(1).into())),
+        grant: Some(one.grant),
+        verdict,
+    })
+}
+
+/// The partitions of which there is something to say.
+fn encode(
+    operations: &Operations,
+    method: &str,
+    asked: &[v1::QueuePartitionRequest],
+    outcomes: Vec<PartOutcome>,
+) -> Vec<v1::QueuePartitionResponse> {
+    let error = |error| item_error(&operations.metrics, method, error);
+    let one = |(asked, outcome): (&v1::QueuePartitionRequest, PartOutcome)| {
+        let failed = |(nth, (at, mut why)): (usize, (usize, ApiError))| {
+            if nth >= EXPLAINED {
+                why.message = String::new();
+            }
+            v1::FailedAcknowledgement {
+                index: count(at),
+                error: Some(error(why)),
+            }
+        };
+        let mut answer = v1::QueuePartitionResponse::default();
+        match outcome.settled {
+            Ok(some) => answer.failed = some.into_iter().enumerate().map(failed).collect(),
+            Err(all) if !asked.acknowledgements.is_empty() => answer.settle_error = Some(error(all)),
+            Err(_) => {}
+        }
+        match outcome.taken {
+            Ok(taken) => answer.deliveries = deliveries(taken),
+            Err(why) => answer.error = Some(error(why)),
+        }
+        if answer.error.is_none() && answer.deliveries.is_empty() && asked.acknowledgements.is_empty() {
+            return None;
+        }
+        answer.partition = asked.partition.clone();
+        if let Some((named, found)) = answer.partition.as_mut().zip(outcome.partition) {
+            named.topic_id = topic_id(found.topic);
+        }
+        Some(answer)
+    };
+    asked.iter().zip(outcomes).filter_map(one).collect()
+}
+
+fn deliveries(taken: Taken) -> Vec<v1::Delivery> {
+    let counts = taken.granted.iter().flat_map(|granted| {
+        (granted.offsets.start.0..granted.offsets.end.0).map(|_| granted.deliveries)
+    });
+    let delivery = |(one, delivery_count)| v1::Delivery {
+        record: Some(record(one)),
+        delivery_count,
+        grant: taken.grant,
+    };
+    taken.records.into_iter().zip(counts).map(delivery).collect()
+}
