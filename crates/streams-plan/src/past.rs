@@ -68,6 +68,13 @@ impl Input {
         chosen.or(is_added.then_some(0))
     }
 
+    /// Whether the task's watermark in the offset of a partition is that of an earlier program, so
+    /// that it says nothing about the present steps. See [`Input::former_watermarks_ms`].
+    pub fn is_former_watermark(&self, partition: u32, watermark_ms: i64) -> bool {
+        watermark_ms > i64::MIN
+            && self.former_watermarks_ms.get(partition as usize) == Some(&watermark_ms)
+    }
+
     /// It need not exist yet. 0 if it is not known.
     pub fn first_added_partition(&self) -> u32 {
         self.added_from.unwrap_or(self.partitions)

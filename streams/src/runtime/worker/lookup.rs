@@ -75,9 +75,9 @@ pub(super) async fn handover(
         let mut at = at.unwrap_or(Progress::start(offset, session.plan().epoch));
         let joined_after = stored.and_then(|stored| stored.joined_after);
         at.epoch = at.epoch.max(joined_after.unwrap_or(0));
-        let former = stored.and_then(|it| it.former_watermarks_ms.get(partition as usize));
-        let is_former = |ms: &i64| *ms > i64::MIN && *ms == at.task_watermark.as_millis();
-        if commit.is_none() || former.is_some_and(is_former) {
+        let watermark_ms = at.task_watermark.as_millis();
+        let is_former = stored.is_some_and(|it| it.is_former_watermark(partition, watermark_ms));
+        if commit.is_none() || is_former {
             at = at.joining();
         }
         if at.offset < earliest {

@@ -41,12 +41,10 @@ impl StageTime {
             for saved in offsets.iter().filter(|it| it.topic == input.topic) {
                 let metadata = Metadata::parse(&saved.metadata);
                 let watermark = metadata.map_or(i64::MIN, |it| it.task_watermark_ms);
-                let former = input.former_watermarks_ms.get(saved.partition as usize);
                 let is_own = match watermark {
                     // Where a tool has set the offsets of a direct input, time begins again.
                     i64::MIN => input.moved_format.is_none(),
-                    // An input that has returned has that of the stage which read it before.
-                    _ => former != Some(&watermark),
+                    _ => !input.is_former_watermark(saved.partition, watermark),
                 };
                 if is_own {
                     let known = time.committed.entry(saved.partition).or_insert(watermark);
