@@ -79,9 +79,11 @@ struct Subscriber<K, J, L> {
 impl<K: Key, J: Key, L: Value> Step for Subscriber<K, J, L> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let mut out: Vec<Event<J, Request<L>>> = Vec::new();
+        let mut buffer = Vec::new();
         for change in pass.take::<K, Option<Membership<L>>>(0) {
+            let left = key_bytes(&change.key, &mut buffer);
             if let Some((foreign, _)) = &change.value {
-                let check = || check_pair(&change.key, foreign.as_deref());
+                let check = || check_pair(left, foreign.as_deref());
                 if pass.attempt(&change, check)?.is_none() {
                     continue;
                 }
@@ -102,7 +104,7 @@ impl<K: Key, J: Key, L: Value> Step for Subscriber<K, J, L> {
             };
             let ended = old.filter(|old| Some(old) != new.as_ref()).zip(Some(end));
             for (foreign, wish) in ended.into_iter().chain(new.zip(row.map(Wish::Subscribe))) {
-                let left = key_bytes(&change.key, &mut Vec::new()).map(Vec::from);
+                let left = left.map(Vec::from);
                 let (key, request) = (
                     read_key(pass, foreign.as_deref())?,
                     Request { left, number, wish },
@@ -120,10 +122,8 @@ impl<K: Key, J: Key, L: Value> Step for Subscriber<K, J, L> {
 }
 
 /// The right side stores both keys in one, and could not skip a request that is too long for that.
-fn check_pair(left: &impl Key, foreign: Option<&[u8]>) -> Result<(), String> {
-    let mut buffer = Vec::new();
-    let pair = [key_bytes(left, &mut buffer), foreign];
-    match pair.into_iter().flatten().map(escaped_len).sum() {
+fn check_pair(left: Option<&[u8]>, foreign: Option<&[u8]>) -> Result<(), String> {
+    match [left, foreign].into_iter().flatten().map(escaped_len).sum() {
         ..=MAX_PAIR_BYTES => Ok(()),
         _ => Err("its key and its foreign key are too long together".into()),
     }
