@@ -57,7 +57,9 @@ impl Partitions {
 }
 
 struct Rows {
-    values: HashMap<Option<Bytes>, (u64, Bytes)>,
+    /// Shared with the questions for all rows, which decode them without the partition's lock. Only
+    /// a change that comes meanwhile makes a copy.
+    values: Arc<HashMap<Option<Bytes>, (u64, Bytes)>>,
     position: u64,
     last: Option<Landmark>,
     began_at: Instant,
@@ -98,10 +100,11 @@ impl<K: Key, V: Value> TableReader<K, V> {
     pub async fn rows(&self) -> Result<Vec<(K, V)>, Error> {
         let (partitions, mut read, mut all) = (self.partitions().await?, Vec::new(), Vec::new());
         for partition in 0..partitions.count() {
-            read.push((self.read(&partitions, partition, |it| it.values.clone())).await?);
+            let values = self.read(&partitions, partition, |it| Arc::clone(&it.values));
+            read.push(values.await?);
         }
         for (partition, values) in (0..).zip(&read) {
-            for (key, (offset, value)) in values {
+            for (key, (offset, value)) in values.iter() {
                 // A key that added partitions have moved leaves its old row behind.
                 let home = |key: &[u8]| partition_of_key(key, partitions.count());
                 let home = key.as_deref().map_or(partition, home);
@@ -249,7 +252,7 @@ impl<K: Key, V: Value> TableReader<K, V> {
 impl Rows {
     fn new() -> Self {
         Self {
-            values: HashMap::default(),
+            values: Arc::default(),
             position: 0,
             last: None,
             began_at: Instant::now(),
@@ -267,9 +270,10 @@ impl Rows {
         // Copies, because a slice would keep its whole batch in memory.
         let [key, value] =
             [record.key, record.value].map(|bytes| bytes.as_deref().map(Bytes::copy_from_slice));
+        let values = Arc::make_mut(&mut self.values);
         match value {
-            Some(value) => self.values.insert(key, (record.offset.0, value)),
-            None => self.values.remove(&key),
+            Some(value) => values.insert(key, (record.offset.0, value)),
+            None => values.remove(&key),
         };
     }
 }
@@ -304,7 +308,7 @@ mod tests {
             let partitions = reader.partitions().await.unwrap();
             let mut place = partitions.rows[0].lock().await;
             let rows = place.as_mut().unwrap();
-            rows.values.insert(Some("lost".into()), (0, "row".into()));
+            Arc::make_mut(&mut rows.values).insert(Some("lost".into()), (0, "row".into()));
             rows.position += further;
             rows.last.as_mut().unwrap().timestamp_ms = timestamp_ms;
             drop(place);
