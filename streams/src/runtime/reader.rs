@@ -187,12 +187,8 @@ impl<K: Key, V: Value> TableReader<K, V> {
         let (end, has_last) = tokio::try_join!(self.end(partition), self.has(partition, last))?;
         let is_same_log = has_last && position <= end;
         let mut place = place.lock().await;
-        let rows = match &mut *place {
-            // Another question has begun anew meanwhile.
-            Some(rows) if rows.began_at > asked_at => rows,
-            Some(rows) if is_same_log && rows.has_answered_within(STALE_AFTER) => rows,
-            place => place.insert(Rows::new()),
-        };
+        place.take_if(|rows| !rows.can_go_on(asked_at, is_same_log));
+        let rows = place.get_or_insert_with(Rows::new);
         let answer = (self.catch_up(rows, partition, end).await).map(|()| look(rows));
         answer.inspect_err(|_| *place = None)
     }
@@ -258,6 +254,12 @@ impl Rows {
             began_at: Instant::now(),
             answered: (0, wall_clock()),
         }
+    }
+
+    /// `is_same_log` is what a question has found about the rows that were known at `asked_at`. It
+    /// does not apply to those that another question has begun since.
+    fn can_go_on(&self, asked_at: Instant, is_same_log: bool) -> bool {
+        self.began_at > asked_at || (is_same_log && self.has_answered_within(STALE_AFTER))
     }
 
     fn has_answered_within(&self, span: Duration) -> bool {
