@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use highwater_client::{
-    BatchEvent, Client, Offset, OffsetReset, Reason, StartOffset, TopicId, partition_of_key,
+    BatchEvent, Client, Offset, OffsetReset, StartOffset, TopicId, partition_of_key,
 };
 use highwater_proto::batch::Record;
 use tokio::sync::Mutex;
@@ -152,13 +152,8 @@ impl<K: Key, V: Value> TableReader<K, V> {
 
     async fn end(&self, partition: u32) -> Result<u64> {
         let (topic, admin) = (self.topic.name(), self.client.admin());
-        let find = || admin.find_offset(topic, partition, StartOffset::Latest);
-        let found = match find().await {
-            // The client had the id of a topic that has been created anew, and has dropped it.
-            Err(error) if error.reason() == Reason::UnknownTopicId => find().await,
-            found => found,
-        };
-        Ok(found?.offset.0)
+        let found = admin.find_offset(topic, partition, StartOffset::Latest);
+        Ok(found.await?.offset.0)
     }
 
     /// A log from a backup has other records at the offsets that were read.
@@ -317,6 +312,34 @@ mod tests {
             write().await;
             assert_eq!(reader.rows().await.unwrap().len(), rows_left);
         }
+    }
+
+    #[tokio::test]
+    async fn a_topic_that_is_created_anew_amid_a_question_is_read_from_its_start() {
+        let broker = Broker::builder().in_memory().start().await.unwrap();
+        let client = Client::connect(broker.address()).await.unwrap();
+        // Its requests do not tell the reader's client of the new topic.
+        let other = Client::connect(broker.address()).await.unwrap();
+        let create_with = async |key: &'static str, timestamp_ms: i64| {
+            let topic = NewTopic::new("rows").partitions(1);
+            other.admin().create_topic(topic).await.unwrap();
+            let producer = other.producer().build().unwrap();
+            let record = Record::to("rows").key(key).value("row");
+            let sent = producer.send(record.timestamp_ms(timestamp_ms)).await;
+            sent.unwrap().await.unwrap();
+        };
+        create_with("old", 7).await;
+        let topic = Topic::<String, String>::text("rows");
+        let reader = TableReader::open(&client, &topic).await.unwrap();
+        assert_eq!(reader.rows().await.unwrap().len(), 1);
+
+        let partitions = reader.partitions().await.unwrap();
+        other.admin().delete_topic("rows", None).await.unwrap();
+        create_with("new", 8).await;
+        let keys = reader.read(&partitions, 0, |it| {
+            Vec::from_iter(it.values.keys().cloned())
+        });
+        assert_eq!(keys.await.unwrap(), [Some(Bytes::from("new"))]);
     }
 
     #[tokio::test]
