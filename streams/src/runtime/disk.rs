@@ -5,6 +5,7 @@
 //! write, so this module asks whether merging has failed or fallen behind.
 
 mod folder;
+mod idle;
 mod opening;
 mod sweep;
 
@@ -22,6 +23,7 @@ use highwater_client::TopicId;
 use serde::{Deserialize, Serialize};
 
 use self::folder::{Folder, unusable};
+use self::idle::{MAX_KEPT_KEYSPACES, free};
 use self::opening::{file_limit, open_database};
 use super::deployment::DELETE_RETENTION;
 use super::{Backend, wall_clock};
@@ -205,10 +207,7 @@ impl Disk {
         self.folder.require_lock()?;
         guarded(&self.folder.path, || {
             for name in idle.intersection(&were_idle) {
-                let keyspace = database.keyspace(name, options)?;
-                if keyspace.disk_space() > 0 {
-                    database.delete_keyspace(keyspace)?;
-                }
+                free(database, name, MAX_KEPT_KEYSPACES)?;
             }
             Ok(())
         })

@@ -162,6 +162,34 @@ fn a_checkpoint_is_removed_when_it_stays_idle_while_the_copy_has_other_tasks() {
 }
 
 #[test]
+fn an_idle_checkpoint_loses_its_files_and_keeps_its_keyspace_unless_there_are_many() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = without_merges(folder.path());
+    let stays = disk.checkpoint("stays").unwrap();
+    let (mut saved, ..) = disk.checkpoint("leaves").unwrap();
+    put(&mut saved, "key").unwrap();
+    let path = saved.keyspace.path().to_owned();
+    drop(saved);
+    disk.remove_idle().unwrap();
+    disk.remove_idle().unwrap();
+    assert_eq!(fs::read_dir(path.join("tables")).unwrap().count(), 0);
+    drop((stays, disk));
+
+    let disk = Disk::lock(folder.path()).unwrap().unwrap();
+    let (saved, offset, _) = disk.checkpoint("leaves").unwrap();
+    assert_eq!(saved.keyspace.path(), path.as_path());
+    assert_eq!((offset, saved.get(b"key").unwrap()), (0, None));
+    drop(saved);
+    for most in [2, 1] {
+        let count = disk.with_database(|database| {
+            free(database, "leaves", most)?;
+            Ok(database.keyspace_count())
+        });
+        assert_eq!(count.unwrap(), most);
+    }
+}
+
+#[test]
 fn a_write_after_a_long_standstill_does_not_make_a_checkpoint_recent() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::lock(folder.path()).unwrap().unwrap();
