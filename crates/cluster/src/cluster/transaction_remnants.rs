@@ -1,5 +1,6 @@
 //! Finds out what became of transactions that are still open in a replica, or have offsets staged.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -78,32 +79,34 @@ impl TransactionSteps {
     /// because its marker was lost.
     pub async fn has_lost_commit(&self) -> bool {
         let hosted = self.partitions.hosted.load();
-        let mut all: Vec<(Remnant, Box<dyn Fn() -> bool + Send + Sync>)> = Vec::new();
+        let (mut remnants, mut open) = (Vec::new(), Vec::new());
         for here in hosted.iter().filter(|it| it.shared.role().is_serving()) {
             if !here.shared.transactions().open.is_empty() {
-                for (open, remnant) in remnants_in(here, false).await.unwrap_or_default() {
-                    let remains = move || here.shared.transactions().open.contains(&open);
-                    all.push((remnant, Box::new(remains)));
+                for (one, remnant) in remnants_in(here, false).await.unwrap_or_default() {
+                    remnants.push(remnant);
+                    open.push((here, one));
                 }
             }
         }
-        for here in hosted.coordinators() {
-            let stagers = move || here.view.transactions.stagers();
-            if here.partition.shared.role().is_serving() {
-                for staged in stagers() {
-                    let remnant = Remnant::staged(staged.1, staged.2);
-                    all.push((remnant, Box::new(move || stagers().contains(&staged))));
-                }
-            }
-        }
-        let (remnants, remains): (Vec<_>, Vec<_>) = all.into_iter().unzip();
+        let staged: Vec<_> = (hosted.coordinators())
+            .filter(|it| it.partition.shared.role().is_serving())
+            .flat_map(|it| it.view.transactions.stagers())
+            .collect();
+        remnants.extend(staged.iter().map(|it| Remnant::staged(it.1, it.2)));
         let Traces { found, failures } = self.trace(&remnants).await;
         // Any other has got its marker before its commit was complete.
         let may_be_complete = |traced: &Option<Traced>| match traced {
             Some(traced) => traced.lost_commit().is_some(),
             None => !failures.is_empty(),
         };
-        (found.iter().zip(remains)).any(|(traced, remains)| may_be_complete(traced) && remains())
+        let stagers = (hosted.coordinators()).flat_map(|it| it.view.transactions.stagers());
+        let still_staged: HashSet<_> = stagers.collect();
+        let is_open = open
+            .iter()
+            .map(|(here, one)| here.shared.transactions().open.contains(one));
+        let is_staged = staged.iter().map(|one| still_staged.contains(one));
+        let mut all = found.iter().zip(is_open.chain(is_staged));
+        all.any(|(traced, remains)| remains && may_be_complete(traced))
     }
 
     /// Commits the open transactions of a partition that is led here whose marker was lost, and
