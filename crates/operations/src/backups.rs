@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_backup::{self as backup, Lost, Objects, Position, Root, Verified, collector};
-use highwater_cluster::{ControllerClient, Partitions};
+use highwater_cluster::{ControllerClient, Partitions, api_error};
 use highwater_config::Config;
 use highwater_consensus::now_ms;
 use highwater_controller::backup::{Backup, BackupCommand, HoldCause, KeptPoint, PointId};
@@ -200,9 +200,7 @@ impl Backups {
     pub async fn release(&self, caller: &Caller, validate_only: bool) -> Result<Release, ApiError> {
         let image = self.admit(caller).await?;
         let hold = image.backup().hold.as_ref().map(|hold| hold.cause);
-        if hold == Some(HoldCause::Trial) {
-            return Err(refused("a trial restore cannot be released: stop it"));
-        }
+        (image.check_not_trial()).map_err(|error| api_error::of_controller(&error))?;
         let surveying = self.work(move |objects| {
             let (own, backup) = (image.cluster_id().unwrap_or_default(), image.backup());
             // First, so that a point which is taken meanwhile is not adopted.

@@ -23,12 +23,15 @@ use crate::name::SCHEMAS_TOPIC_ID;
 
 impl ControllerMachine {
     pub(super) fn decide_backup(&self, command: BackupCommand, disks: &Disks) -> Decided {
+        if !matches!(
+            command,
+            BackupCommand::RestoreCluster(_) | BackupCommand::RestoreTopic(_)
+        ) {
+            self.view().check_not_trial()?;
+        }
         let event = match command {
             BackupCommand::RestoreCluster(restore) => return self.restore_cluster(&restore, disks),
             BackupCommand::RestoreTopic(restore) => return self.restore_topic(restore, disks),
-            _ if self.view().backup().is_trial() => {
-                return refuse("the cluster is a trial restore, which leaves the bucket as it is");
-            }
             BackupCommand::RequestPoint if self.view().backup().is_requested => {
                 return Ok(self.unchanged(Response::Done));
             }
@@ -52,9 +55,16 @@ impl ControllerMachine {
         Ok(BackupEvent::PointKept { point, dropped })
     }
 
+    /// An exact point must show what the logs name after the hold began.
     fn release(&self, adopted: BTreeMap<Uuid, u64>) -> Result<BackupEvent, Error> {
-        self.view().check_release()?;
-        Ok(BackupEvent::HoldReleased { adopted })
+        let backup = self.view().backup();
+        let exact = backup.newest_exact().map(|it| it.id.number);
+        match &backup.hold {
+            Some(hold) if exact <= Some(hold.since) => refuse(
+                "no exact point was taken since the hold began: every partition needs a leader",
+            ),
+            _ => Ok(BackupEvent::HoldReleased { adopted }),
+        }
     }
 
     fn restore_topic(&self, command: RestoreTopic, disks: &Disks) -> Decided {
@@ -157,19 +167,17 @@ impl ClusterImage {
         Ok(())
     }
 
-    /// Checks that the hold may end: an exact point shows what the logs name after it began.
+    /// Checks that the cluster may take points, and end its hold.
     ///
     /// # Errors
-    /// [`Error::Backup`] says what it waits for.
-    pub fn check_release(&self) -> Result<(), Error> {
-        let backup = self.backup();
-        let exact = backup.newest_exact().map(|it| it.id.number);
-        match &backup.hold {
-            _ if backup.is_trial() => refuse("a trial restore cannot be released: stop it"),
-            Some(hold) if exact <= Some(hold.since) => refuse(
-                "no exact point was taken since the hold began: every partition needs a leader",
+    /// [`Error::Backup`] in a trial restore.
+    pub fn check_not_trial(&self) -> Result<(), Error> {
+        match self.backup().is_trial() {
+            true => refuse(
+                "the cluster is a trial restore, which leaves the bucket as it is and cannot be \
+                 released: stop it after the drill",
             ),
-            _ => Ok(()),
+            false => Ok(()),
         }
     }
 }
