@@ -89,7 +89,6 @@ struct Jobs {
 struct Tracked {
     ages: SegmentAges,
     waiting: Waiting,
-    wanted: Offset,
     upload: Slot,
     evict: Slot,
 }
@@ -214,7 +213,6 @@ impl Offloading {
         }
         let (hosted, mut before) = (parts.hosted.load(), std::mem::take(&mut self.tracked));
         let shortage = evict::for_room(&parts, &hosted);
-        let wanted = std::mem::take(&mut *lock(&self.jobs.wanted));
         let mut waiting_bytes = 0;
         for here in hosted.iter() {
             tokio::task::coop::consume_budget().await;
@@ -231,10 +229,9 @@ impl Offloading {
                 let for_room = shortage.get(&log).copied();
                 unwanted = evict::unwanted(&parts, here, &mut tracked.ages, for_room);
                 waiting_bytes += tracked.waiting.observe(here);
-                tracked.wanted = wanted.get(&log).copied().unwrap_or(tracked.wanted);
-                upload = tracked
-                    .waiting
-                    .due(&parts, here, unwanted.max(tracked.wanted));
+                let wanted = lock(&self.jobs.wanted).get(&log).copied();
+                let below = unwanted.max(wanted.unwrap_or_default());
+                upload = tracked.waiting.due(&parts, here, below);
             }
             let below = unwanted.min(here.shared.remote().end());
             let evicts = below > evict::kept_from(here);
@@ -252,6 +249,7 @@ impl Offloading {
             }
             self.tracked.insert(log, tracked);
         }
+        lock(&self.jobs.wanted).retain(|log, _| self.tracked.contains_key(log));
         parts.metrics.waiting_bytes.set(waiting_bytes.cast_signed());
     }
 
