@@ -7,14 +7,15 @@
 //! A restored replica begins with the [`Seed`] of an entry. The [`collector`] deletes what no kept
 //! point names, and no later one can.
 //!
-//! All of it blocks, and reaches the bucket through [`Objects`]. When what is captured is the
-//! matter of the caller.
+//! All of it blocks, and reaches the bucket through [`Objects`]. The caller captures, in the
+//! [`order`] of the steps.
 
 pub mod collector;
 mod draft;
 mod entry;
 mod layout;
 mod objects;
+pub mod order;
 mod root;
 mod seed;
 mod verify;

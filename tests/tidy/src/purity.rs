@@ -42,6 +42,7 @@ const PURE: &[&str] = &[
     "crates/partition/src/remote/footer.rs",
     "crates/partition/src/remote/object.rs",
     "crates/partition/src/retention.rs",
+    "crates/backup/src/order.rs",
     "crates/controller/src/machine.rs",
     "crates/controller/src/coordinators.rs",
     "crates/coordinator/src/assignor",

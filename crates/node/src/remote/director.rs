@@ -1,8 +1,5 @@
-//! The active controller's broker takes the points, and runs the collector.
-//!
-//! A point is exact if every partition and coordinator is captured while no transaction is being
-//! committed. So the coordinators pause their commits first. They are captured before the
-//! partitions, so that no offset lies beyond its records or their results.
+//! The active controller's broker takes the points, in the [`order`] of their steps, and runs the
+//! collector.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,13 +7,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use highwater_backup::collector::{self, Outcome, Sharing};
-use highwater_backup::{Draft, Objects};
+use highwater_backup::{Draft, Objects, order};
 use highwater_consensus::machine::Role;
 use highwater_consensus::now_ms;
 use highwater_controller::backup::{BackupCommand, PointId};
 use highwater_controller::{ClusterImage, Feature};
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{BrokerId, TopicIdPartition};
+use highwater_proto::{ApiError, BrokerId, TopicIdPartition};
 use highwater_storage::mutex::lock;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -220,39 +217,51 @@ impl Jobs {
             may_have_committed: false,
             failures: Vec::new(),
         };
-        self.step_all(&mut all, PointStep::Prepare, PREPARE_LIMIT)
-            .await;
-        let prepared = all.brokers.clone();
-        all.time_ms = now_ms();
-        self.step_all(&mut all, PointStep::Pause, QUIET_WAIT * 3 / 2)
-            .await;
-        // It has every topic that a committed transaction has written to.
-        let image = parts
-            .controller
-            .with_timeout(QUIET_WAIT)
-            .read_barrier()
-            .await;
-        if image.is_ok() && (is_last || !all.may_have_committed && all.failures.is_empty()) {
-            for step in [PointStep::CaptureGroups, PointStep::CapturePartitions] {
-                self.step_all(&mut all, step, ANSWER_WAIT).await;
+        let (mut prepared, mut goes_on) = (Vec::new(), true);
+        let mut newest: Result<_, ApiError> = Ok(Arc::clone(&image));
+        for step in order::CAPTURING {
+            match step {
+                PointStep::Prepare => {
+                    self.step_all(&mut all, step, PREPARE_LIMIT).await;
+                    (prepared, all.time_ms) = (all.brokers.clone(), now_ms());
+                }
+                PointStep::Pause => {
+                    self.step_all(&mut all, step, QUIET_WAIT * 3 / 2).await;
+                    // It has every topic that a committed transaction has written to.
+                    let controller = parts.controller.with_timeout(QUIET_WAIT);
+                    newest = controller.read_barrier().await;
+                    let may_be_exact = !all.may_have_committed && all.failures.is_empty();
+                    goes_on = newest.is_ok() && (is_last || may_be_exact);
+                }
+                PointStep::Resume => self.resume_all(&mut all, &prepared).await,
+                _ if goes_on => drop(self.step_all(&mut all, step, ANSWER_WAIT).await),
+                _ => {}
             }
         }
-        let dropped = prepared.iter().filter(|id| !all.brokers.contains(id));
-        let dropped =
-            Vec::from_iter(dropped.map(|id| self.ask(*id, all.id, PointStep::Resume, None)));
-        let (resumed, _) = tokio::join!(
-            self.step_all(&mut all, PointStep::Resume, ANSWER_WAIT * 3),
-            timeout(QUIET_WAIT, join_all(dropped)),
-        );
-        all.groups
-            .extend(resumed.iter().flat_map(|it| &it.group_ids));
-        all.image = image.map_err(|error| error.message)?;
+        all.image = newest.map_err(|error| error.message)?;
         // Coordinators that were made meanwhile have not paused.
         let is_new = |now: Arc<ClusterImage>| {
             now.coordinators().is_some() && all.image.coordinators().is_none()
         };
         all.may_have_committed |= is_new(parts.cluster.image());
         Ok(all)
+    }
+
+    /// Also those of the `prepared` brokers that have dropped out.
+    async fn resume_all(self: &Arc<Self>, all: &mut Captures, prepared: &[BrokerId]) {
+        let (point, step) = (all.id, PointStep::Resume);
+        let mut dropped = Vec::new();
+        for id in prepared {
+            if !all.brokers.contains(id) {
+                dropped.push(self.ask(*id, point, step, None));
+            }
+        }
+        let (resumed, _) = tokio::join!(
+            self.step_all(all, step, ANSWER_WAIT * 3),
+            timeout(QUIET_WAIT, join_all(dropped)),
+        );
+        all.groups
+            .extend(resumed.iter().flat_map(|it| &it.group_ids));
     }
 
     async fn write_all(self: &Arc<Self>, mut all: Captures) -> Result<Draft, String> {

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt as _, stream};
-use highwater_backup::{Capture, Captured, Writer};
+use highwater_backup::{Capture, Captured, Writer, order};
 use highwater_cluster::check_sender;
 use highwater_controller::backup::PointId;
 use highwater_controller::{ClusterImage, ClusterView, SCHEMAS_TOPIC_ID};
@@ -110,11 +110,7 @@ impl Jobs {
         {
             *slot = Some(Session::of(point));
         }
-        let is_next = |it: &&mut Session| {
-            it.point == point
-                && (step as i32 == it.step as i32 + 1
-                    || step == PointStep::Resume && it.step < step)
-        };
+        let is_next = |it: &&mut Session| it.point == point && order::follows(it.step, step);
         let session = slot.as_mut().filter(is_next);
         let session = session.ok_or_else(|| cannot("the step is out of order"))?;
         (session.step, session.stepped_at) = (step, Instant::now());

@@ -1,14 +1,15 @@
-//! Takes points with the steps of the product's director, and with its writer.
+//! Takes points with the product's order of steps, and with its writer.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use highwater_backup::{Capture, Captured, Draft, Writer};
+use highwater_backup::{Capture, Captured, Draft, Writer, order};
 use highwater_consensus::{GroupId, ShardOperation};
 use highwater_controller::backup::PointId;
 use highwater_coordinator::{self as coordinator, PointStep};
 use highwater_machines::Response;
 use highwater_partition::{self as partition, PartitionRole};
+use highwater_proto::internal::v1 as wire;
 use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
 use highwater_storage::Term;
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -62,26 +63,37 @@ async fn capture_all(
     tenure: u64,
 ) -> Option<(Draft, Vec<(Leader, Captured)>)> {
     let (mut draft, groups) = link.once(move |world| world.begin_point(tenure)).await;
-    let (mut captures, mut paused) = (Vec::new(), None);
-    if let Some(leader) = link.once(|it| it.some_leader(COORDINATOR_GROUP)).await {
-        let pauses = bug != Some(Bug::CommitsNotPaused);
-        if pauses {
-            paused = pause(link, leader).await.map(|it| (leader, it));
-        }
-        let answer = leader.coordinate(link, PointStep::Capture).await;
-        if let Some(coordinator::Response::Captured(snapshot)) = answer
-            && (paused.is_some() || !pauses)
-        {
-            captures.push((leader, Captured::Groups(snapshot)));
-        }
-    }
-    for group in groups.into_iter().filter(|it| it.0 != COORDINATOR_GROUP) {
-        captures.extend(capture(link, group).await);
-    }
-    if let Some((leader, (since, is_quiet))) = paused {
-        let resumed = leader.coordinate(link, PointStep::Resume { since }).await;
-        if !is_quiet || resumed != Some(coordinator::Response::Resumed { has_lasted: true }) {
-            draft.flaws.push("commits did not pause".to_owned());
+    let pauses = bug != Some(Bug::CommitsNotPaused);
+    let mut captures: Vec<(Leader, Captured)> = Vec::new();
+    let mut paused: Option<(std::time::Duration, bool)> = None;
+    let of_groups = link.once(|it| it.some_leader(COORDINATOR_GROUP)).await;
+    for step in order::CAPTURING {
+        match (step, of_groups) {
+            (wire::PointStep::Pause, Some(leader)) if pauses => paused = pause(link, leader).await,
+            (wire::PointStep::CaptureGroups, Some(leader)) => {
+                let answer = leader.coordinate(link, PointStep::Capture).await;
+                if let Some(coordinator::Response::Captured(snapshot)) = answer
+                    && (paused.is_some() || !pauses)
+                {
+                    captures.push((leader, Captured::Groups(snapshot)));
+                }
+            }
+            (wire::PointStep::CapturePartitions, _) => {
+                for group in groups.iter().filter(|it| it.0 != COORDINATOR_GROUP) {
+                    captures.extend(capture(link, *group).await);
+                }
+            }
+            (wire::PointStep::Resume, Some(leader)) => {
+                let Some((since, is_quiet)) = paused else {
+                    continue;
+                };
+                let resumed = leader.coordinate(link, PointStep::Resume { since }).await;
+                let has_lasted = true;
+                if !is_quiet || resumed != Some(coordinator::Response::Resumed { has_lasted }) {
+                    draft.flaws.push("commits did not pause".to_owned());
+                }
+            }
+            _ => {}
         }
     }
     let mut confirmed = Vec::new();
