@@ -12,6 +12,7 @@ mod director;
 mod evict;
 mod findings;
 mod identity;
+mod read_back;
 mod restore;
 mod steps;
 mod upload;
@@ -40,6 +41,7 @@ use tracing::debug;
 
 use self::findings::Troubles;
 pub(super) use self::identity::Standing;
+use self::read_back::ReadBack;
 pub(super) use self::steps::PointSteps;
 use self::upload::Waiting;
 use super::tasks::every;
@@ -78,6 +80,7 @@ struct Jobs {
     throttle: Throttle,
     /// The offsets below which the next point wants the records of these logs to be uploaded.
     wanted: Mutex<HashMap<LogId, Offset>>,
+    read_back: Mutex<ReadBack>,
     session: tokio::sync::Mutex<Option<steps::Session>>,
     /// `None` unless this broker directs.
     notes: Mutex<Option<director::Notes>>,
@@ -187,6 +190,7 @@ impl Offloading {
             memory: Semaphore::new(upload::kib(config.upload_memory_bytes) as usize).into(),
             throttle: Throttle::new(config.upload_bytes_per_second),
             wanted: Mutex::default(),
+            read_back: Mutex::new(ReadBack::new(parts.period())),
             session: tokio::sync::Mutex::default(),
             notes: Mutex::default(),
             restore_failure: Mutex::default(),
@@ -250,6 +254,7 @@ impl Offloading {
             self.tracked.insert(log, tracked);
         }
         lock(&self.jobs.wanted).retain(|log, _| self.tracked.contains_key(log));
+        lock(&self.jobs.read_back).forget_old(Instant::now());
         parts.metrics.waiting_bytes.set(waiting_bytes.cast_signed());
     }
 

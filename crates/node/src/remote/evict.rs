@@ -9,11 +9,13 @@ use futures::future::{BoxFuture, join_all};
 use highwater_cluster::peer::BucketCheck;
 use highwater_consensus::{GroupId, ReplicaId, ShardOperation};
 use highwater_machines::{HostedPartition, HostedPartitions};
-use highwater_partition::remote::{Footer, Object};
+use highwater_partition::remote::{Footer, Object, Remote};
 use highwater_partition::retention::{Appended, SegmentAges, new_log_start, should_roll};
 use highwater_partition::{LostObject, PartitionRole};
 use highwater_remote::Error;
+use highwater_storage::mutex::lock;
 use highwater_storage::{DamageKind, LogId, Offset, SegmentInfo};
+use tokio::time::Instant;
 use tracing::{debug, info};
 
 use super::{Jobs, Parts, operate};
@@ -26,6 +28,16 @@ const FOOTERS_AT_ONCE: usize = 32;
 const COPY_CHECK: Duration = Duration::from_secs(15);
 /// A disk is short once less than this many times its floor is free.
 const SHORT_AT_FLOORS: u64 = 2;
+
+/// What shows that a chunk is in the bucket.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Proof {
+    /// A read of its footer.
+    Footer,
+    /// Also that this broker has just read it back. For a replica whose records others have too:
+    /// they read the footer before they do without them.
+    ReadBack,
+}
 
 /// If the disk runs short, the offset below which each of the largest replicas should evict.
 pub(super) fn for_room(parts: &Parts, hosted: &HostedPartitions) -> HashMap<LogId, Offset> {
@@ -146,8 +158,12 @@ impl Jobs {
         let blocking = blocking.filter(|offsets| offsets.end > from);
         let below = blocking.map_or(below, |offsets| offsets.start.min(below));
         if from < below && (is_urgent || !is_copied(here).await) {
-            let mut found = from;
-            let outcome = self.find(here, &mut found, below).await;
+            let (mut found, remote) = (from, shared.remote());
+            let proof = match here.is_sole_replica {
+                true => Proof::Footer,
+                false => Proof::ReadBack,
+            };
+            let outcome = self.find(here, &remote, &mut found, below, proof).await;
             if found > from {
                 let (replica, below) = (ReplicaId(here.reader.id().0), found);
                 debug!(partition = ?here, %below, "records are evicted");
@@ -158,15 +174,17 @@ impl Jobs {
         lost.map_or(Ok(()), |lost| Err(Error::Lost(lost)))
     }
 
-    /// Reads the footers of the objects from `found` to `below`, and advances `found` over them up
+    /// Looks for the `recorded` objects from `found` to `below`, and advances `found` over them up
     /// to the first that fails.
-    async fn find(
+    pub(super) async fn find(
         &self,
         here: &Arc<HostedPartition>,
+        recorded: &Remote,
         found: &mut Offset,
         below: Offset,
+        proof: Proof,
     ) -> Result<(), Error> {
-        let mut unread = here.shared.remote().objects().to_vec();
+        let mut unread = recorded.objects().to_vec();
         loop {
             unread.retain(|it| it.span.overlaps(&(*found..below)));
             let Some(first) = unread.first() else {
@@ -178,13 +196,29 @@ impl Jobs {
                 continue;
             }
             let chunks = unread.iter().take_while(|it| it.level == 0);
-            let reads =
-                Vec::from_iter(chunks.take(FOOTERS_AT_ONCE).map(|it| self.footer(here, it)));
-            for (chunk, footer) in unread.iter().zip(join_all(reads).await) {
-                footer?;
+            let reads = Vec::from_iter(
+                chunks
+                    .take(FOOTERS_AT_ONCE)
+                    .map(|it| self.prove(here, it, proof)),
+            );
+            for (chunk, proven) in unread.iter().zip(join_all(reads).await) {
+                proven?;
                 *found = chunk.span.offsets.end.min(below);
             }
         }
+    }
+
+    async fn prove(
+        &self,
+        here: &Arc<HostedPartition>,
+        chunk: &Object,
+        proof: Proof,
+    ) -> Result<(), Error> {
+        let is_read_back = lock(&self.read_back).has(&chunk.to_string(), Instant::now());
+        if proof == Proof::ReadBack && is_read_back {
+            return Ok(());
+        }
+        self.footer(here, chunk).await.map(drop)
     }
 
     /// A chunk that is lost is written again if it can be, and noted otherwise.
@@ -235,9 +269,10 @@ impl BucketCheck for Jobs {
             let Some(here) = here.filter(|here| can_evict(&self.parts, here)) else {
                 return Offset(0);
             };
-            let mut found = kept_from(&here);
+            let (mut found, remote) = (kept_from(&here), here.shared.remote());
+            let finding = self.find(&here, &remote, &mut found, below, Proof::Footer);
             // Whatever is not found in time is copied.
-            drop(tokio::time::timeout(COPY_CHECK, self.find(&here, &mut found, below)).await);
+            drop(tokio::time::timeout(COPY_CHECK, finding).await);
             found.min(below)
         })
     }

@@ -12,6 +12,7 @@ use highwater_machines::HostedPartition;
 use highwater_partition::remote::{self, Cut, Name, Object, Place};
 use highwater_partition::{Command, PartitionRole, TrimTo};
 use highwater_remote::Error;
+use highwater_storage::mutex::lock;
 use highwater_storage::{Offset, Term};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
@@ -238,6 +239,7 @@ impl Jobs {
             return Err(unavailable("the log gives another chunk than the lost one"));
         }
         self.bucket.upload(&chunk, bytes).await?;
+        lock(&self.read_back).note(chunk.to_string(), Instant::now());
         Ok(chunk)
     }
 }
