@@ -2,6 +2,7 @@
 
 mod balancing;
 pub(crate) mod brokers;
+mod bucket_faults;
 mod compaction;
 mod founding;
 mod groups;

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use highwater_broker::Config;
 use highwater_kit::embedded::Cluster;
 use highwater_kit::{eventually, until};
 use highwater_proto::v1;
@@ -14,16 +15,21 @@ use crate::kafka::object_storage::chunk_in;
 /// Each fills a chunk.
 const RECORDS: u64 = 12;
 
-async fn start(cluster: &mut Cluster, ids: &[u32], bucket: &Path) {
-    let starting = cluster.start_all_with(ids, |_, config| {
-        config.remote.url = bucket.to_str().unwrap().to_owned();
-        (config.remote.chunk_bytes, config.remote.check_ms) = (1 << 10, 10);
-    });
+pub(super) fn use_bucket(config: &mut Config, bucket: &Path) {
+    config.remote.url = bucket.to_str().unwrap().to_owned();
+    (config.remote.chunk_bytes, config.remote.check_ms) = (1 << 10, 10);
+}
+
+pub(super) async fn start(cluster: &mut Cluster, ids: &[u32], bucket: &Path) {
+    let starting = cluster.start_all_with(ids, |_, config| use_bucket(config, bucket));
     starting.await.unwrap();
 }
 
 /// Three brokers, and the values of their topic `t`, which are all uploaded.
-async fn filled(replicas: u32, configs: &[(&str, &str)]) -> (Cluster, TempDir, Vec<String>) {
+pub(super) async fn filled(
+    replicas: u32,
+    configs: &[(&str, &str)],
+) -> (Cluster, TempDir, Vec<String>) {
     let (mut cluster, bucket) = (stopped(3, 3), tempfile::tempdir().unwrap());
     start(&mut cluster, &[1, 2, 3], bucket.path()).await;
     for id in 1..=3 {
@@ -62,7 +68,11 @@ async fn filled(replicas: u32, configs: &[(&str, &str)]) -> (Cluster, TempDir, V
     (cluster, bucket, values)
 }
 
-async fn until_remote(cluster: &Cluster, id: u32, holds: impl Fn(&v1::RemoteDescription) -> bool) {
+pub(super) async fn until_remote(
+    cluster: &Cluster,
+    id: u32,
+    holds: impl Fn(&v1::RemoteDescription) -> bool,
+) {
     let client = cluster.client(id);
     let mut admin = AdminServiceClient::new(client.channel);
     let request = v1::DescribeTopicRequest {

@@ -22,7 +22,7 @@ pub struct PartitionReplica {
     machine: PartitionMachine,
     shared: Arc<PartitionShared>,
     producers: Reservation,
-    /// The records below are trimmed, whatever the applied state says.
+    /// The records below count as trimmed, until the applied state knows chunks with them.
     stored_from: Offset,
 }
 
@@ -151,7 +151,8 @@ impl Machine for PartitionReplica {
         self.shared.evicted_below()
     }
 
-    /// Only a trim takes a log's start beyond the chunks that its state knows.
+    /// A start beyond the chunks that the state knows is a trim or an eviction that it has yet to
+    /// apply. Readers are sent to the leader for both.
     fn log_opened(&mut self, log_start: Offset) {
         if log_start > self.machine.state().remote.end() {
             self.stored_from = log_start;
@@ -177,6 +178,14 @@ impl Machine for PartitionReplica {
 
     fn publish(&mut self) {
         let state = self.machine.state();
+        // A leader applies all that is committed before it serves, so its start never goes back.
+        if state.log_start < self.stored_from
+            && self.stored_from <= state.remote.end()
+            && !self.shared.role().is_serving()
+        {
+            let evicted_below = std::mem::take(&mut self.stored_from);
+            (self.shared).set_evicted_below(evicted_below.max(self.shared.evicted_below()));
+        }
         self.shared.set_log_end(self.machine.log_end());
         self.shared.share(state);
         self.shared.set_producer_count(state.producer_count());

@@ -1,0 +1,69 @@
+//! Replicas that stand differently to one bucket.
+
+use std::ops::Range;
+
+use highwater_kit::embedded::Cluster;
+use highwater_kit::until;
+use highwater_proto::{ApiError, v1};
+use v1::admin_service_client::AdminServiceClient;
+use v1::remote_service_client::RemoteServiceClient;
+
+use crate::cluster::brokers::{Client, Clients as _};
+use crate::cluster::object_storage::{filled, start, use_bucket};
+
+/// Sets a config of the topic `t`, or only checks that.
+async fn alter(client: Client, config: (&str, &str), validate_only: bool) -> Result<(), ApiError> {
+    let request = v1::AlterTopicRequest {
+        name: "t".to_owned(),
+        set: [(config.0.to_owned(), config.1.to_owned())].into(),
+        validate_only,
+        ..Default::default()
+    };
+    let mut admin = AdminServiceClient::new(client.channel);
+    admin.alter_topic(request).await?;
+    Ok(())
+}
+
+/// The offsets that a broker's replica of `t` shows.
+async fn held(cluster: &Cluster, id: u32) -> Range<u64> {
+    let described = cluster.client(id).describe("t").await.unwrap_or_default();
+    let partition = described.partitions.first();
+    partition.map_or(0..0, |it| it.log_start_offset..it.high_watermark)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_without_room_evicts_what_a_point_shows_and_loses_nothing() {
+    let (mut cluster, bucket, _) = filled(3, &[]).await;
+    let full = cluster.client(1).leader("t", 0).await % 3 + 1;
+    let (other, disable) = (full % 3 + 1, "remote.log.copy.disable");
+    cluster
+        .ask(async |client| alter(client, (disable, "true"), false).await)
+        .await;
+    let end = cluster.produce("t", 0, "a").await + 1;
+    until("the record", async || held(&cluster, full).await.end >= end).await;
+    cluster.stop(full).await;
+    // It needs a new file, so the follower does not get to the entry that records the chunk.
+    let last = cluster.produce("t", 0, &"b".repeat(900_000)).await;
+    cluster
+        .ask(async |client| alter(client, (disable, "false"), false).await)
+        .await;
+    let ids = [full];
+    let starting = cluster.start_all_with(&ids, |_, config| {
+        use_bucket(config, bucket.path());
+        config.storage.min_free_bytes = 1 << 50;
+    });
+    starting.await.unwrap();
+    let mut remote = RemoteServiceClient::new(cluster.client(other).channel);
+    until("the eviction", async || {
+        drop(remote.request_point(v1::RequestPointRequest {}).await);
+        held(&cluster, full).await.start >= end
+    })
+    .await;
+    cluster.stop(full).await;
+    start(&mut cluster, &ids, bucket.path()).await;
+    until("all offsets", async || {
+        let held = held(&cluster, full).await;
+        held.start == 0 && held.end > last
+    })
+    .await;
+}
