@@ -10,6 +10,9 @@
 //!
 //! Another cluster that needs the objects writes a *claim*, and then checks that its point is still
 //! there. A pass deletes roots, and then looks for claims again. So one of the two sees the other.
+//!
+//! A copy with the same cluster id shows itself only with its first root, and may upload before. So
+//! a pass waits between its listing and its last look for other clusters.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -123,7 +126,7 @@ pub fn adoption(
 }
 
 /// One pass of the cluster `own`. `backup` may be old, but `is_held` must ask the controller
-/// whether there is a hold by now.
+/// whether there is a hold by now. `wait` gives a copy of the cluster the time for a point.
 ///
 /// # Errors
 /// Any. [`Error::Lost`] names what a kept point lacks to tell which objects it needs.
@@ -131,6 +134,7 @@ pub fn collect(
     objects: &dyn Objects,
     own: Uuid,
     backup: &Backup,
+    wait: impl Fn(),
     is_held: impl Fn() -> bool,
 ) -> Result<Outcome, Error> {
     // The roots of adopted points must go before the objects that they name.
@@ -156,6 +160,9 @@ pub fn collect(
                     }
                 }
             }
+        }
+        if folders.contains(&TOPICS) && !dead.is_empty() {
+            wait();
         }
         // After the listing, so that a copy of the cluster which has written any of it is seen.
         let sharing = Sharing::find(objects, own, backup)?;
@@ -261,5 +268,55 @@ impl Needs {
             Some(watermark) => name <= *watermark,
             None => self.next_group.is_some_and(|next| group < next),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use highwater_partition::remote::SimBucket;
+
+    use super::*;
+    use crate::Draft;
+
+    const CLUSTER: Uuid = Uuid::nil();
+
+    /// A point of a cluster whose groups below 9 have ended.
+    fn take_point(bucket: &SimBucket, number: u64, tenure: u64) -> Root {
+        let draft = Draft {
+            id: PointId {
+                cluster: CLUSTER,
+                number,
+                tenure,
+            },
+            time_ms: 0,
+            interval_ms: 0,
+            previous: None,
+            image: Bytes::from_static(b"image"),
+            next_group: GroupId(9),
+            parts: Vec::new(),
+            missing: BTreeMap::new(),
+            flaws: Vec::new(),
+        };
+        draft.complete(bucket, 1 << 10, number).unwrap()
+    }
+
+    #[test]
+    fn what_a_copy_uploads_before_its_first_point_stays() {
+        for has_copy in [false, true] {
+            let (bucket, mut backup) = (SimBucket::default(), Backup::default());
+            backup.begin(1);
+            backup.keep(take_point(&bucket, 1, 1).kept(), &[]);
+            let chunk = format!("{CLUSTER}/topics/t/0/0-5-1-0-ab.chunk");
+            bucket.put(&chunk, Bytes::from_static(b"frames")).unwrap();
+            let wait = || {
+                if has_copy {
+                    take_point(&bucket, 2, 2);
+                }
+            };
+            let outcome = collect(&bucket, CLUSTER, &backup, wait, || false).unwrap();
+            assert_eq!(matches!(outcome, Outcome::Shared(_)), has_copy);
+            assert_eq!(bucket.get(&chunk, None).is_ok(), has_copy);
+        }
     }
 }

@@ -127,7 +127,7 @@ impl World {
             }
             _ => {}
         }
-        let outcome = collector::collect(&self.failing_bucket(), CLUSTER, &known, || false);
+        let outcome = collector::collect(&self.failing_bucket(), CLUSTER, &known, || (), || false);
         self.note(format_args!("the collector ends with {outcome:?}"));
         match outcome {
             Ok(Outcome::Done(done)) if done.absent.is_empty() || !is_current => {

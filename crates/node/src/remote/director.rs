@@ -32,6 +32,8 @@ const ATTEMPTS: u32 = 3;
 const LOOKS_AFTER_FAILURE: u32 = 30;
 /// Such a pass also waits so many times as long as it took: it may take many requests.
 const REST_FACTOR: u32 = 100;
+/// A pass gives a copy of the cluster so many intervals between points to show itself.
+const GRACE_INTERVALS: u64 = 3;
 /// How long a broker may take to prepare.
 const PREPARE_LIMIT: Duration = Duration::from_secs(30);
 /// Enough for a million groups.
@@ -364,14 +366,18 @@ impl Jobs {
     async fn collect(self: &Arc<Self>, mut has_point: watch::Receiver<bool>) {
         let parts = &self.parts;
         let interval = Duration::from_millis(parts.config.remote.collect_interval_ms);
+        let grace = Duration::from_millis(parts.config.remote.point_interval_ms * GRACE_INTERVALS);
+        let grace = grace.min(interval);
         drop(has_point.wait_for(|it| *it).await);
         loop {
             let (began, image) = (Instant::now(), parts.controller.read_barrier().await);
             let is_well = match image.ok().filter(|image| self.may_write(image)) {
-                Some(image) => self.conclude_pass(self.pass(image).await),
+                Some(image) => self.conclude_pass(self.pass(image, grace).await),
                 None => false,
             };
-            let soon = (parts.period() * LOOKS_AFTER_FAILURE).max(began.elapsed() * REST_FACTOR);
+            let took = began.elapsed();
+            let worked = took.checked_sub(grace).unwrap_or(took);
+            let soon = (parts.period() * LOOKS_AFTER_FAILURE).max(worked * REST_FACTOR);
             sleep(if is_well {
                 interval
             } else {
@@ -381,14 +387,24 @@ impl Jobs {
         }
     }
 
-    async fn pass(&self, image: Arc<ClusterImage>) -> Result<Outcome, highwater_backup::Error> {
+    async fn pass(
+        &self,
+        image: Arc<ClusterImage>,
+        grace: Duration,
+    ) -> Result<Outcome, highwater_backup::Error> {
+        // The wait also ends when this future is dropped.
+        let (_running, abandoned) = std::sync::mpsc::channel::<()>();
+        let wait = move || {
+            _ = abandoned.recv_timeout(grace);
+        };
         let (ask, mut asked) = mpsc::channel(1);
         let is_held = move || {
             let (answer, answered) = oneshot::channel();
             ask.blocking_send(answer).is_err() || answered.blocking_recv().unwrap_or(true)
         };
         let own = image.cluster_id().unwrap_or_default();
-        let pass = move |it: &dyn Objects| collector::collect(it, own, image.backup(), is_held);
+        let pass =
+            move |it: &dyn Objects| collector::collect(it, own, image.backup(), wait, is_held);
         let answering = async {
             while let Some(answer) = asked.recv().await {
                 let now = self.parts.controller.read_barrier().await;
