@@ -86,7 +86,7 @@ struct Jobs {
     session: tokio::sync::Mutex<Option<steps::Session>>,
     /// `None` unless this broker directs.
     notes: Mutex<Option<director::Notes>>,
-    restore_failure: Mutex<Option<String>>,
+    restore_failure: Mutex<Option<restore::Stuck>>,
 }
 
 /// What is remembered of a replica between looks.

@@ -12,6 +12,7 @@ use highwater_storage::mutex::lock;
 
 use super::Jobs;
 use super::director::Notes;
+use super::restore::Stuck;
 
 /// The newest exact point is a finding once it is so many intervals old, or so many have failed.
 const PATIENT_INTERVALS: u32 = 3;
@@ -22,8 +23,7 @@ impl Jobs {
         let (backup, metrics) = (image.backup(), &self.parts.metrics);
         let time_ms = backup.newest_exact().map_or(0, |it| it.time_ms);
         metrics.point_time.set(time_ms / 1_000);
-        let mut findings =
-            Vec::from_iter(lock(&self.restore_failure).as_deref().map(stuck_restore));
+        let mut findings = Vec::from_iter(lock(&self.restore_failure).as_ref().map(stuck_restore));
         if let Some(notes) = &*lock(&self.notes) {
             let interval = Duration::from_millis(self.parts.config.remote.point_interval_ms);
             findings
@@ -42,12 +42,8 @@ fn warning(reason: FindingReason, message: String) -> HealthFinding {
     finding(HealthState::Warning, reason, message)
 }
 
-fn stuck_restore(failure: &str) -> HealthFinding {
-    let message = format!(
-        "a restore cannot go on: {failure}. The broker keeps trying. highwater remote verify names \
-         all lost objects: bring them back, or take another point. For that, delete a restored \
-         topic, or give a restored cluster empty data directories"
-    );
+fn stuck_restore(stuck: &Stuck) -> HealthFinding {
+    let message = format!("a restore cannot go on: {stuck}");
     finding(
         HealthState::Critical,
         FindingReason::RemoteRestoreStuck,

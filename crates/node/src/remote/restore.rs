@@ -9,11 +9,11 @@ use std::sync::Arc;
 use futures::{StreamExt as _, stream};
 use highwater_backup::{Entry, Error, Root, Seed};
 use highwater_consensus::{self as consensus, Beginning, Members, ReplicaId, ShardOperation};
-use highwater_controller::ClusterImage;
 use highwater_controller::backup::PointId;
+use highwater_controller::{ClusterImage, Partition};
 use highwater_machines::HostedPartition;
 use highwater_partition::PartitionRole;
-use highwater_proto::TopicIdPartition;
+use highwater_proto::{PartitionIndex, TopicIdPartition};
 use highwater_storage::mutex::lock;
 use highwater_storage::{StagedFrom, Staging};
 use tokio::time::sleep;
@@ -37,6 +37,26 @@ struct Blank {
     source: TopicIdPartition,
 }
 
+/// Why a restore cannot go on, and what to do.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum Stuck {
+    #[error(
+        "{0}. The broker keeps trying. highwater remote verify names all lost objects: bring them \
+         back, or take another point. For that, delete a restored topic, or give a restored \
+         cluster empty data directories"
+    )]
+    Unreadable(String),
+    #[error(
+        "the controller was recovered or forked before partition {index} of topic {topic} had \
+         its records here. Unless a replica that has them comes to lead, restore again: delete a \
+         restored topic first, or give a restored cluster empty data directories"
+    )]
+    Orphaned {
+        topic: String,
+        index: PartitionIndex,
+    },
+}
+
 impl Jobs {
     /// Works until it is dropped.
     pub(super) async fn restore(self: &Arc<Self>) {
@@ -45,20 +65,25 @@ impl Jobs {
             looks.tick().await;
             let mut failure = None;
             if *self.parts.standing.borrow() == Standing::Found {
-                for (point, blanks) in self.blanks(&self.parts.cluster.image()).await {
-                    failure = self.restore_all(point, blanks).await.err().or(failure);
+                let (all, orphaned) = self.blanks(&self.parts.cluster.image()).await;
+                for (point, blanks) in all {
+                    let restored = self.restore_all(point, blanks).await;
+                    failure = restored.err().map(Stuck::Unreadable).or(failure);
                 }
+                failure = failure.or(orphaned);
             }
             lock(&self.restore_failure).clone_from(&failure);
             if let Some(failure) = failure {
-                warn!(failure, "a restore cannot go on");
+                warn!(%failure, "a restore cannot go on");
                 sleep(self.parts.period() * LOOKS_AFTER_FAILURE).await;
             }
         }
     }
 
-    /// The blank replicas by their points. Has the others elect their first leader.
-    async fn blanks(&self, image: &ClusterImage) -> BTreeMap<PointId, Vec<Blank>> {
+    /// The blank replicas by their points, and one that may not begin. Has the others elect their
+    /// first leader.
+    async fn blanks(&self, image: &ClusterImage) -> (BTreeMap<PointId, Vec<Blank>>, Option<Stuck>) {
+        let mut orphaned = None;
         let (hosted, mut blanks) = (self.parts.hosted.load(), BTreeMap::<_, Vec<_>>::new());
         for restore in image.backup().restores.values() {
             let Some((topic, point)) = image
@@ -73,10 +98,15 @@ impl Jobs {
                     continue;
                 };
                 let status = here.shards.status(here.group).await.ok().flatten();
-                let Some(status) = status.filter(|it| placed.founders.contains(&it.replica)) else {
+                let Some(status) = status else {
                     continue;
                 };
-                if status.members == Members::default() {
+                let is_blank = status.members == Members::default();
+                let was_led = self.parts.peers.leaders().get(placed.group).is_some();
+                if is_blank && !was_led && is_orphan(placed, status.replica) {
+                    let topic = topic.name.clone();
+                    orphaned = Some(Stuck::Orphaned { topic, index });
+                } else if is_blank && placed.founders.contains(&status.replica) {
                     blanks.entry(point.id).or_default().push(Blank {
                         here: Arc::clone(here),
                         is_coordinator: topic.is_internal(),
@@ -91,7 +121,7 @@ impl Jobs {
                 }
             }
         }
-        blanks
+        (blanks, orphaned)
     }
 
     /// The error says what one of them lacks.
@@ -149,6 +179,13 @@ impl Jobs {
     }
 }
 
+/// Whether a new cluster id has taken a first replica's right to begin the group. The controller
+/// may have lost the entries that moved the group elsewhere, so a seed could found it twice.
+fn is_orphan(placed: &Partition, replica: ReplicaId) -> bool {
+    let is_placed = placed.replicas.iter().any(|at| at.id == replica);
+    is_placed && placed.founders.is_empty() && placed.recovery.is_none()
+}
+
 fn has_no_leader(here: &HostedPartition) -> bool {
     matches!(
         here.shared.role(),
@@ -169,4 +206,22 @@ async fn stage(here: &HostedPartition, from: StagedFrom) -> Result<Staging, cons
 
 fn failed(error: impl ToString) -> Error {
     Error::Unavailable(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_consensus::GroupId;
+    use highwater_controller::ReplicaAssignment;
+    use highwater_proto::BrokerId;
+
+    use super::*;
+
+    #[test]
+    fn a_first_replica_without_founders_is_an_orphan_and_one_that_joins_is_not() {
+        let (id, broker) = (ReplicaId(7), BrokerId(1));
+        let mut placed = Partition::new(GroupId(3), vec![ReplicaAssignment { id, broker }]);
+        assert!(!is_orphan(&placed, id));
+        placed.founders.clear();
+        assert!(is_orphan(&placed, id) && !is_orphan(&placed, ReplicaId(8)));
+    }
 }
