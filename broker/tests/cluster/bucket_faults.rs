@@ -67,3 +67,21 @@ async fn a_follower_without_room_evicts_what_a_point_shows_and_loses_nothing() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_alone_does_not_find_the_bucket_gives_way() {
+    let (mut cluster, _bucket, _) = filled(3, &[]).await;
+    let empty = tempfile::tempdir().unwrap();
+    cluster.stop(3).await;
+    start(&mut cluster, &[3], empty.path()).await;
+    cluster.until_up(3).await;
+    let client = cluster.client(1);
+    // Each broker is the first leader of one, and none lacks records.
+    client.create("u", 3, 3).await.unwrap();
+    for partition in 0..3 {
+        until("another leader", async || {
+            client.leader("u", partition).await != 3
+        })
+        .await;
+    }
+}

@@ -8,6 +8,9 @@
 //! A broker in maintenance, or with a full disk, a wrong clock or the wrong bucket, should lead
 //! nothing. It immediately transfers its leaderships to in-sync replicas on healthy brokers, and
 //! receives none. Without such a replica, it remains the leader.
+//!
+//! A broker that does not find the bucket gives way only to one that has found it for a while in
+//! the same time. So nothing moves when the bucket fails for all, or comes back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -48,6 +51,8 @@ pub(super) struct Handovers {
     pub(super) cluster: Arc<ClusterView>,
     pub(super) hosted: Arc<Hosted>,
     pub(super) peers: Peers,
+    /// How long brokers may disagree about a bucket that is the same for all.
+    pub(super) bucket_notice: Duration,
 }
 
 impl Handovers {
@@ -55,6 +60,7 @@ impl Handovers {
     pub(super) async fn run(self) {
         let mut looks = every(INTERVAL);
         let mut presence = Presence::default();
+        let mut outage = Outage::default();
         let mut kept = Kept::default();
         let mut moved = Moved::default();
         loop {
@@ -65,16 +71,24 @@ impl Handovers {
             presence.observe(&able, now);
             let image = self.cluster.image();
             able.retain(|id| !self.peers.is_leaving(*id) && !image.is_in_maintenance(*id));
+            let (reads, mut reading) = (self.peers.reads_bucket(), able.clone());
+            reading.retain(|id| self.peers.peer_reads_bucket(*id));
+            outage.observe(reads, &reading, now);
             if able.is_empty() {
                 continue;
             }
+            let better = outage.spared_for(self.bucket_notice, now);
             let in_maintenance = image.is_in_maintenance(self.peers.me().broker);
             let unfit = self.unfit();
-            if unfit.is_some() || in_maintenance {
+            let must_go = unfit.is_some() || in_maintenance;
+            if must_go || !better.is_empty() {
+                // The controller's broker takes the points, so it needs the bucket too.
+                let directors = if in_maintenance { &able } else { &better };
+                let mut led = Vec::from_iter(self.controller_led_here(directors));
                 // Any eligible replica takes over, preferred or not.
-                let controller = self.controller_led_here(&able).filter(|_| in_maintenance);
-                let mut led = Vec::from_iter(controller);
-                led.extend(self.misplaced(Heirs::AnyReplica, &able));
+                let heirs = if must_go { &able } else { &better };
+                led.extend(self.misplaced(Heirs::AnyReplica, heirs));
+                let unfit = unfit.or((!must_go).then_some("only they find the bucket"));
                 match (self.hand_over(moved.due(&led, now)), unfit) {
                     (0, _) => {}
                     (count, None) => {
@@ -86,7 +100,8 @@ impl Handovers {
                 }
                 continue;
             }
-            let settled = &presence.settled(now) & &able;
+            let takers = if reads { &reading } else { &able };
+            let settled = &presence.settled(now) & takers;
             let misplaced = self.misplaced(Heirs::Preferred, &settled);
             let count = self.hand_over(kept.due(&misplaced, now));
             if count > 0 {
@@ -258,9 +273,31 @@ impl Presence {
 
     /// Brokers that have been up for a while.
     fn settled(&self, now: Instant) -> BTreeSet<BrokerId> {
-        let is_settled = |(_, since): &(&BrokerId, &Instant)| now - **since >= SETTLED_AFTER;
-        let settled = self.since.iter().filter(is_settled);
-        settled.map(|(broker, _)| *broker).collect()
+        self.lasting(SETTLED_AFTER, now)
+    }
+
+    fn lasting(&self, least: Duration, now: Instant) -> BTreeSet<BrokerId> {
+        let has_lasted = |(_, since): &(&BrokerId, &Instant)| now - **since >= least;
+        let lasting = self.since.iter().filter(has_lasted);
+        lasting.map(|(broker, _)| *broker).collect()
+    }
+}
+
+/// Since when each peer finds the bucket while this broker does not.
+#[derive(Debug, Default)]
+struct Outage(Presence);
+
+impl Outage {
+    fn observe(&mut self, reads_here: bool, reading: &BTreeSet<BrokerId>, now: Instant) {
+        match reads_here {
+            true => self.0.since.clear(),
+            false => self.0.observe(reading, now),
+        }
+    }
+
+    /// The brokers of which that has been so for this long.
+    fn spared_for(&self, least: Duration, now: Instant) -> BTreeSet<BrokerId> {
+        self.0.lasting(least, now)
     }
 }
 
@@ -318,6 +355,26 @@ mod tests {
         assert_eq!(moved.due(&led, start), led[MOVED_AWAY_AT_ONCE..]);
         assert_eq!(moved.due(&led, start), []);
         assert_eq!(moved.due(&led[..2], start + MOVED_AGAIN_AFTER), led[..2]);
+    }
+
+    #[test]
+    fn a_bucket_that_fails_for_all_and_comes_back_moves_nothing() {
+        let (notice, start) = (Duration::from_secs(30), Instant::now());
+        let (none, other) = (BTreeSet::new(), BTreeSet::from([BrokerId(2)]));
+        let mut outage = Outage::default();
+        let mut look = |second: u64, reads_here: bool, reading: &BTreeSet<BrokerId>| {
+            let now = start + Duration::from_secs(second);
+            outage.observe(reads_here, reading, now);
+            outage.spared_for(notice, now)
+        };
+        // This broker is the first to notice the failure, and the last to notice its end.
+        for (second, reading) in [(0, &other), (29, &other), (30, &none), (100, &other)] {
+            assert_eq!(look(second, false, reading), none);
+        }
+        assert_eq!(look(130, true, &other), none);
+        // It fails for this broker alone.
+        assert_eq!(look(200, false, &other), none);
+        assert_eq!(look(230, false, &other), other);
     }
 
     #[test]

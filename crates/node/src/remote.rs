@@ -42,7 +42,7 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use self::findings::Troubles;
-pub(super) use self::identity::Standing;
+pub(super) use self::identity::{Standing, longest_notice};
 use self::read_back::ReadBack;
 pub(super) use self::steps::PointSteps;
 use self::upload::Waiting;

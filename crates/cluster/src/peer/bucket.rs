@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use futures::future::BoxFuture;
 use highwater_consensus::GroupId;
+use highwater_proto::BrokerId;
 use highwater_storage::Offset;
 
 use super::Peers;
@@ -41,13 +42,19 @@ impl Peers {
     }
 
     /// Says whether this broker can read the cluster's bucket, so that its new replicas can do
-    /// without what is there.
+    /// without what is there, and others that cannot hand it their leaderships.
     pub fn set_reads_bucket(&self, reads: bool) {
         (self.shared.bucket.is_readable).store(reads, Ordering::Relaxed);
     }
 
-    pub(super) fn reads_bucket(&self) -> bool {
+    /// Whether this broker's last check has found the cluster's bucket.
+    pub fn reads_bucket(&self) -> bool {
         self.shared.bucket.is_readable.load(Ordering::Relaxed)
+    }
+
+    /// The same of another broker, by its last report.
+    pub fn peer_reads_bucket(&self, broker: BrokerId) -> bool {
+        self.shared.liveness().reads_bucket(broker)
     }
 
     /// Tells the other brokers whether this one cannot serve evicted records, so that they hand it

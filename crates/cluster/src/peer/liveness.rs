@@ -49,6 +49,8 @@ pub struct Pulse {
     pub(crate) is_leaving: bool,
     /// Whether its disk is too full for records.
     pub is_full: bool,
+    /// Whether its last check has found the cluster's bucket.
+    pub(crate) reads_bucket: bool,
     /// Its time of day, in milliseconds since the Unix epoch.
     pub time_ms: i64,
 }
@@ -116,6 +118,7 @@ struct Heard {
     sync_age_ms: u64,
     is_leaving: bool,
     is_full: bool,
+    reads_bucket: bool,
     shards: Vec<Shard>,
 }
 
@@ -198,6 +201,12 @@ impl Liveness {
             .get(&broker)
             .and_then(|other| other.heard.as_ref());
         heard.is_some_and(|heard| heard.is_full)
+    }
+
+    /// Whether a broker last reported that it finds the cluster's bucket.
+    pub(super) fn reads_bucket(&self, broker: BrokerId) -> bool {
+        let heard = self.others.get(&broker).and_then(|it| it.heard.as_ref());
+        heard.is_some_and(|heard| heard.reads_bucket)
     }
 
     /// The brokers that are up and last reported a full disk.
@@ -287,6 +296,7 @@ impl Liveness {
             sync_age_ms: u64::from(beat.sync_age_ms),
             is_leaving: beat.is_leaving,
             is_full: beat.is_full,
+            reads_bucket: beat.reads_bucket,
             shards: follow(&shards_before, &beat.shards, now_ms),
         });
         (has_restarted && std::mem::take(&mut other.is_up))
@@ -403,6 +413,7 @@ impl Other {
             // Older versions know only this field.
             is_leaving: pulse.is_leaving || pulse.is_full,
             is_full: pulse.is_full,
+            reads_bucket: pulse.reads_bucket,
             time_ms: pulse.time_ms,
             heard_broker_ids: heard_broker_ids.to_vec(),
         }

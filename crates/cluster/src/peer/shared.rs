@@ -131,6 +131,7 @@ impl Groups for Shards<GroupMachine> {
             sync_age_ms: u64::try_from(sync_age.as_millis()).unwrap_or(u64::MAX),
             is_leaving: false,
             is_full: false,
+            reads_bucket: false,
             time_ms: 0,
         }
     }
@@ -303,6 +304,7 @@ impl Shared {
         let pulse = Pulse {
             is_leaving: is_leaving.iter().any(|why| why.load(Ordering::Relaxed)),
             is_full: self.is_full.load(Ordering::Relaxed),
+            reads_bucket: self.bucket.is_readable.load(Ordering::Relaxed),
             time_ms: self.clock.untrusted_ms(),
             ..groups.pulse()
         };

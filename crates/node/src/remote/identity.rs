@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use highwater_config::RemoteConfig;
 use highwater_consensus::machine::Role;
 use highwater_controller::{ClusterImage, Command, Feature};
 use highwater_remote::{Bucket, Error};
@@ -122,6 +123,12 @@ impl Parts {
         );
         Ok(())
     }
+}
+
+/// How much later than one broker another may tell its peers that the bucket has failed, or is
+/// back.
+pub(crate) fn longest_notice(config: &RemoteConfig) -> Duration {
+    Duration::from_millis(config.check_ms) * LOOKS_BETWEEN_CHECKS * 2 + CHECK_LIMIT
 }
 
 async fn in_time(check: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {

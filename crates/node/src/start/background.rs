@@ -31,6 +31,7 @@ impl Running {
             cluster: Arc::clone(&self.cluster),
             hosted: Arc::clone(&self.hosted),
             peers: self.peers.clone(),
+            bucket_notice: remote::longest_notice(&self.config.remote),
         };
         self.tasks.spawn(handovers.run());
         self.tasks
