@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_cluster::{Partitions, ProducerIds, SchemaLog};
+use highwater_cluster::{Evictions, Partitions, ProducerIds, SchemaLog};
 use highwater_config::Config;
 use highwater_consensus::Clock;
 use highwater_net::access::Authorizer;
@@ -86,6 +86,11 @@ impl Services<'_> {
         ops::Topics {
             config: Arc::clone(self.config),
             controller: self.node.controller.clone(),
+            evictions: Evictions {
+                hosted: Arc::clone(&self.partitions.hosted),
+                cluster: Arc::clone(&self.partitions.cluster),
+                peers: self.node.peers.clone(),
+            },
             health: Arc::clone(&self.node.health),
             partitions: self.partitions.clone(),
             reconciled: self.node.reconciled.clone(),

@@ -4,12 +4,12 @@ use std::ops::Range;
 
 use highwater_kit::embedded::Cluster;
 use highwater_kit::until;
-use highwater_proto::{ApiError, v1};
+use highwater_proto::{ApiError, Reason, v1};
 use v1::admin_service_client::AdminServiceClient;
 use v1::remote_service_client::RemoteServiceClient;
 
 use crate::cluster::brokers::{Client, Clients as _};
-use crate::cluster::object_storage::{filled, start, use_bucket};
+use crate::cluster::object_storage::{filled, start, until_remote, use_bucket};
 
 /// Sets a config of the topic `t`, or only checks that.
 async fn alter(client: Client, config: (&str, &str), validate_only: bool) -> Result<(), ApiError> {
@@ -29,6 +29,36 @@ async fn held(cluster: &Cluster, id: u32) -> Range<u64> {
     let described = cluster.client(id).describe("t").await.unwrap_or_default();
     let partition = described.partitions.first();
     partition.map_or(0..0, |it| it.log_start_offset..it.high_watermark)
+}
+
+/// Moves one of the two replicas of `t`, so that the new one has only the tail. Returns the brokers
+/// of the whole one and of the new one.
+async fn move_one(cluster: &Cluster) -> (u32, u32) {
+    let client = cluster.client(1);
+    let replicas = client.replicas("t", 0).await;
+    let (whole, new) = (replicas[0], 6 - replicas[0] - replicas[1]);
+    client.move_to("t", 0, &[whole, new]).await.unwrap();
+    client.until_moved().await;
+    until_remote(cluster, new, |it| it.local_start_offset == it.end_offset).await;
+    (whole, new)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compaction_is_refused_once_a_replica_has_only_the_tail() {
+    let (cluster, _bucket, _) = filled(2, &[]).await;
+    let compact = ("cleanup.policy", "compact");
+    cluster
+        .ask(async |client| alter(client, compact, true).await)
+        .await;
+    let (whole, new) = move_one(&cluster).await;
+    let refusal = alter(cluster.client(whole), compact, false)
+        .await
+        .unwrap_err();
+    assert_eq!(refusal.reason, Reason::PolicyViolation);
+    assert!(
+        refusal.message.contains(&format!("broker {new} reads")),
+        "{refusal}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

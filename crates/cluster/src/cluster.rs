@@ -3,6 +3,7 @@
 mod controller_client;
 mod coordination;
 mod disks;
+mod evictions;
 mod leaders;
 mod leaderships;
 mod member_owners;
@@ -23,6 +24,7 @@ mod watermarks;
 pub use controller_client::{ControllerClient, unexpected};
 pub use coordination::{Coordination, coordinator_of};
 pub use disks::DiskSurvey;
+pub use evictions::Evictions;
 pub use leaders::Leaders;
 pub use leaderships::LeadershipCount;
 pub use member_owners::MemberOwners;

@@ -11,8 +11,8 @@ use highwater_cluster::api_error::REMOVED_BROKER;
 use highwater_cluster::peer::{self, LocalBroker, Peers, PeersSpec, RUNNING_AT, Throttle};
 use highwater_cluster::trusted_clock::TrustedClock;
 use highwater_cluster::{
-    ControllerClient, Coordination, DiskSurvey, MAX_SCHEMA_LOG_MESSAGE_BYTES, MemberOwners,
-    Partitions, Ranges, Relay, SchemaLog, TransactionSteps, Watermarks,
+    ControllerClient, Coordination, DiskSurvey, Evictions, MAX_SCHEMA_LOG_MESSAGE_BYTES,
+    MemberOwners, Partitions, Ranges, Relay, SchemaLog, TransactionSteps, Watermarks,
 };
 use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
@@ -24,6 +24,7 @@ use highwater_net::health::{Health, Readiness};
 use highwater_net::metrics::{self, Metrics};
 use highwater_partition::{Leaderships, ProducerBudget, Tier};
 use highwater_proto::BrokerId;
+use highwater_proto::internal::v1::bucket_service_server::BucketServiceServer;
 use highwater_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use highwater_proto::internal::v1::disk_service_server::DiskServiceServer;
 use highwater_proto::internal::v1::point_service_server::PointServiceServer;
@@ -180,6 +181,11 @@ impl Running {
             .add_service(transactions)
             .add_service(schemas)
             .add_service(DiskServiceServer::new(self.disk_survey()))
+            .add_service(BucketServiceServer::new(Evictions {
+                hosted: Arc::clone(&self.hosted),
+                cluster: Arc::clone(&self.cluster),
+                peers: self.peers.clone(),
+            }))
             .add_service(RelayServiceServer::new(self.relay.clone()))
             .add_service(RangeServiceServer::new(Ranges {
                 hosted: Arc::clone(&self.hosted),

@@ -14,7 +14,7 @@ pub use describe::{
     LocalReplica, PartitionDescription, RemoteDescription, ReplicaStanding, TopicDescription,
 };
 use futures::future::join_all;
-use highwater_cluster::{ControllerClient, Partitions, unexpected};
+use highwater_cluster::{ControllerClient, Evictions, Partitions, unexpected};
 use highwater_config::Config;
 use highwater_controller::{
     self as controller, AddPartitions, AlterTopic, ClusterImage, Command, CreateTopic, DeleteTopic,
@@ -40,6 +40,7 @@ use super::ownership::Ownership;
 pub struct Topics {
     pub config: Arc<Config>,
     pub controller: ControllerClient,
+    pub evictions: Evictions,
     pub health: Arc<Health>,
     pub partitions: Partitions,
     pub reconciled: watch::Receiver<Arc<ClusterImage>>,
@@ -154,6 +155,7 @@ impl Topics {
         self.check_owner(&change.name, ownership)?;
         self.check_configs(change.set.len())?;
         self.check_configs(change.unset.len())?;
+        self.check_compaction(&change).await?;
         let alter = |validate_only| {
             Command::AlterTopic(AlterTopic {
                 validate_only,

@@ -87,6 +87,32 @@ impl Topics {
         self.alter_confirmed(caller, change, Ownership::Respect, deadline)
             .await
     }
+
+    /// Refuses to turn compaction on while a replica needs the bucket, which is not compacted.
+    pub(super) async fn check_compaction(&self, change: &AlterTopic) -> Result<(), ApiError> {
+        if !config_keys::resolve(&change.set).cleanup.compact {
+            return Ok(());
+        }
+        self.controller.catch_up().await;
+        let image = self.partitions.cluster.image();
+        let topic = image.topic_named(&change.name);
+        let Some(topic) = topic.filter(|it| !it.config.cleanup.compact) else {
+            return Ok(());
+        };
+        if image.bucket().is_none() {
+            return Ok(());
+        }
+        let Some((broker, partition)) = self.evictions.find(topic).await? else {
+            return Ok(());
+        };
+        let problem = format!(
+            "topic `{}` cannot be compacted: broker {broker} reads the oldest records of \
+             partition {partition} from object storage, which is not compacted. Trim those, or \
+             copy the topic into a new compacted one",
+            topic.name
+        );
+        Err(ApiError::new(Reason::PolicyViolation, problem))
+    }
 }
 
 /// The value of a config after an edit; `None` for its default.

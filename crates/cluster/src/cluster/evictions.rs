@@ -1,0 +1,115 @@
+//! Which replicas on other brokers have which of the records that are in the bucket.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use highwater_controller::wire::encode_cluster_id;
+use highwater_controller::{ClusterView, Topic};
+use highwater_machines::Hosted;
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId};
+use tokio::time::timeout;
+use tonic::{Code, Request, Response, Status};
+use wire::bucket_service_client::BucketServiceClient;
+use wire::bucket_service_server::BucketService;
+
+use super::watermarks::check_sender;
+use crate::peer::Peers;
+
+/// How long another broker may take to answer.
+const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+
+/// Answers for the replicas that are here, and asks about the others.
+#[derive(Clone)]
+pub struct Evictions {
+    pub hosted: Arc<Hosted>,
+    pub cluster: Arc<ClusterView>,
+    pub peers: Peers,
+}
+
+impl Evictions {
+    /// The broker and partition of a replica of the topic that needs the bucket for some records.
+    ///
+    /// # Errors
+    /// `BROKER_NOT_AVAILABLE` if none is found, and a broker does not answer.
+    pub async fn find(
+        &self,
+        topic: &Topic,
+    ) -> Result<Option<(BrokerId, PartitionIndex)>, ApiError> {
+        let mut brokers = BTreeSet::new();
+        for partition in &topic.partitions {
+            let all = partition.everybody();
+            brokers.extend(
+                all.filter(|at| !partition.lost.contains(&at.id))
+                    .map(|at| at.broker),
+            );
+        }
+        let asking = Vec::from_iter(brokers.iter().map(|id| self.find_on(*id, topic.id)));
+        let answers = join_all(asking).await;
+        let mut outcome = Ok(None);
+        for (broker, answer) in brokers.into_iter().zip(answers) {
+            match answer {
+                Ok(Some(partition)) => return Ok(Some((broker, partition))),
+                Ok(None) => {}
+                Err(cause) => {
+                    let message = format!(
+                        "broker {broker} does not say whether it has evicted records of topic \
+                         `{}`: {cause}",
+                        topic.name
+                    );
+                    outcome = Err(ApiError::new(Reason::BrokerNotAvailable, message));
+                }
+            }
+        }
+        outcome
+    }
+
+    /// A version that cannot say counts as whole: its cleaner reports a replica that is not.
+    async fn find_on(
+        &self,
+        broker: BrokerId,
+        topic: TopicId,
+    ) -> Result<Option<PartitionIndex>, String> {
+        let me = self.peers.me().broker;
+        if broker == me {
+            return Ok(self.find_here(topic));
+        }
+        let request = wire::FindEvictedRequest {
+            cluster_id: encode_cluster_id(self.peers.cluster_id().unwrap_or_default()),
+            asking_broker_id: me.0,
+            topic_id: Bytes::copy_from_slice(topic.as_bytes()),
+        };
+        let channel = self.peers.channel(broker).map_err(|error| error.message)?;
+        let mut client = BucketServiceClient::new(channel);
+        match timeout(ANSWER_LIMIT, client.find_evicted(request)).await {
+            Ok(Ok(found)) => Ok(found.into_inner().partition.map(PartitionIndex)),
+            Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(None),
+            Ok(Err(status)) => Err(status.message().to_owned()),
+            Err(_) => Err("no answer in time".to_owned()),
+        }
+    }
+
+    fn find_here(&self, topic: TopicId) -> Option<PartitionIndex> {
+        let replicas = self.hosted.load().of_topic(topic);
+        let evicted = replicas.iter().find(|here| here.shared.needs_remote());
+        evicted.map(|here| here.index)
+    }
+}
+
+#[tonic::async_trait]
+impl BucketService for Evictions {
+    async fn find_evicted(
+        &self,
+        request: Request<wire::FindEvictedRequest>,
+    ) -> Result<Response<wire::FindEvictedResponse>, Status> {
+        let asked = request.get_ref();
+        let sender = (&asked.cluster_id[..], asked.asking_broker_id);
+        check_sender(&self.cluster, request.extensions().get(), sender)?;
+        let found = TopicId::from_slice(&asked.topic_id).and_then(|topic| self.find_here(topic));
+        let partition = found.map(|index| index.0);
+        Ok(Response::new(wire::FindEvictedResponse { partition }))
+    }
+}
