@@ -6,10 +6,12 @@ use highwater_kit::embedded::Cluster;
 use highwater_kit::until;
 use highwater_proto::{ApiError, Reason, v1};
 use v1::admin_service_client::AdminServiceClient;
+use v1::fetch_service_client::FetchServiceClient;
 use v1::remote_service_client::RemoteServiceClient;
 
-use crate::cluster::brokers::{Client, Clients as _};
+use crate::cluster::brokers::{Client, Clients as _, named};
 use crate::cluster::object_storage::{filled, start, until_remote, use_bucket};
+use crate::kafka::object_storage::chunk_in;
 
 /// Sets a config of the topic `t`, or only checks that.
 async fn alter(client: Client, config: (&str, &str), validate_only: bool) -> Result<(), ApiError> {
@@ -59,6 +61,32 @@ async fn compaction_is_refused_once_a_replica_has_only_the_tail() {
         refusal.message.contains(&format!("broker {new} reads")),
         "{refusal}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_whole_replica_writes_the_chunk_again_that_another_misses() {
+    let (cluster, bucket, _) = filled(2, &[]).await;
+    let (_, new) = move_one(&cluster).await;
+    let chunk = chunk_in(bucket.path(), 3);
+    let bytes = std::fs::read(&chunk).unwrap();
+    std::fs::remove_file(&chunk).unwrap();
+    let request = v1::FetchRequest {
+        partitions: vec![v1::FetchPartition {
+            partition: Some(named("t", 0)),
+            offset: 3,
+            ..Default::default()
+        }],
+        max_bytes: 1 << 20,
+        format: v1::RecordFormat::Records.into(),
+        allow_follower: true,
+        ..Default::default()
+    };
+    let mut fetcher = FetchServiceClient::new(cluster.client(new).channel);
+    until("the chunk", async || {
+        drop(fetcher.fetch(request.clone()).await);
+        std::fs::read(&chunk).is_ok_and(|found| found == bytes)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -24,7 +24,7 @@ mod watermarks;
 pub use controller_client::{ControllerClient, unexpected};
 pub use coordination::{Coordination, coordinator_of};
 pub use disks::DiskSurvey;
-pub use evictions::Evictions;
+pub use evictions::{Evictions, report_lost_chunk};
 pub use leaders::Leaders;
 pub use leaderships::LeadershipCount;
 pub use member_owners::MemberOwners;

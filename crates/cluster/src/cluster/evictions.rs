@@ -1,4 +1,5 @@
-//! Which replicas on other brokers have which of the records that are in the bucket.
+//! Each replica evicts alone, so brokers ask each other which have the records that are in the
+//! bucket.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,11 +9,14 @@ use bytes::Bytes;
 use futures::future::join_all;
 use highwater_controller::wire::encode_cluster_id;
 use highwater_controller::{ClusterView, Topic};
-use highwater_machines::Hosted;
+use highwater_machines::{Hosted, HostedPartition};
+use highwater_partition::LostObject;
+use highwater_partition::remote::Object;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId};
 use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status};
+use tracing::debug;
 use wire::bucket_service_client::BucketServiceClient;
 use wire::bucket_service_server::BucketService;
 
@@ -99,6 +103,28 @@ impl Evictions {
     }
 }
 
+/// Tells another broker of a chunk that the replica `here` cannot write again. Its own replica may.
+pub async fn report_lost_chunk(
+    peers: &Peers,
+    broker: BrokerId,
+    here: &HostedPartition,
+    chunk: &Object,
+) {
+    let request = wire::ReportLostChunkRequest {
+        cluster_id: encode_cluster_id(peers.cluster_id().unwrap_or_default()),
+        asking_broker_id: peers.me().broker.0,
+        topic_id: Bytes::copy_from_slice(here.topic.id.as_bytes()),
+        partition: here.index.0,
+        chunk: Some(chunk.encode()),
+    };
+    let Ok(channel) = peers.channel(broker) else {
+        return;
+    };
+    let mut client = BucketServiceClient::new(channel);
+    let answer = timeout(ANSWER_LIMIT, client.report_lost_chunk(request)).await;
+    debug!(partition = ?here, %broker, ?answer, "a lost chunk was reported");
+}
+
 #[tonic::async_trait]
 impl BucketService for Evictions {
     async fn find_evicted(
@@ -111,5 +137,30 @@ impl BucketService for Evictions {
         let found = TopicId::from_slice(&asked.topic_id).and_then(|topic| self.find_here(topic));
         let partition = found.map(|index| index.0);
         Ok(Response::new(wire::FindEvictedResponse { partition }))
+    }
+
+    /// The replica takes the chunk for lost until it has read it, or has written it again.
+    async fn report_lost_chunk(
+        &self,
+        request: Request<wire::ReportLostChunkRequest>,
+    ) -> Result<Response<wire::ReportLostChunkResponse>, Status> {
+        let asked = request.get_ref();
+        let sender = (&asked.cluster_id[..], asked.asking_broker_id);
+        check_sender(&self.cluster, request.extensions().get(), sender)?;
+        let object = Object::decode(asked.chunk.clone().unwrap_or_default(), None);
+        let object = object.map_err(Status::invalid_argument)?;
+        let (hosted, index) = (self.hosted.load(), PartitionIndex(asked.partition));
+        let here = TopicId::from_slice(&asked.topic_id).and_then(|topic| hosted.get(topic, index));
+        let first = object.span.offsets.start;
+        if let Some(here) = here
+            && here.shared.lost_object().is_none()
+            && here.shared.remote().holds(first)
+            && here.log.local_start() <= first
+        {
+            let reason = format!("broker {} cannot read it", asked.asking_broker_id);
+            here.shared
+                .set_lost_object(Some(LostObject { object, reason }));
+        }
+        Ok(Response::new(wire::ReportLostChunkResponse {}))
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use highwater_cluster::peer::BucketCheck;
+use highwater_cluster::report_lost_chunk;
 use highwater_consensus::{GroupId, ReplicaId, ShardOperation};
 use highwater_machines::{HostedPartition, HostedPartitions};
 use highwater_partition::remote::{Footer, Object, Remote};
@@ -150,7 +151,10 @@ impl Jobs {
             match self.bucket.verify(&known.object).await {
                 Ok(()) => shared.set_lost_object(None),
                 Err(Error::Lost(_)) if self.write_again(here, &known.object).await => {}
-                Err(Error::Lost(still)) => lost = Some(still),
+                Err(Error::Lost(still)) => {
+                    self.tell_others(here, &known.object).await;
+                    lost = Some(still);
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -233,6 +237,22 @@ impl Jobs {
             }
             other => other,
         }
+    }
+
+    /// Lets the other replicas write a lost chunk again.
+    async fn tell_others(&self, here: &HostedPartition, lost: &Object) {
+        let (image, peers) = (self.parts.cluster.image(), &self.parts.peers);
+        let placed = image.partition(here.topic.id, here.index);
+        let Some(placed) = placed.filter(|_| lost.level == 0) else {
+            return;
+        };
+        let mut reports = Vec::new();
+        for replica in &placed.replicas {
+            if replica.broker != peers.me().broker {
+                reports.push(report_lost_chunk(peers, replica.broker, here, lost));
+            }
+        }
+        join_all(reports).await;
     }
 
     /// Writes a lost chunk again, if this replica's log gives the same bytes.

@@ -160,7 +160,7 @@ fn missing(here: &HostedPartition) -> Option<HealthFinding> {
     let message = format!(
         "the object {} with offsets {} to {} of partition {} of topic {} is lost: {}. {effect}. \
          Turn off any lifecycle rule of the bucket, and bring the object back from an earlier \
-         version or a copy. A replica that has these records serves them when it leads. To give up \
+         version or a copy. A replica that has these records writes it again. To give up \
          all records below offset {}, trim the partition to it",
         lost.object,
         offsets.start,
