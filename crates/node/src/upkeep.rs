@@ -14,7 +14,7 @@ use highwater_controller::ClusterView;
 use highwater_machines::{self as replica, GroupMachine, Hosted, HostedPartition};
 use highwater_net::health::Health;
 use highwater_partition::retention::{
-    Appended, SegmentAges, new_log_start, should_roll, wants_note,
+    Appended, SegmentAges, expired_below, new_log_start, should_roll, wants_note,
 };
 use highwater_partition::{Command, PartitionRole, Response, TrimTo};
 use highwater_topic::TopicConfig;
@@ -176,8 +176,10 @@ async fn retain_one(partition: &HostedPartition, ages: &mut SegmentAges, now: Op
         by_segments.or_else(|| leads.then(|| partition.log.start_by_retention(limits, now))?)
     };
     let mut offset = start_by(&config);
-    if config.tiering.trims_uploaded() && config.cleanup.delete {
-        let uploaded = start_by(&config.local()).map(|start| start.min(shared.remote().end()));
+    if let Some(local) = config.limits_of_uploaded() {
+        // No segment ends for the sake of these limits, so the marks count on the disk too.
+        let uploaded = start_by(&local).max(expired_below(marks, &local, now));
+        let uploaded = uploaded.map(|start| start.min(shared.remote().end()));
         offset = offset.max(uploaded.filter(|start| *start > log_start));
     }
     let Some(offset) = offset.filter(|_| may_lead(partition)) else {

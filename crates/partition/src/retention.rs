@@ -141,6 +141,17 @@ pub fn new_log_start(
     end
 }
 
+/// The offset below which the marks show all records to be over the age limit, wherever they are.
+pub fn expired_below(
+    marks: &TimeMarks,
+    config: &TopicConfig,
+    now: Option<Timestamp>,
+) -> Option<Offset> {
+    let (now, limit_ms) = now.zip(config.age_limit_ms())?;
+    let expired_at = now.0.saturating_sub_unsigned(limit_ms).saturating_sub(1);
+    Some(marks.reached_by(Timestamp(expired_at)))
+}
+
 /// Whether the active segment should end now, so that retention can reach its records: it was open
 /// for `segment.ms`, or all it holds is past `retention.ms`.
 pub fn should_roll(
@@ -177,7 +188,9 @@ pub fn wants_note(
     high_watermark: Offset,
 ) -> bool {
     let of_limit = |limit_ms| limit_ms / NOTE_PART;
-    let interval_ms = config.age_limit_ms().map_or(NOTE_INTERVAL_MS, of_limit);
+    let of_uploaded = config.limits_of_uploaded().and_then(|it| it.age_limit_ms());
+    let limit_ms = config.age_limit_ms().into_iter().chain(of_uploaded).min();
+    let interval_ms = limit_ms.map_or(NOTE_INTERVAL_MS, of_limit);
     marks.is_behind(high_watermark)
         && marks
             .last()
@@ -483,6 +496,22 @@ mod tests {
         assert!(wants(&noted, &for_ever, NOW.0 + 4 * 3_600_000, 2));
         let undated = TimeMarks::undated(Offset(10));
         assert!(!wants(&undated, &config, NOW.0, 10), "idle since before");
+    }
+
+    #[test]
+    fn a_local_limit_that_drops_records_has_the_time_noted_as_often_as_retention() {
+        let mut config = config();
+        (config.tiering.local_ms, config.tiering.is_enabled) = (48_000, Some(false));
+        let (noted, later) = (marks(&[(1, NOW.0)]), Timestamp(NOW.0 + 1_001));
+        assert!(!wants_note(&noted, &config, later, Offset(2)));
+        config.tiering.deletes_on_disable = true;
+        assert!(wants_note(&noted, &config, later, Offset(2)));
+        let limits = config.limits_of_uploaded().unwrap();
+        let expired = |age_ms: i64| expired_below(&noted, &limits, Some(Timestamp(NOW.0 + age_ms)));
+        assert_eq!(
+            [48_000, 48_001].map(expired),
+            [Some(Offset(0)), Some(Offset(1))]
+        );
     }
 
     #[test]

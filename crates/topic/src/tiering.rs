@@ -42,11 +42,6 @@ impl Tiering {
     pub fn has_local_limit(&self) -> bool {
         self.local_ms >= 0 || self.local_bytes >= 0
     }
-
-    /// Whether uploaded records beyond the local limits are deleted instead of evicted.
-    pub fn trims_uploaded(&self) -> bool {
-        self.is_enabled == Some(false) && self.deletes_on_disable
-    }
 }
 
 impl TopicConfig {
@@ -60,6 +55,13 @@ impl TopicConfig {
     /// an owner: an app's state must fit the offsets of its group.
     pub fn is_backed_up(&self, by_default: bool) -> bool {
         self.tiering.is_uploaded(by_default || self.owner.is_some())
+    }
+
+    /// The [local](Self::local) limits, if uploaded records beyond them are deleted instead of
+    /// evicted.
+    pub fn limits_of_uploaded(&self) -> Option<Self> {
+        let trims = self.tiering.is_enabled == Some(false) && self.tiering.deletes_on_disable;
+        (trims && self.cleanup.delete).then(|| self.local())
     }
 
     /// The same configuration with the local limits in place of those of retention.

@@ -12,6 +12,7 @@ use highwater_topic::TopicConfig;
 
 use super::PartitionLog;
 use crate::remote::{Footer, Object, Span};
+use crate::retention::expired_below;
 use crate::{AbortedIndex, PartitionShared};
 
 /// Blocks that are loaded ahead of a sequential reader.
@@ -144,10 +145,7 @@ impl PartitionLog {
         if evicted.is_empty() {
             return None;
         }
-        let by_age = now.zip(config.age_limit_ms()).map(|(now, limit_ms)| {
-            let expired_at = now.0.saturating_sub_unsigned(limit_ms).saturating_sub(1);
-            self.shared.marks().reached_by(Timestamp(expired_at))
-        });
+        let by_age = expired_below(&self.shared.marks(), config, now);
         let by_size = config.size_limit_bytes().and_then(|limit| {
             let end = self.shared.remote().next_place(held.start);
             let tail = self.local.estimated_bytes(end.offset..Offset(u64::MAX));
