@@ -3,6 +3,10 @@
 //!
 //! The log drops old deletes, and a reader that goes on behind them is not told. An empty store
 //! needs none of the deletes that were written before it began.
+//!
+//! This lag is that of an open store, with or without a checkpoint, and goes by a clock that cannot
+//! be set. A checkpoint has an age of its own, which must hold after the session has ended. So that
+//! goes by the wall clock, and a running task renews it only while the brokers answer.
 
 use std::collections::VecDeque;
 use std::time::Duration;
