@@ -890,6 +890,496 @@ pub struct RestoreTopicCommand {
     #[prost(bool, tag = "8")]
     pub validate_only: bool,
 }
+/// An object in the bucket: a chunk with frames of one partition, or a page that lists other objects.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoteObject {
+    /// `CLUSTER/topics/TOPIC/PARTITION`. Empty in a list: that of the object before.
+    #[prost(string, tag = "1")]
+    pub folder: ::prost::alloc::string::String,
+    /// The Raft group whose leader wrote it.
+    #[prost(uint64, tag = "2")]
+    pub group_id: u64,
+    /// The term of that leader.
+    #[prost(uint64, tag = "3")]
+    pub term: u64,
+    /// Counts the objects of that term.
+    #[prost(uint64, tag = "4")]
+    pub number: u64,
+    /// Drawn for each attempt. It also salts the frames of a chunk.
+    #[prost(fixed64, tag = "5")]
+    pub random: u64,
+    /// 0 for a chunk. A page lists objects of the level below its own.
+    #[prost(uint32, tag = "6")]
+    pub level: u32,
+    /// What it holds, or what the chunks below it hold.
+    #[prost(message, optional, tag = "7")]
+    pub span: ::core::option::Option<RemoteSpan>,
+    /// Size of its footer.
+    #[prost(uint32, tag = "8")]
+    pub footer_bytes: u32,
+    /// CRC-32C of its footer.
+    #[prost(fixed32, tag = "9")]
+    pub footer_crc: u32,
+}
+/// A summary of frames whose offsets follow each other.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoteSpan {
+    /// Offset of the first frame.
+    #[prost(uint64, tag = "1")]
+    pub start_offset: u64,
+    /// Offset after the last.
+    #[prost(uint64, tag = "2")]
+    pub end_offset: u64,
+    /// A running total of the partition's uploaded bytes, before the first frame.
+    #[prost(uint64, tag = "3")]
+    pub start_bytes: u64,
+    /// The same after the last.
+    #[prost(uint64, tag = "4")]
+    pub end_bytes: u64,
+    /// Term of the first frame.
+    #[prost(uint64, tag = "5")]
+    pub first_term: u64,
+    /// Term of the last.
+    #[prost(uint64, tag = "6")]
+    pub last_term: u64,
+    /// The largest timestamp of a frame, in milliseconds since the Unix epoch.
+    #[prost(sint64, tag = "7")]
+    pub max_timestamp_ms: i64,
+    /// How many frames there are.
+    #[prost(uint64, tag = "8")]
+    pub frames: u64,
+}
+/// Asks about the replicas of one topic.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindEvictedRequest {
+    /// UUID of the cluster, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    /// The number of the broker that asks.
+    #[prost(uint32, tag = "2")]
+    pub asking_broker_id: u32,
+    /// UUID of the topic, 16 bytes.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub topic_id: ::prost::bytes::Bytes,
+}
+/// What the broker has found.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindEvictedResponse {
+    /// The partition of such a replica; absent: all are whole.
+    #[prost(uint32, optional, tag = "1")]
+    pub partition: ::core::option::Option<u32>,
+}
+/// Names a chunk that the sender has found absent or damaged.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportLostChunkRequest {
+    /// UUID of the cluster, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    /// The number of the broker that reports it.
+    #[prost(uint32, tag = "2")]
+    pub asking_broker_id: u32,
+    /// UUID of the topic, 16 bytes.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Number of the partition.
+    #[prost(uint32, tag = "4")]
+    pub partition: u32,
+    /// The chunk.
+    #[prost(message, optional, tag = "5")]
+    pub chunk: ::core::option::Option<RemoteObject>,
+}
+/// The report has arrived. The sender finds out by itself whether the chunk is back.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportLostChunkResponse {}
+/// Generated client implementations.
+pub mod bucket_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// What brokers ask each other about records that are in the bucket, on the listener for brokers.
+    #[derive(Debug, Clone)]
+    pub struct BucketServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl BucketServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> BucketServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BucketServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BucketServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Looks for a replica of a topic on the broker that needs the bucket for some of its records.
+        pub async fn find_evicted(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindEvictedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindEvictedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.BucketService/FindEvicted",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.internal.v1.BucketService", "FindEvicted"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Has the broker check a chunk and write it again, if its replica has the records.
+        pub async fn report_lost_chunk(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportLostChunkRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportLostChunkResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.BucketService/ReportLostChunk",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.BucketService",
+                        "ReportLostChunk",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod bucket_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with BucketServiceServer.
+    #[async_trait]
+    pub trait BucketService: std::marker::Send + std::marker::Sync + 'static {
+        /// Looks for a replica of a topic on the broker that needs the bucket for some of its records.
+        async fn find_evicted(
+            &self,
+            request: tonic::Request<super::FindEvictedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindEvictedResponse>,
+            tonic::Status,
+        >;
+        /// Has the broker check a chunk and write it again, if its replica has the records.
+        async fn report_lost_chunk(
+            &self,
+            request: tonic::Request<super::ReportLostChunkRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportLostChunkResponse>,
+            tonic::Status,
+        >;
+    }
+    /// What brokers ask each other about records that are in the bucket, on the listener for brokers.
+    #[derive(Debug)]
+    pub struct BucketServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> BucketServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for BucketServiceServer<T>
+    where
+        T: BucketService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.internal.v1.BucketService/FindEvicted" => {
+                    #[allow(non_camel_case_types)]
+                    struct FindEvictedSvc<T: BucketService>(pub Arc<T>);
+                    impl<
+                        T: BucketService,
+                    > tonic::server::UnaryService<super::FindEvictedRequest>
+                    for FindEvictedSvc<T> {
+                        type Response = super::FindEvictedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FindEvictedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BucketService>::find_evicted(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindEvictedSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.BucketService/ReportLostChunk" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportLostChunkSvc<T: BucketService>(pub Arc<T>);
+                    impl<
+                        T: BucketService,
+                    > tonic::server::UnaryService<super::ReportLostChunkRequest>
+                    for ReportLostChunkSvc<T> {
+                        type Response = super::ReportLostChunkResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportLostChunkRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BucketService>::report_lost_chunk(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportLostChunkSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for BucketServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.internal.v1.BucketService";
+    impl<T> tonic::server::NamedService for BucketServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// A change of a group that uses Kafka's classic protocol. Needs feature level 2.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClassicEvent {
@@ -3758,65 +4248,6 @@ impl QueueAction {
         }
     }
 }
-/// An object in the bucket: a chunk with frames of one partition, or a page that lists other objects.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoteObject {
-    /// `CLUSTER/topics/TOPIC/PARTITION`. Empty in a list: that of the object before.
-    #[prost(string, tag = "1")]
-    pub folder: ::prost::alloc::string::String,
-    /// The Raft group whose leader wrote it.
-    #[prost(uint64, tag = "2")]
-    pub group_id: u64,
-    /// The term of that leader.
-    #[prost(uint64, tag = "3")]
-    pub term: u64,
-    /// Counts the objects of that term.
-    #[prost(uint64, tag = "4")]
-    pub number: u64,
-    /// Drawn for each attempt. It also salts the frames of a chunk.
-    #[prost(fixed64, tag = "5")]
-    pub random: u64,
-    /// 0 for a chunk. A page lists objects of the level below its own.
-    #[prost(uint32, tag = "6")]
-    pub level: u32,
-    /// What it holds, or what the chunks below it hold.
-    #[prost(message, optional, tag = "7")]
-    pub span: ::core::option::Option<RemoteSpan>,
-    /// Size of its footer.
-    #[prost(uint32, tag = "8")]
-    pub footer_bytes: u32,
-    /// CRC-32C of its footer.
-    #[prost(fixed32, tag = "9")]
-    pub footer_crc: u32,
-}
-/// A summary of frames whose offsets follow each other.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoteSpan {
-    /// Offset of the first frame.
-    #[prost(uint64, tag = "1")]
-    pub start_offset: u64,
-    /// Offset after the last.
-    #[prost(uint64, tag = "2")]
-    pub end_offset: u64,
-    /// A running total of the partition's uploaded bytes, before the first frame.
-    #[prost(uint64, tag = "3")]
-    pub start_bytes: u64,
-    /// The same after the last.
-    #[prost(uint64, tag = "4")]
-    pub end_bytes: u64,
-    /// Term of the first frame.
-    #[prost(uint64, tag = "5")]
-    pub first_term: u64,
-    /// Term of the last.
-    #[prost(uint64, tag = "6")]
-    pub last_term: u64,
-    /// The largest timestamp of a frame, in milliseconds since the Unix epoch.
-    #[prost(sint64, tag = "7")]
-    pub max_timestamp_ms: i64,
-    /// How many frames there are.
-    #[prost(uint64, tag = "8")]
-    pub frames: u64,
-}
 /// Events of a partition, in an entry of kind events.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartitionEvents {
@@ -4330,6 +4761,9 @@ pub struct Heartbeat {
     /// does not count as lost.
     #[prost(uint32, repeated, tag = "10")]
     pub heard_broker_ids: ::prost::alloc::vec::Vec<u32>,
+    /// The sender's last check has found the cluster's bucket: it should lead rather than one whose check has failed.
+    #[prost(bool, tag = "11")]
+    pub reads_bucket: bool,
 }
 /// Whether a shard makes progress.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
