@@ -1,8 +1,8 @@
 //! The order of a point's steps, for the director, the brokers and the simulator.
 //!
 //! A point is exact if every partition and coordinator is captured while no transaction is being
-//! committed. So the coordinators pause their commits first. They are captured before the
-//! partitions, so that no offset lies beyond its records or their results.
+//! committed. So the coordinators pause their commits first. They and the queues are captured
+//! before the partitions, so that no group is ahead of its records or their results.
 
 use highwater_proto::internal::v1::PointStep;
 

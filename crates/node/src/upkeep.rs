@@ -154,7 +154,10 @@ async fn retain_one(partition: &HostedPartition, ages: &mut SegmentAges, now: Op
     let shared = &partition.shared;
     let config = shared.config();
     let committed = shared.high_watermark();
-    let segments = partition.reader.segments();
+    let (mut segments, queues) = (partition.reader.segments(), shared.queues());
+    if partition.reader.is_as_proposed(shared.log_start()) {
+        queues.event_bytes().leave_out(&mut segments);
+    }
     if let Some(now) = now {
         ages.observe(&segments, committed, now);
     }
@@ -170,15 +173,19 @@ async fn retain_one(partition: &HostedPartition, ages: &mut SegmentAges, now: Op
     }
     let log_start = shared.log_start();
     let stable = shared.last_stable_offset();
-    let start_by = |limits: &TopicConfig| {
+    let start_by = |limits: &TopicConfig, now| {
         let by_segments = new_log_start(&segments, appended, limits, now, log_start, stable);
         let leads = may_lead(partition);
         by_segments.or_else(|| leads.then(|| partition.log.start_by_retention(limits, now))?)
     };
-    let mut offset = start_by(&config);
+    let mut offset = start_by(&config, now);
+    if let Some(unfinished) = queues.start().filter(|_| config.waits_for_queues) {
+        let by_age = offset.min(Some(unfinished).filter(|it| *it > log_start));
+        offset = by_age.max(start_by(&config, None));
+    }
     if let Some(local) = config.limits_of_uploaded() {
         // No segment ends for the sake of these limits, so the marks count on the disk too.
-        let uploaded = start_by(&local).max(expired_below(marks, &local, now));
+        let uploaded = start_by(&local, now).max(expired_below(marks, &local, now));
         let uploaded = uploaded.map(|start| start.min(shared.remote().end()));
         offset = offset.max(uploaded.filter(|start| *start > log_start));
     }

@@ -11,6 +11,7 @@ use highwater_consensus::machine::BatchFacts;
 use highwater_proto::batch::{self, BatchHeader};
 use highwater_storage::{Offset, Term};
 
+use crate::queue::Queues;
 use crate::remote::Remote;
 use crate::{AbortedIndex, BadSnapshot, State};
 
@@ -100,12 +101,15 @@ impl PointState {
         self
     }
 
-    /// The state of a partition that comes back as that of another topic, where no group has a
-    /// queue.
-    #[must_use]
-    pub fn without_queues(mut self) -> Self {
+    /// Takes the queues back to what they were before any partition was captured. Otherwise a record
+    /// could be done whose result or dead letter the point lacks.
+    pub fn set_queues(&mut self, earlier: &Queues) {
+        Arc::make_mut(&mut self.state.queues).go_back(earlier, self.state.log_start);
+    }
+
+    /// For a partition that comes back as one of another topic, in which no group has a queue.
+    pub fn forget_queues(&mut self) {
         self.state.queues = Arc::default();
-        self
     }
 
     /// Aborts the open transactions. `aborted` are those of frames that were written to the bucket

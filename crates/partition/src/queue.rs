@@ -202,6 +202,17 @@ impl Queues {
         }
     }
 
+    /// Takes each queue back to what it was `earlier`, unless it was opened or reset meanwhile.
+    pub(crate) fn go_back(&mut self, earlier: &Self, log_start: Offset) {
+        for (group, then) in earlier.iter() {
+            let now = self.by_group.get_mut(group);
+            if let Some(now) = now.filter(|now| now.generation == then.generation) {
+                now.clone_from(then);
+            }
+        }
+        self.trim(log_start);
+    }
+
     /// The queues with which a restored partition begins. No worker holds their records.
     pub(crate) fn restored(&self) -> Self {
         let queues = self

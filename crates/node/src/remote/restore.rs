@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::{StreamExt as _, stream};
-use highwater_backup::{Entry, Error, Root, Seed};
+use highwater_backup::{Contents, Entry, Error, Root, Seed};
 use highwater_consensus::{self as consensus, Beginning, Members, ReplicaId, ShardOperation};
 use highwater_controller::backup::PointId;
 use highwater_controller::{ClusterImage, Partition};
@@ -133,7 +133,12 @@ impl Jobs {
         let entries = reading.await;
         let entries = entries.map_err(|error| format!("{point} cannot be read: {error}"))?;
         let restore = async |blank: Blank| {
-            let (here, entry) = (Arc::clone(&blank.here), entries.get(&blank.source).cloned());
+            let (here, mut entry) = (Arc::clone(&blank.here), entries.get(&blank.source).cloned());
+            if let Some(Contents::Records(records)) = entry.as_mut().map(|it| &mut it.contents)
+                && here.topic.id != blank.source.topic
+            {
+                records.state.forget_queues();
+            }
             let restored = self.restore_one(blank, entry).await;
             let (index, topic) = (here.index, &here.topic.name);
             restored.map_err(|error| format!("partition {index} of topic {topic}: {error}"))

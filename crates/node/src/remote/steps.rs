@@ -2,6 +2,7 @@
 //!
 //! The [`director`](super::director) has all brokers take each step before any takes the next.
 
+use std::collections::HashMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -12,12 +13,13 @@ use highwater_controller::backup::PointId;
 use highwater_controller::{ClusterImage, ClusterView, SCHEMAS_TOPIC_ID};
 use highwater_coordinator::{self as coordinator, PointStep as GroupsStep};
 use highwater_machines::HostedPartition;
+use highwater_partition::queue::Queues;
 use highwater_partition::{self as partition, PartitionRole};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, Reason};
 use highwater_remote::Pace;
-use highwater_storage::Term;
 use highwater_storage::mutex::lock;
+use highwater_storage::{LogId, Term};
 use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status};
 use tracing::warn;
@@ -49,6 +51,8 @@ pub(super) struct Session {
     step: PointStep,
     stepped_at: Instant,
     paused: Vec<Paused>,
+    /// The queues of the replicas that have any, as they were when the groups were captured.
+    queues: HashMap<LogId, Arc<Queues>>,
     captures: Vec<(Arc<HostedPartition>, Term, Capture)>,
 }
 
@@ -228,14 +232,19 @@ impl Jobs {
             Some((coordinator, term, capture))
         };
         session.captures = all(session.paused.iter().cloned().map(capture).collect()).await;
+        let hosted = self.parts.hosted.load();
+        let queues = hosted.iter().map(|it| (it.reader.id(), it.shared.queues()));
+        session.queues = queues.filter(|(_, queues)| queues.count() > 0).collect();
     }
 
     async fn capture_partitions(&self, session: &mut Session) {
         let (image, by) = (&self.parts.cluster.image(), Instant::now() + ANSWER_WAIT);
         let hosted = self.parts.hosted.load();
         let led = hosted.iter().filter(|it| it.shared.role().is_serving());
+        let queues = &std::mem::take(&mut session.queues);
         let capture = async |here: Arc<HostedPartition>| {
-            let (term, held) = self.capture(&here, by).await?;
+            let earlier = queues.get(&here.reader.id()).cloned();
+            let (term, held) = self.capture(&here, earlier, by).await?;
             let capture = capture_of(image, &here, held)?;
             Some((here, term, capture))
         };
@@ -243,7 +252,12 @@ impl Jobs {
         session.captures.extend(captures);
     }
 
-    async fn capture(&self, here: &HostedPartition, by: Instant) -> Option<(Term, Captured)> {
+    async fn capture(
+        &self,
+        here: &HostedPartition,
+        queues: Option<Arc<Queues>>,
+        by: Instant,
+    ) -> Option<(Term, Captured)> {
         let (config, by_default) = (
             here.shared.config(),
             self.parts.config.remote.enable_by_default,
@@ -251,9 +265,12 @@ impl Jobs {
         loop {
             let cleaned = here.reader.cleaned();
             let answer = here.execute(partition::Command::Capture, COMMAND_BYTES, by);
-            let Ok(partition::Response::Captured(state)) = answer.await else {
+            let Ok(partition::Response::Captured(mut state)) = answer.await else {
                 return None;
             };
+            if let Some(earlier) = &queues {
+                state.set_queues(earlier);
+            }
             if !config.is_backed_up(by_default || here.topic.id == SCHEMAS_TOPIC_ID) {
                 return Some((state.term, Captured::LeftOut(state)));
             }
@@ -307,6 +324,7 @@ impl Session {
             step: PointStep::Unspecified,
             stepped_at: Instant::now(),
             paused: Vec::new(),
+            queues: HashMap::new(),
             captures: Vec::new(),
         }
     }
