@@ -34,6 +34,27 @@ pub(crate) async fn until_restored(admin: &Admin) {
     .await;
 }
 
+/// Stores each number in a batch of more than 1 KiB. Ten keys take turns.
+pub(crate) async fn produce(client: &Client, topic: &str, numbers: std::ops::Range<usize>) {
+    let producer = client.producer().build().unwrap();
+    for number in numbers {
+        let (key, value) = ((number % 10).to_string(), format!("{number:1000}"));
+        let record = Record::to(topic).key(&key).value(&value);
+        producer.send(record).await.unwrap().await.unwrap();
+    }
+}
+
+/// The committed numbers of a topic.
+pub(crate) async fn numbers(client: &Client, topic: &str) -> Vec<usize> {
+    let consumer = client.consumer().topic(topic, StartOffset::Earliest);
+    let (mut consumer, mut all) = (consumer.build().await.unwrap(), Vec::new());
+    while let Some(record) = consumer.next_until_end().await.unwrap() {
+        let value = String::from_utf8(record.value.unwrap().into()).unwrap();
+        all.push(value.trim().parse().unwrap());
+    }
+    all
+}
+
 /// A cluster of one broker.
 struct Site {
     client: Client,
@@ -89,24 +110,12 @@ impl Site {
         self.data
     }
 
-    /// Ten keys take turns.
     async fn produce(&self, topic: &str, numbers: std::ops::Range<usize>) {
-        let producer = self.client.producer().build().unwrap();
-        for number in numbers {
-            let (key, value) = ((number % 10).to_string(), format!("{number:1000}"));
-            let record = Record::to(topic).key(&key).value(&value);
-            producer.send(record).await.unwrap().await.unwrap();
-        }
+        produce(&self.client, topic, numbers).await;
     }
 
     async fn numbers(&self, topic: &str) -> Vec<usize> {
-        let consumer = self.client.consumer().topic(topic, StartOffset::Earliest);
-        let (mut consumer, mut all) = (consumer.build().await.unwrap(), Vec::new());
-        while let Some(record) = consumer.next_until_end().await.unwrap() {
-            let value = String::from_utf8(record.value.unwrap().into()).unwrap();
-            all.push(value.trim().parse().unwrap());
-        }
-        all
+        numbers(&self.client, topic).await
     }
 
     async fn until_evicted(&self, records: usize) {

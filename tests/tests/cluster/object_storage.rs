@@ -2,6 +2,11 @@
 //!
 //! `MINIO` names the program of a MinIO server.
 
+mod kills;
+mod mock;
+mod site;
+
+use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
 use highwater_kit::cluster::Cluster;
@@ -22,6 +27,14 @@ pub(crate) fn with_bucket(url: &str) -> Setup {
         .set("remote.url", format!("{url:?}"))
         .set("remote.chunk_bytes", 32 << 10)
         .set("remote.check_ms", 20)
+}
+
+/// The same with the bucket `logs` of the S3 server at this address.
+fn with_s3(address: SocketAddr, access_key: &str) -> Setup {
+    with_bucket("s3://logs/a/prefix")
+        .set("remote.endpoint", format!("\"http://{address}\""))
+        .environment("AWS_ACCESS_KEY_ID", access_key)
+        .environment("AWS_SECRET_ACCESS_KEY", Minio::SECRET)
 }
 
 /// The sum of a metric over the brokers, which all run.
@@ -112,14 +125,7 @@ impl Minio {
     }
 
     pub(crate) fn setup(&self) -> Setup {
-        with_bucket("s3://logs/a/prefix")
-            .set(
-                "remote.endpoint",
-                format!("\"http://{}\"", self.port.address()),
-            )
-            .set("remote.request_timeout_ms", 2_000)
-            .environment("AWS_ACCESS_KEY_ID", "test")
-            .environment("AWS_SECRET_ACCESS_KEY", Self::SECRET)
+        with_s3(self.port.address(), "test").set("remote.request_timeout_ms", 2_000)
     }
 }
 
