@@ -226,8 +226,9 @@ impl Needs {
                     continue;
                 };
                 let (remote, log_start) = (records.state.remote(), records.state.offsets().start);
-                let lowest = (needs.watermarks.entry(entry.group)).or_insert(remote.watermark());
-                *lowest = remote.watermark().min(*lowest);
+                let past = records.state.past_names();
+                let lowest = needs.watermarks.entry(entry.group).or_insert(past);
+                *lowest = past.min(*lowest);
                 needs.name_all(objects, remote.objects(), log_start)?;
                 records.pieces.iter().for_each(|piece| needs.name(piece));
             }

@@ -81,6 +81,13 @@ impl PointState {
         &self.state.remote
     }
 
+    /// The term and number up to which no further name can be recorded. A leader records only
+    /// names of its own term, and had applied all entries of earlier ones.
+    pub fn past_names(&self) -> (Term, u64) {
+        let of_earlier_terms = (Term(self.term.0.saturating_sub(1)), u64::MAX);
+        self.state.remote.watermark().max(of_earlier_terms)
+    }
+
     /// The aborted transactions that the state had not forgotten.
     pub fn aborted(&self) -> &AbortedIndex {
         &self.state.transactions.view().aborted

@@ -70,6 +70,18 @@ fn nothing_is_lost_or_left_over_by_a_kill_at_any_step_of_an_upload_or_an_evictio
 }
 
 #[test]
+fn a_killed_upload_is_collected_though_its_partition_never_uploads_again() {
+    let bucket = Mock::start();
+    let (mut site, _) = Site::filled(&bucket, 1);
+    site.crash_at(PUT_CHUNK, HoldAfter, |site| {
+        site.produce(1);
+        site.bucket.until_caught();
+        site.run(site.admin.trim_partition("t", 0, None)).unwrap();
+    });
+    site.assert_collected();
+}
+
+#[test]
 fn nothing_is_lost_or_left_over_by_a_kill_at_any_step_of_a_point_or_of_the_collector() {
     let bucket = Mock::start();
     let (mut site, _) = Site::filled(&bucket, BROKERS);
