@@ -210,6 +210,25 @@ async fn a_restored_topic_keeps_the_objects_of_a_deleted_one_and_then_they_go() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_is_made_again_shares_no_object_with_the_deleted_one() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (site, point) = Site::filled(&bucket).await;
+    let old = recorded(&bucket, &point);
+    site.admin.delete_topic("t", None).await.unwrap();
+    let topic = NewTopic::new("t").partitions(1);
+    let topic = topic.config("local.retention.ms", 0);
+    site.admin.create_topic(topic).await.unwrap();
+    let site = Site::start(site.stop().await, &bucket).await;
+    site.produce("t", 100..103).await;
+    site.until_evicted(3).await;
+    until("the old objects to go", async || {
+        recorded(&bucket, &point).is_disjoint(&old)
+    })
+    .await;
+    assert_eq!(site.numbers("t").await, [100, 101, 102]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_compacted_topic_comes_back_twice_with_its_last_values() {
     let bucket = tempfile::tempdir().unwrap();
     let site = Site::empty(&bucket).await;
