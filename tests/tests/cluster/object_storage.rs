@@ -2,6 +2,7 @@
 //!
 //! `MINIO` names the program of a MinIO server.
 
+mod aborts;
 mod failures;
 mod kills;
 mod mock;
