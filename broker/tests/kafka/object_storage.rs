@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use highwater_broker::Broker;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
-use highwater_kit::{eventually, until};
+use highwater_kit::{eventually, http_get, until};
 use highwater_proto::batch::{BatchHeader, Compression};
 use highwater_proto::v1;
 use tempfile::TempDir;
@@ -121,9 +121,7 @@ impl Scene {
     }
 
     async fn finding(&self, reason: &str) -> v1::HealthFinding {
-        let client = Client::of(&self.broker);
-        eventually(async || (client.findings().await.into_iter()).find(|it| it.reason == reason))
-            .await
+        finding(&self.broker, reason).await
     }
 
     async fn until_well(&mut self) {
@@ -132,6 +130,25 @@ impl Scene {
         let client = Client::of(&self.broker);
         until("no findings", async || client.findings().await.is_empty()).await;
     }
+}
+
+async fn finding(broker: &Broker, reason: &str) -> v1::HealthFinding {
+    let client = Client::of(broker);
+    eventually(async || (client.findings().await.into_iter()).find(|it| it.reason == reason)).await
+}
+
+async fn free_bytes(broker: &Broker) -> u64 {
+    let (_, page) = http_get(broker.addresses().http.unwrap(), "/metrics").await;
+    let mut lines = page.lines();
+    let value = lines.find_map(|line| line.strip_prefix("highwater_disk_free_bytes "));
+    value.unwrap().parse().unwrap()
+}
+
+/// Makes `link` lead to `target` in one step.
+fn relink(link: &Path, target: &Path) {
+    let new = link.with_extension("new");
+    std::os::unix::fs::symlink(target, &new).unwrap();
+    std::fs::rename(new, link).unwrap();
 }
 
 /// The chunk that begins at an offset.
@@ -277,4 +294,59 @@ async fn an_emptied_bucket_gets_nothing_and_the_disk_keeps_the_records() {
     std::fs::rename(aside.path(), scene.bucket.path()).unwrap();
     scene.until_well().await;
     scene.until_offset(EARLIEST_LOCAL, END + 1).await;
+}
+
+#[tokio::test]
+async fn a_disk_that_runs_short_evicts_and_refuses_records_only_while_the_bucket_fails() {
+    const DISK_BYTES: u64 = 16 << 20;
+    const FLOOR_BYTES: u64 = 4 << 20;
+    let [folder, bucket] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let link = folder.path().join("bucket");
+    relink(&link, bucket.path());
+    let builder = builder().memory_limit(DISK_BYTES);
+    let builder = builder.http_address("127.0.0.1:0").configure(|config| {
+        config.remote.url = link.to_str().unwrap().to_owned();
+        (config.remote.chunk_bytes, config.remote.check_ms) = (512 << 10, 10);
+        (config.storage.min_free_bytes, config.storage.pool_bytes) = (FLOOR_BYTES, 0);
+        config.upkeep.disk_check_ms = 20;
+    });
+    let configs = [("retention.ms", "-1"), ("segment.bytes", "524288")];
+    let (broker, mut client) = start(builder, &configs).await;
+    let batch = batch_of(&vec![b'x'; 128 << 10], &[0], Compression::None, None);
+
+    // More than the disk has. Records are evicted below two floors, and refused below one.
+    for offset in 0..150 {
+        let has_room = async || free_bytes(&broker).await >= FLOOR_BYTES / 2 * 3;
+        until("room", has_room).await;
+        assert_eq!(client.append(batch.clone()).await, Ok(offset));
+        if offset == 8 {
+            let is_uploaded = async || offset_at(&mut client, LATEST_TIERED).await.0 >= 3;
+            until("the upload", is_uploaded).await;
+            assert_eq!(offset_at(&mut client, EARLIEST_LOCAL).await.0, 0);
+        }
+    }
+    assert!(offset_at(&mut client, EARLIEST_LOCAL).await.0 > 0);
+
+    relink(&link, &link);
+    finding(&broker, "REMOTE_BEHIND").await;
+    while client.append(batch.clone()).await.is_ok() {}
+    finding(&broker, "DISK_FULL").await;
+    until("the time until the disk is full", async || {
+        let message = finding(&broker, "REMOTE_BEHIND").await.message;
+        message.contains("is full in about")
+    })
+    .await;
+
+    relink(&link, bucket.path());
+    let last = eventually(async || client.append(batch.clone()).await.ok()).await;
+    let mut offset = 0;
+    while offset <= last {
+        let found = fetched(client.ask(12, long_poll(offset, 1)).await);
+        assert_eq!(found.error_code, ErrorCode::None);
+        for stored in found.records.0.concat().chunks(batch.len()) {
+            let header = BatchHeader::parse(stored).unwrap();
+            assert_eq!(header.base_offset.0.cast_signed(), offset);
+            offset += 1;
+        }
+    }
 }
