@@ -90,7 +90,9 @@ impl Running {
         peer_listener: Option<Listener>,
     ) -> Result<Self, Error> {
         let config = &live.get();
-        let open_bucket = || Bucket::open(&config.remote, metrics.remote.clone()).map(Arc::new);
+        let open_bucket = || {
+            Bucket::open(&config.remote, std::env::vars_os(), metrics.remote.clone()).map(Arc::new)
+        };
         let bucket = (!config.remote.url.is_empty())
             .then(open_bucket)
             .transpose()?;

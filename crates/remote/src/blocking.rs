@@ -149,6 +149,8 @@ impl Client {
             match outcome {
                 Ok(_) => self.metrics.deleted.inc(),
                 Err(object_store::Error::NotFound { .. }) => {}
+                // Garage says so of an absent object, and the library has no variant for that.
+                Err(error) if error.to_string().contains("(code: NoSuchKey)") => {}
                 Err(error) => return Err(self.failed(&error)),
             }
         }

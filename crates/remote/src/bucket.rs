@@ -1,5 +1,6 @@
 //! The requests to the bucket, and what their answers prove.
 
+use std::ffi::OsString;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -25,6 +26,7 @@ const THREADS: usize = 2;
 const SHOWN_CHARS: usize = 600;
 /// A load that is not tried again within this time has no readers any more.
 const FAILURE_LASTS: Duration = Duration::from_secs(15);
+const TOO_SHORT: &str = "it is too short";
 
 /// Why a request to the bucket did not do what it should.
 #[derive(Debug, thiserror::Error)]
@@ -73,12 +75,18 @@ struct FailingLoad {
 }
 
 impl Bucket {
-    /// Prepares the bucket of `config`, with credentials from the environment. Makes no request.
+    /// Prepares the bucket of `config`, with credentials from the `variables` of the environment.
+    /// Makes no request.
     ///
     /// # Errors
     /// What is wrong with the configuration or the credentials.
-    pub fn open(config: &RemoteConfig, metrics: metrics::Remote) -> Result<Self, Unusable> {
-        let variables = std::env::vars_os()
+    pub fn open(
+        config: &RemoteConfig,
+        variables: impl IntoIterator<Item = (OsString, OsString)>,
+        metrics: metrics::Remote,
+    ) -> Result<Self, Unusable> {
+        let variables = variables
+            .into_iter()
             .filter_map(|(name, it)| Some((name.into_string().ok()?, it.into_string().ok()?)));
         let opened = Store::open(config, variables).and_then(|it| Self::of(it, config, metrics));
         opened.map_err(|reason| Unusable {
@@ -320,14 +328,16 @@ impl Client {
         range: Range<u64>,
     ) -> Result<Result<Bytes, String>, Error> {
         self.metrics.reads.inc();
-        let (place, end) = (self.place(path), range.end);
+        let (place, Range { start, end }) = (self.place(path), range.clone());
         let reading = self.store.objects.get_range(&place, range);
         match self.request(requests, reading).await? {
+            // A range that ends beyond the end comes back short.
+            Ok(bytes) if start + (bytes.len() as u64) < end => Ok(Err(TOO_SHORT.to_owned())),
             Ok(bytes) => Ok(Ok(bytes)),
             Err(object_store::Error::NotFound { .. }) => Ok(Err("it is not there".to_owned())),
             // A range that begins beyond the end is an error like any other.
             Err(error) => match self.size_of(requests, path).await {
-                Ok(Some(size)) if size < end => Ok(Err("it is too short".to_owned())),
+                Ok(Some(size)) if size < end => Ok(Err(TOO_SHORT.to_owned())),
                 _ => Err(self.failed(&error)),
             },
         }

@@ -1,27 +1,28 @@
 //! Brokers that evict all they can to a bucket, while they are killed and the bucket hangs.
-//!
-//! `MINIO` names the program of a MinIO server.
 
 mod aborts;
+mod conformance;
 mod failures;
 mod kills;
 mod mock;
+pub(crate) mod servers;
 mod site;
 
 use std::net::SocketAddr;
-use std::process::{Command, Stdio};
 
 use highwater_kit::cluster::Cluster;
 use highwater_kit::process::Setup;
-use highwater_kit::{ReservedPort, http_get, wait_until};
-use highwater_tests::skip;
+use highwater_kit::{http_get, wait_until};
 use rustix::process::Signal;
 
-use crate::cluster::group_processes::Member;
+use self::servers::Server;
 use crate::cluster::scene::{BROKERS, Scene, calm, rounds, setup, wait_for_acks_in};
 
 /// The configs of a topic that keeps nothing on the disks that it can evict.
 const EVICTING: [(&str, &str); 1] = [("local.retention.bytes", "0")];
+const S3_URL: &str = "s3://logs/a/prefix";
+/// A secret of the form that Garage asks for.
+const SECRET: &str = "1234567812345678123456781234567812345678123456781234567812345678";
 
 /// Brokers that upload small chunks to this bucket.
 pub(crate) fn with_bucket(url: &str) -> Setup {
@@ -33,10 +34,10 @@ pub(crate) fn with_bucket(url: &str) -> Setup {
 
 /// The same with the bucket `logs` of the S3 server at this address.
 fn with_s3(address: SocketAddr, access_key: &str) -> Setup {
-    with_bucket("s3://logs/a/prefix")
+    with_bucket(S3_URL)
         .set("remote.endpoint", format!("\"http://{address}\""))
         .environment("AWS_ACCESS_KEY_ID", access_key)
-        .environment("AWS_SECRET_ACCESS_KEY", Minio::SECRET)
+        .environment("AWS_SECRET_ACCESS_KEY", SECRET)
 }
 
 /// The sum of a metric over the brokers, which all run.
@@ -85,59 +86,12 @@ fn nothing_is_lost_or_doubled_in_a_directory_when_brokers_are_killed() {
     endure(&with_bucket(bucket.path().to_str().unwrap()), |_, _| ());
 }
 
-/// A MinIO server with the bucket `logs`.
-pub(crate) struct Minio {
-    server: Member,
-    port: ReservedPort,
-    _data: tempfile::TempDir,
-}
-
-impl Minio {
-    const SECRET: &str = "12345678";
-
-    /// `None` if the test is to be skipped.
-    pub(crate) fn start() -> Option<Self> {
-        let Some(program) = std::env::var_os("MINIO") else {
-            skip("MINIO does not name the program of a MinIO server");
-            return None;
-        };
-        let (data, port) = (tempfile::tempdir().unwrap(), ReservedPort::new());
-        std::fs::create_dir(data.path().join("logs")).unwrap();
-        let server = Command::new(program)
-            .args([
-                "server",
-                "--quiet",
-                "--address",
-                &port.address().to_string(),
-            ])
-            .arg("--certs-dir")
-            .args([data.path().join(".certs"), data.path().to_owned()])
-            .envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")])
-            .envs([
-                ("MINIO_ROOT_USER", "test"),
-                ("MINIO_ROOT_PASSWORD", Self::SECRET),
-            ])
-            .stdout(Stdio::null())
-            .spawn();
-        Some(Self {
-            server: Member(server.unwrap()),
-            port,
-            _data: data,
-        })
-    }
-
-    pub(crate) fn setup(&self) -> Setup {
-        with_s3(self.port.address(), "test").set("remote.request_timeout_ms", 2_000)
-    }
-}
-
 #[test]
-fn nothing_is_lost_in_minio_and_records_are_taken_while_it_hangs() {
-    let Some(minio) = Minio::start() else {
+fn nothing_is_lost_in_a_real_server_and_records_are_taken_while_it_hangs() {
+    let Some(server) = Server::start() else {
         return;
     };
-    let server = &minio.server;
-    endure(&minio.setup(), |scene, go_on| {
+    endure(&server.setup(), |scene, go_on| {
         server.signal(Signal::STOP);
         wait_until("the finding", || has_finding(scene, "REMOTE_BEHIND"));
         go_on();

@@ -206,10 +206,13 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         "highwater-tests",
         &[
             "highwater-auth",
+            "highwater-backup",
             "highwater-broker",
             "highwater-client",
             "highwater-kit",
+            "highwater-net",
             "highwater-proto",
+            "highwater-remote",
             "highwater-storage",
             "highwater-streams",
         ],

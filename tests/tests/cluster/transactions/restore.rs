@@ -5,7 +5,7 @@ use highwater_kit::process::Setup;
 
 use super::*;
 use crate::cluster::backup::{take_point, until_restored};
-use crate::cluster::object_storage::Minio;
+use crate::cluster::object_storage::servers::Server;
 
 /// Points follow each other closely, and the collector is right behind them.
 fn with_points(setup: Setup) -> Setup {
@@ -77,9 +77,9 @@ fn a_bank_comes_back_from_a_directory_with_the_right_sum() {
 }
 
 #[test]
-fn a_bank_comes_back_from_minio_with_the_right_sum() {
-    if let Some(minio) = Minio::start() {
-        restore_bank(&with_points(minio.setup()));
+fn a_bank_comes_back_from_a_real_server_with_the_right_sum() {
+    if let Some(server) = Server::start() {
+        restore_bank(&with_points(server.setup()));
     }
 }
 
