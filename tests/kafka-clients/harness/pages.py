@@ -1,7 +1,7 @@
 """Plays a page of the manual in one shell, and compares the output with the page.
 
 An `sh` block is a command that prints nothing. In a `console` block, commands begin with `$ `, and
-`...` in their output stands for any text.
+`...` in their output stands for any text. A `toml` block is only shown.
 """
 
 import os
@@ -55,7 +55,7 @@ def steps(page: str) -> Iterator[Step]:
         if kind == "console":
             for step in re.split(r"(?m)^\$ ", block)[1:]:
                 yield Step(*step.split("\n", 1))
-        else:
+        elif kind != "toml":
             assert kind == "sh", f"this block would not be played:\n{block}"
             if not block.startswith("cargo build"):
                 yield Step(block)

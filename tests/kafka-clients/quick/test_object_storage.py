@@ -1,4 +1,4 @@
-"""Records that only the bucket has."""
+"""Records that only the bucket has: the guide, and what Kafka's clients read."""
 
 from contextlib import closing
 from pathlib import Path
@@ -6,8 +6,20 @@ from typing import Any
 
 from harness.brokers import Highwater
 from harness.java import tool
+from harness.pages import DOCS, Terminal, steps
 from harness.processes import TIMEOUT_S, wait_for
 from harness.rdkafka import Client, values
+
+
+def test_the_guide_to_object_storage_prints_what_it_shows_and_leaves_nothing(
+    tmp_path: Path,
+) -> None:
+    played = list(steps((DOCS / "run" / "object-storage.md").read_text()))
+    assert len(played) > 10, "the search for commands is broken"
+    with Terminal(tmp_path) as terminal:
+        for step in played:
+            terminal.play(step)
+        assert terminal.enter("jobs -r; ls") == "screen\n"
 
 
 def test_clients_read_evicted_transactions_at_both_isolation_levels(tmp_path: Path) -> None:
