@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use crate::LogId;
 use crate::checkpoint::{self, LogEntry, SegmentEntry};
 use crate::error::{Error, Result};
 use crate::frame::{self, Decoded, FrameHeader, HEADER_BYTES};
@@ -15,6 +14,7 @@ use crate::identity::Identity;
 use crate::journal::{self, Record, Start};
 use crate::run_mark::RunMark;
 use crate::segment::{SegmentSpec, header};
+use crate::{LogId, Offset};
 
 /// How much is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,8 +32,26 @@ pub enum Detail {
 /// [`Error::Locked`] while a broker runs; [`Error::Io`] when a directory cannot be listed;
 /// [`Error::Invalid`] when `out` takes no more.
 pub fn inspect(fs: &dyn Fs, detail: Detail, out: &mut dyn Write) -> Result<()> {
+    inspect_with(fs, detail, |_, _| None, out)
+}
+
+/// The same, with a line for each log that `explain` makes of its start and its snapshot.
+///
+/// # Errors
+/// As [`inspect`].
+pub fn inspect_with(
+    fs: &dyn Fs,
+    detail: Detail,
+    explain: fn(Offset, &[u8]) -> Option<String>,
+    out: &mut dyn Write,
+) -> Result<()> {
     let _lock = crate::lock::DirectoryLock::take(fs)?;
-    let mut report = Report { fs, detail, out };
+    let mut report = Report {
+        fs,
+        detail,
+        explain,
+        out,
+    };
     report.identity()?;
     report.checkpoints()?;
     report.journal()?;
@@ -44,6 +62,7 @@ pub fn inspect(fs: &dyn Fs, detail: Detail, out: &mut dyn Write) -> Result<()> {
 struct Report<'a> {
     fs: &'a dyn Fs,
     detail: Detail,
+    explain: fn(Offset, &[u8]) -> Option<String>,
     out: &'a mut dyn Write,
 }
 
@@ -147,6 +166,11 @@ impl Report<'_> {
                 start.index, entry.log_start
             ),
         )?;
+        let snapshot = crate::recovery::load_snapshot(self.fs, *log, applied).ok();
+        let explained = snapshot.and_then(|bytes| (self.explain)(entry.log_start, &bytes));
+        if let Some(text) = explained {
+            self.line(2, text)?;
+        }
         if entry.cleaned.is_rewritten() {
             let offset = entry.cleaned.clean_offset;
             self.line(2, format_args!("compacted up to offset {offset}"))?;

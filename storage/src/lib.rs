@@ -41,7 +41,7 @@ pub use error::{Error, Result, Scope};
 pub use frame::{Frame, FrameKind, NewFrame, frame_bytes};
 pub use identity::{Format, Identity};
 pub use ids::{LogId, Offset, RaftIndex, Term};
-pub use inspect::{Detail, inspect};
+pub use inspect::{Detail, inspect, inspect_with};
 pub use journal::{Ticket, Turn};
 pub use lock::LockWatch;
 pub use log::{

@@ -1,5 +1,6 @@
 //! Tools for the data directory of a stopped broker: inspect it, accept a loss, or fork a copy.
 
+mod bucket;
 mod fork;
 mod recover;
 
@@ -34,6 +35,9 @@ struct Stopped {
 pub(crate) struct Inspect {
     #[command(flatten)]
     stopped: Stopped,
+    /// Show and verify this file of the bucket instead: a chunk, a page, a pack or a root
+    #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
+    object: Option<PathBuf>,
     /// Show every journal record and every frame, too
     #[arg(long)]
     everything: bool,
@@ -75,17 +79,22 @@ impl Stopped {
     }
 }
 
-/// Prints what is in a data directory, and fails if `repair` would find something lost.
+/// Prints what is in an object or a data directory. Fails if the object is damaged, or `repair`
+/// would find something lost.
 pub(crate) fn inspect(options: &Inspect) -> anyhow::Result<()> {
-    let config = options.stopped.config()?;
-    let fs = open_directory(&config.data_dir)?;
     let detail = if options.everything {
         Detail::Everything
     } else {
         Detail::Summary
     };
+    if let Some(path) = &options.object {
+        let lines = bucket::describe(path, detail)?;
+        return Ok(writeln!(std::io::stdout(), "{}", lines.join("\n"))?);
+    }
+    let config = options.stopped.config()?;
+    let fs = open_directory(&config.data_dir)?;
     let mut report = String::new();
-    highwater_storage::inspect(&fs, detail, &mut report)?;
+    highwater_storage::inspect_with(&fs, detail, bucket::tiers, &mut report)?;
     std::io::stdout().write_all(report.as_bytes())?;
     let random = Box::new(rand::random::<u64>);
     let findings = Repair::preview(Arc::new(fs), random, config.storage.to_storage())?;

@@ -98,6 +98,12 @@ impl Root {
         }
     }
 
+    /// The path and the size of each object that it lists.
+    pub fn listed(&self) -> impl Iterator<Item = (&str, u64)> {
+        let parts = std::iter::once(&self.image).chain(&self.parts);
+        parts.map(|part| (part.path.as_str(), part.bytes))
+    }
+
     /// Reads the controller's image, also as bytes.
     ///
     /// # Errors

@@ -86,6 +86,10 @@ causes! {
     Quarantined = "quarantined", Stuck;
     /// Old records of the leader are damaged, and no replica in reach gives them back.
     SegmentDamaged = "segment_damaged", Stuck;
+    /// The leader does not get evicted records back from the bucket.
+    BucketFailing = "bucket_failing", Stuck;
+    /// It is being restored, and its point cannot be read.
+    RestoreStuck = "restore_stuck", Stuck;
     /// A majority of the replicas is missing.
     NoQuorum = "no_quorum", Stuck;
     /// Enough replicas are there, and none leads yet.
@@ -152,7 +156,11 @@ impl Cause {
     pub(crate) fn stops_readers(self) -> bool {
         matches!(
             self,
-            Self::NoQuorum | Self::Electing | Self::ElectionOverdue | Self::LeaderUnreachable
+            Self::NoQuorum
+                | Self::Electing
+                | Self::ElectionOverdue
+                | Self::LeaderUnreachable
+                | Self::RestoreStuck
         )
     }
 

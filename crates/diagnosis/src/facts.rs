@@ -83,6 +83,8 @@ pub(crate) struct PartitionFacts {
     /// The offsets before `end` that lie behind the last committed record.
     pub(crate) trailing_gap: u64,
     pub(crate) clean_offset: u64,
+    /// Its leader has the records below this offset only in the bucket.
+    pub(crate) evicted_below: u64,
     /// The newest timestamp of its records, in milliseconds since the Unix epoch.
     pub(crate) newest_ms: Option<i64>,
     /// What is wrong with the broker that leads it.

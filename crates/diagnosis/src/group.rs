@@ -410,6 +410,10 @@ impl<'a> Case<'a> {
         if self.partition.held().lag(Some(committed.offset)) == 0 {
             return self.explain_end(owner, of_partition);
         }
+        let reads_bucket = committed.offset < self.partition.evicted_below;
+        if reads_bucket && of_partition.cause == Cause::BucketFailing {
+            return of_partition;
+        }
         let committed_ago = since(committed.at_ms, now_ms);
         // If the record's time is unknown, use that of the newest record. It is at least that old.
         let waiting_since_ms = committed.next_record_ms.or(self.partition.newest_ms);

@@ -6,6 +6,7 @@
 //! coordinator for `facts`; `partition` and `group` are pure rules that derive a verdict.
 //! Facts gathered at different times may conflict; the first rule that applies then decides.
 
+mod bucket;
 mod cause;
 mod classic;
 mod count;

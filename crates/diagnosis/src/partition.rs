@@ -6,17 +6,20 @@ use highwater_client::election::{Election, Outlook, Standing};
 use highwater_client::{Finding, FindingReason};
 
 use crate::age::{since, span};
+use crate::bucket;
 use crate::cause::{Cause, Verdict};
 use crate::facts::{Leaderless, PartitionFacts, ReplicaFacts, ReplicaHealth};
 
 /// The verdict for a partition at `now_ms`.
 pub(crate) fn explain(facts: &PartitionFacts, now_ms: i64) -> Verdict {
-    unreadable(facts, now_ms)
+    bucket::stuck_restore(facts)
+        .or_else(|| unreadable(facts, now_ms))
         .or_else(|| failed(facts, now_ms))
         .or_else(|| refusing(facts, now_ms))
         .or_else(|| damaged(facts))
         .or_else(|| refusing_producers(facts))
         .or_else(|| crate::transaction::explain(facts))
+        .or_else(|| bucket::unreadable(facts))
         .or_else(|| moving(facts))
         .unwrap_or_else(|| serving(facts, now_ms))
 }
@@ -214,8 +217,11 @@ fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         return Some(Verdict::new(Cause::DirectoryFailed, why));
     }
     if let Some(finding) = facts.finding(FindingReason::DiskFull) {
+        let of_bucket = bucket::failure(facts).map_or(String::new(), |failure| {
+            format!("; it cannot evict records: {}", text(failure))
+        });
         let why = format!(
-            "broker {leader}, which leads it, {}: {}",
+            "broker {leader}, which leads it, {}: {}{of_bucket}",
             lasting(finding, "refuses records", "has refused records", now_ms),
             text(finding)
         );
@@ -389,7 +395,7 @@ fn lasting(finding: &Finding, now: &str, for_some_time: &str, now_ms: i64) -> St
 }
 
 /// Its message as a part of a sentence.
-fn text(finding: &Finding) -> &str {
+pub(crate) fn text(finding: &Finding) -> &str {
     match finding.message.as_str() {
         "" => "see: highwater cluster health",
         message => message.trim_end_matches('.'),

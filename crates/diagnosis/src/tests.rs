@@ -323,6 +323,45 @@ fn only_the_partition_that_refuses_new_producers_says_so() {
 }
 
 #[test]
+fn a_bucket_that_fails_is_the_cause_only_for_who_needs_it() {
+    let down = finding(FindingReason::RemoteBehind, "the object storage b is down");
+    let mut facts = replicated();
+    facts.leader_findings = vec![down.clone()];
+    assert_said(&of_topic(&facts), Cause::Serving, &[]);
+    facts.evicted_below = 15;
+    let words = ["below offset 15 only in the bucket: the object storage b is down"];
+    assert_said(&of_topic(&facts), Cause::BucketFailing, &words);
+    let at = |offset| explain_partition(&group(owner(), offset, 1_000), &facts).cause;
+    assert_eq!([at(14), at(15)], [Cause::BucketFailing, Cause::Consuming]);
+
+    let lost = |place: &str| {
+        let message = format!("an object of {place} is lost");
+        let mut lost = finding(FindingReason::RemoteMissing, &message);
+        lost.is_critical = true;
+        lost
+    };
+    let uncollected = finding(FindingReason::RemoteBehind, "objects cannot be deleted");
+    facts.leader_findings = vec![uncollected, lost("partition 0 of topic t2")];
+    assert_said(&of_topic(&facts), Cause::Serving, &[]);
+    facts.leader_findings.push(lost("partition 0 of topic t"));
+    assert_said(&of_topic(&facts), Cause::BucketFailing, &["t is lost"]);
+
+    facts.leader_findings = vec![down, finding(FindingReason::DiskFull, "no room")];
+    let words = ["no room; it cannot evict records: the object storage"];
+    assert_said(&of_topic(&facts), Cause::DiskFloor, &words);
+}
+
+#[test]
+fn a_stuck_restore_is_the_cause_for_a_partition_that_never_had_a_leader() {
+    let stuck = finding(FindingReason::RemoteRestoreStuck, "a restore cannot go on");
+    let mut facts = sole(ReplicaHealth::Votes);
+    facts.leader_findings = vec![stuck];
+    assert_said(&of_topic(&facts), Cause::Serving, &[]);
+    facts.epoch = 0;
+    assert_said(&of_topic(&facts), Cause::RestoreStuck, &["cannot go on"]);
+}
+
+#[test]
 fn damage_that_is_not_repaired_by_itself_is_stuck() {
     let mut damage = finding(FindingReason::SegmentDamaged, "start brokers 3");
     let mut facts = replicated();

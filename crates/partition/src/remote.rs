@@ -59,6 +59,12 @@ impl Remote {
         first.is_some_and(|first| first.span.offsets.start <= offset) && offset < self.end()
     }
 
+    /// Whether a log that is stored from this offset on has evicted the records below it. Only a
+    /// trim takes a log's start beyond the chunks that its state knows.
+    pub fn is_eviction(&self, stored_start: Offset) -> bool {
+        stored_start <= self.end()
+    }
+
     /// Where the next chunk begins in a log that starts at `log_start`.
     pub fn next_place(&self, log_start: Offset) -> Place {
         let last = self.objects.last().map(|last| last.span.end());

@@ -154,10 +154,10 @@ impl Machine for PartitionReplica {
     /// A start beyond the chunks that the state knows is a trim or an eviction that it has yet to
     /// apply. Readers are sent to the leader for both.
     fn log_opened(&mut self, log_start: Offset) {
-        if log_start > self.machine.state().remote.end() {
-            self.stored_from = log_start;
-        } else {
+        if self.machine.state().remote.is_eviction(log_start) {
             self.shared.set_evicted_below(log_start);
+        } else {
+            self.stored_from = log_start;
         }
     }
 

@@ -282,7 +282,7 @@ impl Loaded {
 }
 
 /// The snapshot of an applied state, checked.
-fn load_snapshot(fs: &dyn Fs, log: LogId, applied: &Applied) -> Result<Bytes> {
+pub(crate) fn load_snapshot(fs: &dyn Fs, log: LogId, applied: &Applied) -> Result<Bytes> {
     match &applied.snapshot {
         Snapshot::Inline(bytes) => Ok(bytes.clone()),
         Snapshot::File { bytes, crc } => {

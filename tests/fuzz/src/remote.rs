@@ -33,6 +33,13 @@ fn recorded(object: wire::RemoteObject) -> Option<Object> {
 /// taken holds exactly the offsets that the log says.
 pub(crate) fn bucket_object(input: &[u8]) -> bool {
     let [named, footer, frames] = parts::first(input);
+    let size = u32::try_from(footer.len()).expect("small").to_le_bytes();
+    let crc = crc_fast::crc32_iscsi(footer).to_le_bytes();
+    let file = Bytes::from([frames, footer, &size[..], &crc[..], &b"HWR1"[..]].concat());
+    // As `inspect` reads it, with no log that says what it is.
+    if let Ok((object, start)) = Object::at_end_of(&file) {
+        drop(object.open(&file.slice(start..)));
+    }
     let Some(object) = wire::RemoteObject::decode(named).ok().and_then(|named| {
         recorded(wire::RemoteObject {
             footer_bytes: footer.len().try_into().ok()?,

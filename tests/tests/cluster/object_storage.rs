@@ -3,6 +3,7 @@
 mod aborts;
 mod conformance;
 mod failures;
+mod inspect;
 mod kills;
 mod mock;
 pub(crate) mod servers;

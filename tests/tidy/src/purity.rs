@@ -123,6 +123,7 @@ const PURE: &[&str] = &[
     "client/src/retry.rs",
     "client/src/admin/leadership.rs",
     "client/src/age.rs",
+    "crates/diagnosis/src/bucket.rs",
     "crates/diagnosis/src/cause.rs",
     "crates/diagnosis/src/facts.rs",
     "crates/diagnosis/src/group.rs",

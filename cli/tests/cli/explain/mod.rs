@@ -1,6 +1,7 @@
 //! `group explain` and `topic explain`: each cause is provoked, and said by the command as its user
 //! runs it.
 
+mod bucket;
 mod compaction;
 mod faults;
 mod group;

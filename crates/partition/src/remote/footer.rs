@@ -45,13 +45,54 @@ pub fn page(name: Name, run: &[Object]) -> (Object, Bytes) {
     footer.finish(name, Vec::new())
 }
 
+impl Object {
+    /// The object with which these bytes end, by its own footer, and where it begins in them.
+    ///
+    /// # Errors
+    /// Why they do not end with a footer. The frames are not checked.
+    pub fn at_end_of(bytes: &[u8]) -> Result<(Self, usize), String> {
+        const NO_FOOTER: &str = "it does not end with a footer";
+        const TOO_SHORT: &str = "it is too short";
+        let rest = bytes.strip_suffix(&MAGIC).ok_or(NO_FOOTER)?;
+        let (rest, crc) = rest.split_last_chunk::<4>().ok_or(NO_FOOTER)?;
+        let (rest, size) = rest.split_last_chunk::<4>().ok_or(NO_FOOTER)?;
+        let (footer_bytes, footer_crc) = (u32::from_le_bytes(*size), u32::from_le_bytes(*crc));
+        let frames_end = rest.len().checked_sub(footer_bytes as usize);
+        let frames_end = frames_end.ok_or(TOO_SHORT)?;
+        let (path, footer) = Footer::parse(&rest[frames_end..], footer_crc)?;
+        let named = Name::of_path(&path).zip(footer.summary());
+        let (name, (level, span)) = named.ok_or("its footer is that of no object")?;
+        let object = Self {
+            name,
+            level,
+            span,
+            footer_bytes,
+            footer_crc,
+        };
+        let frame_bytes = usize::try_from(object.footer_range().start).ok();
+        let start = frame_bytes.and_then(|size| frames_end.checked_sub(size));
+        Ok((object, start.ok_or(TOO_SHORT)?))
+    }
+}
+
 impl Footer {
     /// Reads the bytes at [`Object::footer_range`].
     ///
     /// # Errors
     /// Why they are not that object's footer.
     pub fn decode(object: &Object, bytes: &[u8]) -> Result<Self, String> {
-        if crc_fast::crc32_iscsi(bytes) != object.footer_crc {
+        let (path, footer) = Self::parse(bytes, object.footer_crc)?;
+        let is_own = path == object.to_string()
+            && footer.summary() == Some((object.level, object.span.clone()));
+        match is_own {
+            true => Ok(footer),
+            false => Err("its footer is that of another object".to_owned()),
+        }
+    }
+
+    /// Also returns the path that it gives its object.
+    fn parse(bytes: &[u8], crc: u32) -> Result<(String, Self), String> {
+        if crc_fast::crc32_iscsi(bytes) != crc {
             return Err("its footer does not match its CRC".to_owned());
         }
         let wire = wire::RemoteFooter::decode(bytes).map_err(|error| error.to_string())?;
@@ -64,12 +105,7 @@ impl Footer {
             aborted: Arc::new(AbortedIndex::decode(&wire.aborted)?),
             objects: object::decode_list(wire.objects)?,
         };
-        let is_own = wire.path == object.to_string()
-            && footer.summary() == Some((object.level, object.span.clone()));
-        match is_own {
-            true => Ok(footer),
-            false => Err("its footer is that of another object".to_owned()),
-        }
+        Ok((wire.path, footer))
     }
 
     /// The level and the span of its object; `None` if no object has such a footer.

@@ -64,15 +64,23 @@ pub struct Span {
 impl Name {
     /// The group of the object at a path, and its term and number; `None` if it is no such path.
     pub fn in_path(path: &str) -> Option<(GroupId, (Term, u64))> {
-        let (stem, kind) = path.rsplit_once('/')?.1.split_once('.')?;
+        Self::of_path(path).map(|name| (name.group, (name.term, name.number)))
+    }
+
+    pub(super) fn of_path(path: &str) -> Option<Self> {
+        let (folder, file) = path.rsplit_once('/')?;
+        let (stem, kind) = file.split_once('.')?;
         let [first, group, term, number, random] = Vec::from_iter(stem.split('-'))[..] else {
             return None;
         };
-        let is_object = ["chunk", "page"].contains(&kind)
-            && first.parse::<u64>().is_ok()
-            && u64::from_str_radix(random, 16).is_ok();
-        let place = (Term(term.parse().ok()?), number.parse().ok()?);
-        is_object.then_some((GroupId(group.parse().ok()?), place))
+        let is_object = ["chunk", "page"].contains(&kind) && first.parse::<u64>().is_ok();
+        is_object.then_some(Self {
+            folder: folder.into(),
+            group: GroupId(group.parse().ok()?),
+            term: Term(term.parse().ok()?),
+            number: number.parse().ok()?,
+            random: u64::from_str_radix(random, 16).ok()?,
+        })
     }
 }
 

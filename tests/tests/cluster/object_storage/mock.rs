@@ -129,6 +129,10 @@ impl Mock {
         self.shared.state().objects.keys().cloned().collect()
     }
 
+    pub(super) fn object(&self, path: &str) -> Vec<u8> {
+        self.shared.state().objects[path].clone()
+    }
+
     /// The sender and the text of each request since the last call.
     pub(super) fn take_requests(&self) -> Vec<(u32, String)> {
         std::mem::take(&mut self.shared.state().requests)

@@ -5,8 +5,9 @@ use futures::future::join_all;
 use highwater_client::{DamagedRange, ScrubReport};
 use highwater_terminal::{Table, counted, human_bytes};
 use serde::Serialize;
+use tokio::time::timeout;
 
-use crate::context::CommandContext;
+use crate::context::{CommandContext, PATIENCE};
 use crate::explain::explain;
 use crate::failure::Failure;
 
@@ -74,6 +75,10 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         }
     }
     context.answer(|| text(&rows), || &rows)?;
+    let status = timeout(PATIENCE, admin.backup_status()).await;
+    if matches!(status, Ok(Ok(status)) if status.is_in_use) {
+        context.note("evicted records were not read: highwater remote verify --read checks them");
+    }
     match rows.iter().map(|row| row.damaged.len() as u64).sum::<u64>() {
         0 => Ok(()),
         count => {
