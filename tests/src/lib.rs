@@ -13,6 +13,7 @@
 //! [`ordeal`] is all of it together, for as long as one likes, with an operator who follows the
 //! manual.
 
+pub mod backup;
 pub mod checker;
 pub mod data_files;
 pub mod group_diary;

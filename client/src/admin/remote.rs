@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_proto::v1;
+use highwater_proto::{Reason, v1};
 use v1::remote_service_client::RemoteServiceClient;
 
 use super::Admin;
@@ -252,6 +252,9 @@ impl Admin {
     /// Checks that the bucket has the objects of a point, by default the newest of this cluster. If
     /// it `reads`, every byte is checked. `progress` hears of the result so far.
     ///
+    /// Without a `number`, it goes on in the newest point if its own is dropped meanwhile. The
+    /// result names that one, though the partitions that were done by then are not checked again.
+    ///
     /// # Errors
     /// `DATA_LOSS` if the point's own lists are lost; as [`Admin::points`].
     pub async fn verify_point(
@@ -275,7 +278,15 @@ impl Admin {
                 RemoteServiceClient.verify_point,
                 request,
                 Repeat::Safe
-            )?;
+            );
+            let may_go_on = number.is_none() && all.point.number != 0;
+            let done = match done {
+                Err(error) if may_go_on && error.reason() == Reason::PolicyViolation => {
+                    all.point.number = 0;
+                    continue;
+                }
+                done => done?,
+            };
             all.point = done.point.unwrap_or_default().into();
             (all.objects, all.bytes) = (all.objects + done.objects, all.bytes + done.bytes);
             all.lost.extend(done.lost.into_iter().map(|it| LostRecords {

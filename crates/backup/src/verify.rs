@@ -14,10 +14,10 @@ const AT_ONCE: usize = 8;
 /// Lost objects after which a call ends, so that its answer stays small.
 const ENOUGH_LOST: usize = 1_000;
 
-/// A place among the objects of a point.
+/// A place among the objects of a point. It means the same partition in a later one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    /// Counts entries.
+    /// The Raft group of an entry. A new partition gets a higher one than all others.
     pub entry: u64,
     /// In the recorded objects of that entry, an offset. After them, [`Position::PIECES`] plus a
     /// count of its pieces.
@@ -53,6 +53,13 @@ pub struct Lost {
 impl Position {
     /// Above every offset.
     pub const PIECES: u64 = 1 << 63;
+
+    /// Where to go on in another point, whose pieces may be others.
+    #[must_use]
+    pub fn in_another_point(self) -> Self {
+        let object = self.object.min(Self::PIECES);
+        Self { object, ..self }
+    }
 }
 
 /// Checks objects from a position on, until all are or it `is_enough`. It reads their footers, or
@@ -69,8 +76,10 @@ pub fn verify(
 ) -> Result<Verified, Error> {
     let mut done = Verified::default();
     let entries = root.entries(objects, |entry| entry.records().is_some())?;
-    let numbered = (0..).zip(entries.values());
+    let mut numbered = Vec::from_iter(entries.values().map(|entry| (entry.group.0, entry)));
+    numbered.sort_unstable_by_key(|(number, _)| *number);
     let mut entries = numbered
+        .into_iter()
         .skip_while(|(number, _)| *number < from.entry)
         .peekable();
     // The next object is the last.

@@ -169,6 +169,8 @@ impl Backups {
         from: Position,
     ) -> Result<VerifiedPoint, ApiError> {
         let image = self.admit(caller).await?;
+        // A caller that goes on names the point, unless that has been dropped.
+        let from = number.map_or(from.in_another_point(), |_| from);
         self.work(move |objects| {
             let mut ids = numbered(candidates(objects, &image, cluster)?, number)?;
             let root = Root::read(objects, ids.pop().ok_or_else(no_point)?).map_err(of_bucket)?;

@@ -8,31 +8,11 @@ use highwater_broker::Broker;
 use highwater_client::access::NewUser;
 use highwater_client::{Admin, Client, NewTopic, Point, Record, Restore, StartOffset};
 use highwater_kit::{eventually, http_get, until};
+use highwater_tests::backup::{take_point, until_restored};
 use tempfile::TempDir;
 
 /// Records of a topic. Each fills a chunk, so the first ones are listed by a page.
 const RECORDS: usize = 40;
-
-/// Has points taken until one is exact.
-pub(crate) async fn take_point(admin: &Admin) -> Point {
-    loop {
-        let after = eventually(async || admin.request_point().await.ok()).await;
-        let newest = async || admin.backup_status().await.ok()?.points.pop();
-        let point = eventually(async || newest().await.filter(|it| it.number > after)).await;
-        if point.is_exact {
-            return point;
-        }
-    }
-}
-
-/// Waits until all restored partitions have a leader.
-pub(crate) async fn until_restored(admin: &Admin) {
-    until("the restore", async || {
-        let all = admin.backup_status().await.map(|it| it.restores);
-        all.is_ok_and(|all| all.iter().all(|it| it.ready_partitions == it.partitions))
-    })
-    .await;
-}
 
 /// Stores each number in a batch of more than 1 KiB. Ten keys take turns.
 pub(crate) async fn produce(client: &Client, topic: &str, numbers: std::ops::Range<usize>) {

@@ -5,7 +5,7 @@
 //! by `kill -9`; the other is the same after a start and an orderly stop.
 
 use highwater_client::{Client, Restore};
-use highwater_kit::until;
+use highwater_tests::backup::until_restored;
 
 use crate::data::unpacked;
 use crate::with_bucket::{start, values};
@@ -51,11 +51,7 @@ async fn a_bucket_with_points_of_form_1_restores_its_cluster() {
     let verified = admin.verify_point(Some(&cluster), None, true, |_| ());
     assert_eq!(verified.await.unwrap().lost, []);
     admin.restore(Restore::cluster(cluster)).await.unwrap();
-    until("the restore", async || {
-        let all = admin.backup_status().await.unwrap().restores;
-        all.iter().all(|it| it.ready_partitions == it.partitions)
-    })
-    .await;
+    until_restored(&admin).await;
     // The point names a piece of an earlier one, which is less compacted than the log.
     check(&client, &["first", "only", "second"]).await;
     assert_eq!(admin.open_transactions().await.unwrap().len(), 0);

@@ -1,6 +1,8 @@
 //! What the commands say of records that only a bucket has.
 
+use std::io::{BufRead as _, BufReader};
 use std::path::Path;
+use std::process::{Command, Stdio};
 
 use highwater_broker::Broker;
 use highwater_client::NewTopic;
@@ -63,4 +65,30 @@ async fn a_scrub_names_the_command_that_checks_evicted_records() {
         told.contains("highwater remote verify").then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_that_waits_for_the_bucket_says_why_and_goes_on() {
+    let folder = tempfile::tempdir().unwrap();
+    let bucket = folder.path().join("absent");
+    let builder = Broker::builder().in_memory().configure(|config| {
+        config.remote.url = bucket.to_str().unwrap().to_owned();
+        (config.remote.enable_by_default, config.remote.check_ms) = (true, 10);
+    });
+    let stage = Stage::start(builder).await;
+    let mut command = Command::new(env!("CARGO_BIN_EXE_highwater"));
+    command.args(["--brokers", &stage.address(), "remote", "clusters"]);
+    let waiting = tokio::task::spawn_blocking(move || {
+        let piped = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = piped.spawn().unwrap();
+        let mut told = BufReader::new(child.stderr.take().unwrap()).lines();
+        let says_why = |line: &str| {
+            line.starts_with("waiting for the bucket: ") && line.contains("cannot be opened")
+        };
+        let has_said = told.any(|line| says_why(&line.unwrap()));
+        std::fs::create_dir(bucket).unwrap();
+        (has_said, child.wait_with_output().unwrap())
+    });
+    let (has_said, output) = waiting.await.unwrap();
+    assert!(has_said && output.status.success(), "{output:?}");
 }

@@ -1,12 +1,15 @@
 //! A bucket that loses, mangles or refuses what is put, and partitions whose replicas are lost.
 
+use std::time::{Duration, Instant};
+
 use highwater_client::Restore;
-use highwater_kit::{eventually, wait_for, wait_until};
+use highwater_kit::{eventually, until, wait_for, wait_until};
+use highwater_tests::backup::{take_point, until_restored};
 
 use super::mock::{Fault, Mock};
-use super::site::{PUT_CHUNK, PUT_ROOT, Site};
+use super::site::{GET_FOOTER, PUT_CHUNK, PUT_ROOT, Site};
 use super::{total, with_bucket};
-use crate::cluster::backup::{numbers, produce, take_point, until_restored};
+use crate::cluster::backup::{numbers, produce};
 use crate::cluster::recover::{client, findings, lost_with, recover};
 use crate::cluster::scene::{BROKERS, Scene};
 
@@ -66,6 +69,33 @@ fn points_that_fail_are_a_finding_and_nothing_that_the_last_one_names_is_collect
     wait_until("its end", || {
         findings(&site.scene, "REMOTE_POINT_OLD").is_empty()
     });
+}
+
+#[test]
+fn a_verification_that_outlasts_its_point_checks_the_rest_in_the_newest() {
+    /// After so long, a broker answers with what it has checked.
+    const CALL_TIME: Duration = Duration::from_secs(3);
+    let bucket = Mock::start();
+    let (mut site, _) = Site::filled(&bucket, 1);
+    // More than are read at a time.
+    site.produce(19);
+    site.until_evicted();
+    site.point();
+    bucket.set_trap(GET_FOOTER, Fault::HoldAfter);
+    let outlasting = async {
+        until("the verification", async || bucket.caught().is_some()).await;
+        let began = Instant::now();
+        take_point(&site.admin).await;
+        let newest = take_point(&site.admin).await;
+        until("the call's time", async || began.elapsed() > CALL_TIME).await;
+        bucket.clear_trap();
+        newest
+    };
+    let verifying = site.admin.verify_point(None, None, false, |_| ());
+    let (newest, verified) = site.run(async { tokio::join!(outlasting, verifying) });
+    let verified = verified.unwrap();
+    assert_eq!(verified.point.number, newest.number);
+    assert_eq!((verified.objects, verified.lost.len()), (20, 0));
 }
 
 #[test]

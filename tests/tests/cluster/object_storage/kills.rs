@@ -5,11 +5,12 @@
 
 use highwater_client::Restore;
 use highwater_kit::{eventually, until, wait_until};
+use highwater_tests::backup::until_restored;
 
 use super::mock::Fault::{HoldAfter, HoldBefore};
 use super::mock::{Mock, Words, has_words};
 use super::site::{GET_FOOTER, ON_REQUEST_MS, PUT_CHUNK, PUT_ROOT, Site};
-use crate::cluster::backup::{numbers, produce, until_restored};
+use crate::cluster::backup::{numbers, produce};
 use crate::cluster::scene::BROKERS;
 
 const READ_BACK: Words = &["GET ", "/topics/", ".chunk bytes=0-"];

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use highwater_client::{Admin, Client, Point, Restore};
 use highwater_kit::cluster::Cluster;
 use highwater_kit::{eventually, in_time, wait_until};
+use highwater_tests::backup::{take_point, until_restored};
 use highwater_tests::stamp::Place;
 
 use super::mock::{Fault, Mock, Words};
 use super::with_s3;
-use crate::cluster::backup::{numbers, produce, take_point, until_restored};
+use crate::cluster::backup::{numbers, produce};
 use crate::cluster::recover::client;
 use crate::cluster::scene::Scene;
 

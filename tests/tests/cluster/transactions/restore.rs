@@ -2,9 +2,9 @@
 
 use highwater_client::Restore;
 use highwater_kit::process::Setup;
+use highwater_tests::backup::{take_point, until_restored};
 
 use super::*;
-use crate::cluster::backup::{take_point, until_restored};
 use crate::cluster::object_storage::servers::Server;
 
 /// Points follow each other closely, and the collector is right behind them.

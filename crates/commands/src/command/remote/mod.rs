@@ -3,6 +3,7 @@
 mod points;
 mod release;
 mod restore;
+mod silence;
 mod status;
 mod verify;
 

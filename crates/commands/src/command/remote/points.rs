@@ -5,12 +5,13 @@ use std::time::Duration;
 use clap::Args;
 use highwater_client::age::{since, span};
 use highwater_client::{Admin, Point};
-use highwater_terminal::{Table, Time};
+use highwater_terminal::{Progress, Table, Time};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::silence::explaining;
 use crate::command::cluster::waiting::Waiting;
-use crate::context::CommandContext;
+use crate::context::{CommandContext, PATIENCE};
 use crate::explain::explain;
 use crate::failure::Failure;
 
@@ -77,7 +78,8 @@ impl Shown {
 pub(crate) async fn list(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = "cannot list the points";
     let admin = context.connect_soon(what).await?.admin();
-    let points = admin.points(options.cluster.as_deref()).await;
+    let points = admin.points(options.cluster.as_deref());
+    let points = explaining(&admin, context, (&Progress::hidden(), PATIENCE), points).await;
     let points = points.map_err(|error| explain(what, &error))?;
     let none = "there is no point; for those of other clusters: highwater remote clusters\n";
     show(points, none, context)
@@ -87,7 +89,8 @@ pub(crate) async fn list(options: Options, context: &CommandContext) -> Result<(
 pub(crate) async fn clusters(context: &CommandContext) -> Result<(), Failure> {
     let what = "cannot list the clusters in the bucket";
     let admin = context.connect_soon(what).await?.admin();
-    let points = admin.backed_up_clusters().await;
+    let points = admin.backed_up_clusters();
+    let points = explaining(&admin, context, (&Progress::hidden(), PATIENCE), points).await;
     let mut points = points.map_err(|error| explain(what, &error))?;
     points.sort_by_key(|point| point.time_ms);
     show(points, "no cluster has a point in this bucket\n", context)
@@ -147,18 +150,9 @@ pub(super) async fn take(
         Ok(points.into_iter().rfind(|point| point.number > after))
     };
     let slow = "the point is being written; if that lasts, see highwater cluster health";
-    let began = tokio::time::Instant::now();
-    let mut found = ask().await?;
-    while found.is_none() && began.elapsed() < crate::context::PATIENCE * 3 {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        found = ask().await.unwrap_or_default();
-    }
-    if found.is_none() {
-        let lack = |found: &Option<Point>| found.is_none().then(|| slow.to_owned());
-        found = Waiting::at_most(POINT_WAIT)
-            .until(context, ask, lack)
-            .await?;
-    }
+    let lack = |found: &Option<Point>| found.is_none().then(|| slow.to_owned());
+    let waiting = Waiting::at_most(POINT_WAIT).quiet_for(PATIENCE * 3);
+    let found = waiting.until(context, ask, lack).await?;
     let point = found.ok_or_else(|| Failure::new(what, slow))?;
     // Only the bucket knows why it is not exact.
     let listed = match point.is_exact {

@@ -1,21 +1,21 @@
 //! `highwater remote restore`
 
+use std::cell::OnceCell;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
-use highwater_client::{Admin, Restore, RestorePlan, RestoreProgress};
-use highwater_terminal::{Progress, Table, counted, human_bytes, parse_at_least_one};
+use highwater_client::{Admin, BackupStatus, Restore, RestorePlan, RestoreProgress};
+use highwater_terminal::{Progress, Table, Time, counted, human_bytes, parse_at_least_one};
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
 
 use super::points::Shown;
+use crate::command::cluster::waiting::Waiting;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::{config_value, pair};
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// How often progress is told in a line.
 const NOTE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -141,9 +141,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     begun.map_err(failed)?;
     if !options.no_wait {
         let only = planned.topics.first().filter(|_| options.cluster.is_none());
-        let followed = follow(&admin, only.map(|it| &*it.topic), context).await;
-        followed
-            .map_err(|error| explain("the restore has begun, but cannot be followed", &error))?;
+        follow(&admin, only.map(|it| &*it.topic), context).await?;
     }
     if options.cluster.is_some() && !options.trial {
         context
@@ -161,45 +159,49 @@ async fn follow(
     admin: &Admin,
     only: Option<&str>,
     context: &CommandContext,
-) -> Result<(), highwater_client::Error> {
-    let (mut progress, mut noted_at) = (None, Instant::now());
-    loop {
-        let counts = admin.backup_status().await.map(|status| {
-            let is_own = |it: &&RestoreProgress| only.is_none_or(|topic| it.topic == topic);
-            let own = status.restores.iter().filter(is_own);
-            own.fold((0, 0), |(ready, all), it| {
-                (
-                    ready + u64::from(it.ready_partitions),
-                    all + u64::from(it.partitions),
-                )
-            })
-        });
-        let note = match counts {
-            Ok((ready, all)) if ready == all => break,
-            Ok((ready, all)) => {
-                let progress = progress.get_or_insert_with(|| Progress::of_items(all));
-                progress.advance(ready.saturating_sub(progress.position()));
-                progress.draw("partitions");
-                let advice = "if that lasts, see highwater cluster health";
-                format!("{ready} of {all} partitions are ready; {advice}")
-            }
-            Err(error) if error.is_retriable() => format!("waiting: {error}"),
-            Err(error) => return Err(error),
-        };
-        if noted_at.elapsed() >= NOTE_INTERVAL {
-            noted_at = Instant::now();
-            progress
-                .get_or_insert_with(Progress::hidden)
-                .aside(|| context.note(&note));
+) -> Result<(), Failure> {
+    let failed = |error| explain("the restore has begun, but cannot be followed", &error);
+    let progress = OnceCell::<Progress>::new();
+    // The inner error ends the wait.
+    let ask = async || match admin.backup_status().await {
+        Err(error) if error.is_retriable() => Err(explain("cannot follow the restore", &error)),
+        answer => Ok(answer),
+    };
+    let lack = |answer: &Result<BackupStatus, highwater_client::Error>| {
+        let (ready, all) = ready_of_all(answer.as_ref().ok()?, only);
+        if ready == all {
+            return None;
         }
-        sleep(LOOK_INTERVAL).await;
-    }
-    progress.iter().for_each(Progress::finish);
+        let bar = progress.get_or_init(|| Progress::of_items(all));
+        bar.advance(ready.saturating_sub(bar.position()));
+        bar.draw("partitions");
+        let advice = "if that lasts, see highwater cluster health";
+        Some(format!("{ready} of {all} partitions are ready; {advice}"))
+    };
+    let tell = |note: &str| match progress.get() {
+        Some(bar) => bar.aside(|| context.note(note)),
+        None => context.note(note),
+    };
+    let waiting = Waiting::at_most(Time(Duration::MAX)).quiet_for(NOTE_INTERVAL);
+    let ended = waiting.until_telling(tell, ask, lack).await?;
+    ended.map_err(failed)?;
     match only {
         // Its deletion ends a restore, too.
-        Some(topic) => admin.topic(topic).await.map(drop),
+        Some(topic) => admin.topic(topic).await.map(drop).map_err(failed),
         None => Ok(()),
     }
+}
+
+/// How many partitions of the topic, or of every one, have a leader, and how many there are.
+fn ready_of_all(status: &BackupStatus, only: Option<&str>) -> (u64, u64) {
+    let is_own = |it: &&RestoreProgress| only.is_none_or(|topic| it.topic == topic);
+    let own = status.restores.iter().filter(is_own);
+    own.fold((0, 0), |(ready, all), it| {
+        (
+            ready + u64::from(it.ready_partitions),
+            all + u64::from(it.partitions),
+        )
+    })
 }
 
 impl Planned {

@@ -1,14 +1,20 @@
 //! `highwater remote verify`
 
+use std::time::Duration;
+
 use clap::Args;
 use highwater_client::{LostRecords, VerifiedPoint};
 use highwater_terminal::{Progress, counted, human_bytes};
 use serde::Serialize;
 
 use super::points::Shown;
+use super::silence::explaining;
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
+
+/// A broker answers after three seconds of work, so it is silent for longer only if it is stuck.
+const SILENCE: Duration = Duration::from_secs(5);
 
 /// Options of `highwater remote verify`.
 #[derive(Debug, Args)]
@@ -65,18 +71,19 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let what = "cannot verify the backup";
     let admin = context.connect(what).await?.admin();
     let progress = Progress::open_ended();
+    let mut number = None::<u64>;
     let show = |so_far: &VerifiedPoint| {
+        let now = so_far.point.number;
+        if let Some(dropped) = number.replace(now).filter(|last| *last != now) {
+            let note = format!("point {dropped} was dropped: the rest is checked in point {now}");
+            progress.aside(|| context.note(&note));
+        }
         progress.advance(so_far.objects - progress.position());
         progress.draw(format!("objects with {}", human_bytes(so_far.bytes)));
     };
-    let done = admin
-        .verify_point(
-            options.cluster.as_deref(),
-            options.point,
-            options.read,
-            show,
-        )
-        .await;
+    let cluster = options.cluster.as_deref();
+    let verifying = admin.verify_point(cluster, options.point, options.read, show);
+    let done = explaining(&admin, context, (&progress, SILENCE), verifying).await;
     progress.finish();
     let done = done.map_err(|error| explain(what, &error))?;
     let verified = Verified {
