@@ -1,13 +1,10 @@
 //! Replicas that stand differently to one bucket.
 
-use std::ops::Range;
-
 use highwater_kit::embedded::Cluster;
 use highwater_kit::until;
 use highwater_proto::{ApiError, Reason, v1};
 use v1::admin_service_client::AdminServiceClient;
 use v1::fetch_service_client::FetchServiceClient;
-use v1::remote_service_client::RemoteServiceClient;
 
 use crate::cluster::brokers::{Client, Clients as _, named};
 use crate::cluster::object_storage::{filled, start, until_remote, use_bucket};
@@ -24,13 +21,6 @@ async fn alter(client: Client, config: (&str, &str), validate_only: bool) -> Res
     let mut admin = AdminServiceClient::new(client.channel);
     admin.alter_topic(request).await?;
     Ok(())
-}
-
-/// The offsets that a broker's replica of `t` shows.
-async fn held(cluster: &Cluster, id: u32) -> Range<u64> {
-    let described = cluster.client(id).describe("t").await.unwrap_or_default();
-    let partition = described.partitions.first();
-    partition.map_or(0..0, |it| it.log_start_offset..it.high_watermark)
 }
 
 /// Moves one of the two replicas of `t`, so that the new one has only the tail. Returns the brokers
@@ -85,43 +75,6 @@ async fn a_whole_replica_writes_the_chunk_again_that_another_misses() {
     until("the chunk", async || {
         drop(fetcher.fetch(request.clone()).await);
         std::fs::read(&chunk).is_ok_and(|found| found == bytes)
-    })
-    .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_follower_without_room_evicts_what_a_point_shows_and_loses_nothing() {
-    let (mut cluster, bucket, _) = filled(3, &[]).await;
-    let full = cluster.client(1).leader("t", 0).await % 3 + 1;
-    let (other, disable) = (full % 3 + 1, "remote.log.copy.disable");
-    cluster
-        .ask(async |client| alter(client, (disable, "true"), false).await)
-        .await;
-    let end = cluster.produce("t", 0, "a").await + 1;
-    until("the record", async || held(&cluster, full).await.end >= end).await;
-    cluster.stop(full).await;
-    // It needs a new file, so the follower does not get to the entry that records the chunk.
-    let last = cluster.produce("t", 0, &"b".repeat(900_000)).await;
-    cluster
-        .ask(async |client| alter(client, (disable, "false"), false).await)
-        .await;
-    let ids = [full];
-    let starting = cluster.start_all_with(&ids, |_, config| {
-        use_bucket(config, bucket.path());
-        config.storage.min_free_bytes = 1 << 50;
-    });
-    starting.await.unwrap();
-    let mut remote = RemoteServiceClient::new(cluster.client(other).channel);
-    until("the eviction", async || {
-        drop(remote.request_point(v1::RequestPointRequest {}).await);
-        held(&cluster, full).await.start >= end
-    })
-    .await;
-    cluster.stop(full).await;
-    start(&mut cluster, &ids, bucket.path()).await;
-    until("all offsets", async || {
-        let held = held(&cluster, full).await;
-        held.start == 0 && held.end > last
     })
     .await;
 }

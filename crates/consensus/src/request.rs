@@ -207,11 +207,11 @@ pub enum ShardOperation<M: Machine> {
         /// The group.
         group: GroupId,
     },
-    /// Lets a follower delete records before it has the entry that trims or offloads them.
+    /// Lets a follower delete records before it has the entry that trims them.
     TrimAhead {
         /// The replica.
         replica: ReplicaId,
-        /// The records below this offset. The group has committed such an entry, and this replica
+        /// The records below this offset. The group has committed a trim of them, and this replica
         /// has applied them.
         below: Offset,
     },

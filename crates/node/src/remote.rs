@@ -5,13 +5,11 @@
 //! is the cluster's.
 //!
 //! Beside that, the [`director`] has all brokers take the [`steps`] of the backup's points, and
-//! [`restore`] fills the replicas that begin with one. Followers on a full disk [`evict_ahead`] by
-//! what the newest has.
+//! [`restore`] fills the replicas that begin with one.
 
 mod backup_findings;
 mod director;
 mod evict;
-mod evict_ahead;
 mod findings;
 mod identity;
 mod read_back;
@@ -157,12 +155,7 @@ impl Parts {
         match self.bucket.clone().map(|it| Offloading::new(self, it)) {
             Some(offloading) => {
                 let jobs = Arc::clone(&offloading.jobs);
-                tokio::join!(
-                    self.look(Some(offloading)),
-                    jobs.direct(),
-                    jobs.restore(),
-                    jobs.evict_ahead()
-                );
+                tokio::join!(self.look(Some(offloading)), jobs.direct(), jobs.restore());
             }
             None => self.look(None).await,
         }

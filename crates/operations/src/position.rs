@@ -215,14 +215,6 @@ fn committed(offset: Offset, high_watermark: Offset) -> Position {
     }
 }
 
-/// The error for an offset that a follower lacks. Only the leader knows whether it is out of range.
-pub(super) fn not_at_follower() -> ApiError {
-    ApiError::new(
-        Reason::NotLeaderOrFollower,
-        "this follower does not have the offset: ask the leader",
-    )
-}
-
 /// The error for a partition that did not become ready while the reader waited.
 pub(super) fn still_opening() -> ApiError {
     ApiError::new(

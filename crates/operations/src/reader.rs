@@ -386,11 +386,6 @@ impl Reader {
         match found {
             Ok(found) => Ok(Some(StoredBatches::of(found, offset))),
             Err(ReadError::Tier(TierError::Loading)) => Ok(None),
-            Err(ReadError::Local(highwater_storage::Error::OffsetOutOfRange { .. }))
-                if matches!(partition.shared.role(), PartitionRole::Following { .. }) =>
-            {
-                Err(position::not_at_follower())
-            }
             Err(error) => Err(api_error::of_read(&error, partition.is_damage_final())),
         }
     }
@@ -465,7 +460,11 @@ impl PartitionReader {
     pub fn give_up(&self, awaited: Awaited) -> ApiError {
         match awaited {
             Awaited::Leader => position::still_opening(),
-            Awaited::Commit if self.is_sent_here => position::not_at_follower(),
+            // Only the leader knows whether the offset is out of range.
+            Awaited::Commit if self.is_sent_here => ApiError::new(
+                Reason::NotLeaderOrFollower,
+                "this follower does not have the offset: ask the leader",
+            ),
             Awaited::Commit => {
                 position::still_uncommitted(self.place.offset, &self.partition.shared)
             }

@@ -22,7 +22,7 @@ pub struct PartitionReplica {
     machine: PartitionMachine,
     shared: Arc<PartitionShared>,
     producers: Reservation,
-    /// The records below count as trimmed, until the applied state knows chunks with them.
+    /// The records below are trimmed, whatever the applied state says.
     stored_from: Offset,
 }
 
@@ -151,8 +151,7 @@ impl Machine for PartitionReplica {
         self.shared.evicted_below()
     }
 
-    /// A start beyond the chunks that the state knows is a trim or an eviction that it has yet to
-    /// apply. Readers are sent to the leader for both.
+    /// Only a trim takes a log's start beyond the chunks that its state knows.
     fn log_opened(&mut self, log_start: Offset) {
         if self.machine.state().remote.is_eviction(log_start) {
             self.shared.set_evicted_below(log_start);
@@ -178,14 +177,6 @@ impl Machine for PartitionReplica {
 
     fn publish(&mut self) {
         let state = self.machine.state();
-        // A leader applies all that is committed before it serves, so its start never goes back.
-        if state.log_start < self.stored_from
-            && self.stored_from <= state.remote.end()
-            && !self.shared.role().is_serving()
-        {
-            let evicted_below = std::mem::take(&mut self.stored_from);
-            (self.shared).set_evicted_below(evicted_below.max(self.shared.evicted_below()));
-        }
         self.shared.set_log_end(self.machine.log_end());
         self.shared.share(state);
         self.shared.set_producer_count(state.producer_count());

@@ -88,8 +88,7 @@ const NO_LEADER: u64 = 0;
 ///
 /// Only the shard writes, at the end of a turn; readers load the role before the offsets. High
 /// watermark and log start never decrease, and `log_start <= high_watermark` holds for a reader
-/// that loads the log start first. Only a follower's start goes back: over records that it has
-/// evicted ahead of its state.
+/// that loads the log start first.
 #[derive(Debug)]
 pub struct PartitionShared {
     /// The role in the low bits and the term above, so that readers load both atomically.
@@ -486,10 +485,7 @@ impl PartitionShared {
             "the last stable offset went back"
         );
         let start_before = self.log_start.swap(log_start.0, Ordering::SeqCst);
-        debug_assert!(
-            start_before <= log_start.0 || start_before <= self.evicted_below().0,
-            "the log start went back"
-        );
+        debug_assert!(start_before <= log_start.0, "the log start went back");
         if before != high_watermark.0 || stable_before != stable.0 || start_before != log_start.0 {
             self.watchers.wake();
         }

@@ -133,7 +133,7 @@ impl<M: Machine> GroupReplica<M> {
     /// Only capture errors, which stop the replica.
     pub(crate) fn evict(&mut self, below: Offset, turn: &mut Turn) -> Result<(), Error> {
         // A checkpoint stores the log's start with the captured state, which may be older than the
-        // applied one. After a restart, a start beyond what that state knows looks like a trim.
+        // applied one. After a restart, a start beyond what that state knows would be a trim.
         self.capture_state(turn)?;
         let offloaded = self.captured.offloaded;
         let log_start = self.machine.log_start();

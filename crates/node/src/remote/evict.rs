@@ -84,7 +84,7 @@ pub(super) fn kept_from(here: &HostedPartition) -> Offset {
     here.shared.evicted_below().max(here.shared.log_start())
 }
 
-pub(super) fn can_evict(parts: &Parts, here: &HostedPartition) -> bool {
+fn can_evict(parts: &Parts, here: &HostedPartition) -> bool {
     let shared = &here.shared;
     parts.can_upload(here)
         && shared.role() != PartitionRole::Quarantined

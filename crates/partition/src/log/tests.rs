@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use highwater_consensus::machine::Machine as _;
 use highwater_proto::transaction::Outcome;
 use highwater_storage::fs::SimFs;
 use highwater_storage::{Error, Frame, Offset, SplitMix64, Term};
@@ -11,7 +10,7 @@ use highwater_topic::TopicConfig;
 use super::{PartitionLog, Purpose, ReadError, TierError};
 use crate::remote::SimBucket;
 use crate::testing::{self, Replica};
-use crate::{Command, FirstSequence, Limits, PartitionReplica, PartitionShared, TrimTo};
+use crate::{Command, FirstSequence, Limits, TrimTo};
 
 const MOST: usize = 1 << 20;
 const CHUNK_BYTES: u64 = 1 << 10;
@@ -173,29 +172,6 @@ fn a_restart_does_not_take_an_eviction_for_a_trim() {
     assert!(replica.shared.needs_remote());
     let log = replica.partition_log(Some(bucket));
     assert_eq!(contents(&log, log.start()), before);
-}
-
-#[test]
-fn a_start_ahead_of_the_state_is_an_eviction_once_the_state_has_its_chunks() {
-    let mut leader = replica();
-    (0..200).for_each(|at| write(&mut leader, at));
-    let shared = Arc::new(PartitionShared::new(
-        Arc::new(testing::config()),
-        Arc::default(),
-    ));
-    let (snapshot, limits) = (leader.snapshot(), Limits::default());
-    let follower = PartitionReplica::new(&snapshot, limits, Arc::default(), Arc::clone(&shared));
-    let mut follower = follower.unwrap();
-    follower.log_opened(Offset(100));
-    follower.publish();
-    assert_eq!(shared.log_start(), Offset(100));
-    leader.upload(&SimBucket::default(), CHUNK_BYTES);
-    follower.restore(&leader.snapshot()).unwrap();
-    follower.publish();
-    assert_eq!(
-        (shared.log_start(), shared.evicted_below()),
-        (Offset(0), Offset(100))
-    );
 }
 
 #[test]

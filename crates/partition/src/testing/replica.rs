@@ -170,10 +170,6 @@ impl Replica {
         self.checkpoint();
     }
 
-    pub(crate) fn snapshot(&self) -> Bytes {
-        self.machine.snapshot()
-    }
-
     pub(crate) fn now(&self) -> Timestamp {
         Timestamp(self.now_ms)
     }
