@@ -105,6 +105,10 @@ impl Task {
     pub(super) fn bounds(&self, now: Now) -> Bounds {
         self.inputs.iter().fold(Bounds::NONE, |all, input| {
             let mut bounds = input.bounds(now);
+            // It goes on after the fill, and its events must then not be late in the new steps.
+            if self.fill.is_some() && input.counts && input.has_ended() {
+                bounds.hold = bounds.reach.max(self.resumes_at);
+            }
             if input.is_table && self.has_timed_stream {
                 bounds.reach = Time::MIN;
             }

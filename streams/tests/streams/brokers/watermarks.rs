@@ -58,6 +58,30 @@ async fn history_is_not_late_in_a_window_whose_results_look_up_an_older_table() 
 }
 
 #[tokio::test]
+async fn the_history_of_a_faster_input_does_not_make_a_slower_one_late() {
+    let program = |has_window: bool| -> App {
+        let app = app();
+        let slow = app.stream(&patient("slow"));
+        let events = app.stream(&patient("in")).merge(&slow);
+        events.to(&Topic::text("copy"));
+        if has_window {
+            let counts = events.window(Tumbling::of(minutes(1))).count();
+            let counts = counts.from_history().map(|window| window.value);
+            counts.to(&Topic::json("out"));
+        }
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.create("slow", 1).await;
+    cluster.send_to("in", "a", "v", at("10:05")).await;
+    cluster.send_to("slow", "b", "v", at("10:00")).await;
+    read(&cluster, program(false), 2).await;
+    cluster.send_to("slow", "c", "v", at("10:01")).await;
+    cluster.run(program(true)).await;
+    assert_eq!(cluster.shown("out").await, "a=1 b=1 c=1");
+}
+
+#[tokio::test]
 async fn a_table_that_comes_back_does_not_give_a_window_its_time() {
     let cluster = cluster_with_later_row().await;
     let first = app();
