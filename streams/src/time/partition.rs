@@ -200,8 +200,14 @@ impl PartitionTime {
     fn observe_newest(&mut self, time: Time, is_new: bool, now: Now) {
         if time > now.wall + self.settings.max_lead {
             self.ahead = self.ahead.max(time);
-            // If all clocks are fast, only the clock can move time.
-            if self.known.pace == Pace::Unknown {
+            // If all clocks are fast, only the clock can move time. Among old events, one that is
+            // far ahead may be a stray in a history.
+            let shows_present = match self.known.pace {
+                Pace::Unknown => true,
+                Pace::Old | Pace::Loading => time < now.wall + self.settings.max_lead + RECENT,
+                Pace::Live { .. } => false,
+            };
+            if shows_present {
                 let delay = Duration::ZERO;
                 (self.known.pace, self.anchor) = (Pace::Live { delay }, now);
             }

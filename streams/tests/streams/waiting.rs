@@ -145,6 +145,18 @@ fn if_all_clocks_are_fast_time_follows_the_apps_own() {
 }
 
 #[test]
+fn fast_clocks_after_a_history_let_time_go_on_unless_they_are_far_ahead() {
+    for (time, windows) in [("10:00:05", 2), ("10:30", 0)] {
+        let test = Fixture::of(|app| counts(&app.stream(&patient("in"))));
+        test.driver.set_clock(at("10:00"));
+        test.send("x", "09:00");
+        test.send("x", time);
+        test.driver.advance_clock(minutes(1));
+        assert_eq!(test.take().len(), windows);
+    }
+}
+
+#[test]
 fn a_table_that_is_only_looked_up_does_not_hold_time_back() {
     let test = Fixture::of(|app| {
         let (events, rows) = (app.stream(&patient("in")), app.table(&patient("rows")));
