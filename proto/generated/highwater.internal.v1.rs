@@ -344,7 +344,7 @@ pub struct ControllerEvent {
     /// Which.
     #[prost(
         oneof = "controller_event::Event",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
     )]
     pub event: ::core::option::Option<controller_event::Event>,
 }
@@ -428,6 +428,9 @@ pub mod controller_event {
         /// Points, holds or restores changed.
         #[prost(message, tag = "25")]
         Backup(super::BackupEvent),
+        /// New configs of a group.
+        #[prost(message, tag = "26")]
+        GroupConfigsSet(super::GroupConfigsSet),
     }
 }
 /// Keys of the brokers' configuration change for the whole cluster. Needs feature level 5.
@@ -439,6 +442,16 @@ pub struct ClusterConfigAltered {
     /// Keys that each broker's own configuration decides again.
     #[prost(string, repeated, tag = "2")]
     pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// All configs that a group sets from now on. Needs feature level 9.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GroupConfigsSet {
+    /// The group. It need not exist.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// By name.
+    #[prost(message, repeated, tag = "2")]
+    pub configs: ::prost::alloc::vec::Vec<ConfigValue>,
 }
 /// The cluster has a bucket from now on. Needs feature level 7.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1681,7 +1694,7 @@ pub struct ExecuteRequest {
     /// Which.
     #[prost(
         oneof = "execute_request::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 21, 22, 24, 25, 26, 27, 28, 29"
+        tags = "2, 3, 4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 21, 22, 24, 25, 26, 27, 28, 29, 30"
     )]
     pub command: ::core::option::Option<execute_request::Command>,
 }
@@ -1771,6 +1784,9 @@ pub mod execute_request {
         /// Ask for a point, restore from one, or end the hold.
         #[prost(message, tag = "29")]
         Backup(super::BackupCommand),
+        /// Change configs of a group.
+        #[prost(message, tag = "30")]
+        AlterGroupConfigs(super::AlterGroupConfigsCommand),
     }
 }
 /// Raise the feature level.
@@ -1832,6 +1848,22 @@ pub struct AlterTopicCommand {
     pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Check only.
     #[prost(bool, tag = "5")]
+    pub validate_only: bool,
+}
+/// Change configs of a group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlterGroupConfigsCommand {
+    /// The group. It need not exist.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// Configs to set.
+    #[prost(message, repeated, tag = "2")]
+    pub set: ::prost::alloc::vec::Vec<ConfigValue>,
+    /// Configs to return to their default.
+    #[prost(string, repeated, tag = "3")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Check only.
+    #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
 /// Give a topic more partitions.
@@ -3058,6 +3090,9 @@ pub struct ControllerSnapshot {
     /// Points, holds and restores; absent if there never were any.
     #[prost(message, optional, tag = "19")]
     pub backup: ::core::option::Option<BackupState>,
+    /// The groups that set configs.
+    #[prost(message, repeated, tag = "20")]
+    pub group_configs: ::prost::alloc::vec::Vec<GroupConfigsSet>,
 }
 /// A replica that is a member of no group any more and that its broker may still hold.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -150,6 +150,9 @@ pub fn of_controller(error: &controller::Error) -> ApiError {
     match error {
         Error::Refused(refusal) => of_raft_to_controller(refusal),
         Error::TooManyPartitions { limit, .. } => api.with("limit", limit),
+        Error::TooManyConfiguredGroups { limit } => api
+            .with("limit", "groups.max_configured")
+            .with("most", limit),
         Error::InvalidReplicationFactor { brokers, .. } => api.with("brokers", brokers),
         Error::TopicAlreadyExists { name, existing } if name != existing => {
             api.with(COLLIDING_TOPIC, existing)

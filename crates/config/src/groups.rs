@@ -13,6 +13,9 @@ settings! {
         /// has members or offsets. One with neither ends at the next check of offsets if more than
         /// three quarters of this are in use.
         pub max_groups: usize = 20_000, in 1..=1 << 24;
+        /// Groups that set configs. Every broker has those in memory, and in each snapshot of the
+        /// controller.
+        pub max_configured: usize = 10_000, in 1..=1 << 20;
         /// Members of one group. Each change of members is computed over all of them.
         pub max_members: usize = 5_000, in 1..=1 << 20;
         /// Names in one subscription.

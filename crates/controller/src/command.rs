@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use super::backup::BackupCommand;
 use super::balance::Disks;
+use super::group_configs::AlterGroupConfigs;
 use super::image::{Broker, BrokerState, Listener, Start};
 
 /// A request to the active controller.
@@ -55,6 +56,8 @@ pub enum Command {
     CreateTopic(CreateTopic),
     /// Change configs of a topic.
     AlterTopic(AlterTopic),
+    /// Change configs of a group.
+    AlterGroupConfigs(AlterGroupConfigs),
     /// Give a topic more partitions.
     AddPartitions(AddPartitions),
     /// Delete a topic.

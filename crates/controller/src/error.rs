@@ -233,6 +233,24 @@ pub enum Error {
         /// The limit.
         limit: usize,
     },
+    /// The cluster has reached its limit of groups with configs.
+    #[error(
+        "{limit} groups have configs, and groups.max_configured allows no more: unset those of \
+         groups that are not used any more, or raise the limit"
+    )]
+    TooManyConfiguredGroups {
+        /// The limit.
+        limit: usize,
+    },
+    /// The configs of all groups have reached their size limit.
+    #[error(
+        "the configs of all groups would take more than {limit} bytes: unset those of groups that \
+         are not used any more"
+    )]
+    GroupConfigsTooLarge {
+        /// The limit in bytes.
+        limit: usize,
+    },
     /// There are not so many brokers.
     #[error(
         "replication factor {asked} needs as many brokers and the cluster has {brokers}: ask for \
@@ -312,7 +330,9 @@ impl Error {
             Self::UnknownTopic { .. } => Reason::UnknownTopicOrPartition,
             Self::OtherTopicId { .. } => Reason::UnknownTopicId,
             Self::InvalidPartitions { .. } => Reason::InvalidPartitions,
-            Self::TooManyPartitions { .. } => Reason::LimitExceeded,
+            Self::TooManyPartitions { .. }
+            | Self::TooManyConfiguredGroups { .. }
+            | Self::GroupConfigsTooLarge { .. } => Reason::LimitExceeded,
             Self::InvalidReplicationFactor { .. } => Reason::InvalidReplicationFactor,
             Self::FeatureNotEnabled { .. }
             | Self::BrokerOutdated { .. }

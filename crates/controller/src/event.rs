@@ -107,6 +107,8 @@ pub(super) enum Event {
     BucketBound { identity: Uuid },
     /// Points, holds or restores changed.
     Backup(BackupEvent),
+    /// All configs that a group sets from now on.
+    GroupConfigsSet { group: String, overrides: Overrides },
 }
 
 impl Event {
@@ -124,6 +126,7 @@ impl Event {
             Self::MaintenanceSet { .. } => Feature::Maintenance.level(),
             Self::BucketBound { .. } => Feature::Remote.level(),
             Self::Backup(_) => Feature::Backup.level(),
+            Self::GroupConfigsSet { .. } => Feature::Queues.level(),
             _ => FIRST_FEATURE_LEVEL,
         }
     }
@@ -210,6 +213,7 @@ variants! {
         MaintenanceSet { broker: broker_id, enabled: enabled } as MaintenanceSet;
         BucketBound { identity: identity } as BucketBound;
         Backup(event);
+        GroupConfigsSet { group: group_id, overrides: configs } as GroupConfigsSet;
     }
 }
 

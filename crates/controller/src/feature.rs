@@ -12,11 +12,11 @@ use std::fmt;
 
 pub use highwater_proto::FIRST_FEATURE_LEVEL;
 use highwater_topic::config_keys::{
-    OWNER, Overrides, VALIDATION, resolve, suits_first_feature_level,
+    OWNER, Overrides, QUEUES, VALIDATION, resolve, suits_first_feature_level,
 };
 
 /// The highest level that this program understands.
-pub const LATEST_FEATURE_LEVEL: u32 = 8;
+pub const LATEST_FEATURE_LEVEL: u32 = 9;
 
 /// Something that older brokers would misread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +50,9 @@ pub enum Feature {
     Remote,
     /// Points of the cluster in that bucket, and restores from them.
     Backup,
+    /// Share groups and their queues, the configs of groups, and those of topics that concern
+    /// queues.
+    Queues,
 }
 
 impl Feature {
@@ -57,6 +60,9 @@ impl Feature {
     /// take every topic that begins with `__` for the group coordinators.
     #[must_use]
     pub fn needed_by_topic(name: &str, configs: &Overrides) -> Option<Self> {
+        if QUEUES.iter().any(|key| configs.contains_key(key.name)) {
+            return Some(Self::Queues);
+        }
         if VALIDATION.iter().any(|key| configs.contains_key(key.name)) {
             return Some(Self::Schemas);
         }
@@ -74,6 +80,12 @@ impl Feature {
         (wanted > replication_factor.max(1)).then_some(Self::ExcessInSync)
     }
 
+    /// Of two features that may be needed, the one whose level includes the other.
+    #[must_use]
+    pub fn higher(one: Option<Self>, other: Option<Self>) -> Option<Self> {
+        one.into_iter().chain(other).max_by_key(|it| it.level())
+    }
+
     /// The lowest level that has the feature.
     #[must_use]
     pub fn level(self) -> u32 {
@@ -85,6 +97,7 @@ impl Feature {
             Self::Schemas => 6,
             Self::Remote => 7,
             Self::Backup => 8,
+            Self::Queues => 9,
         }
     }
 }
@@ -106,6 +119,7 @@ impl fmt::Display for Feature {
             Self::Schemas => "the schema registry",
             Self::Remote => "object storage",
             Self::Backup => "a backup in object storage",
+            Self::Queues => "a share group, or a config of groups or queues",
         })
     }
 }

@@ -21,11 +21,13 @@ use highwater_access::Policy;
 use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::{BrokerId, PartitionIndex, ProducerId, TopicId};
 use highwater_storage::RaftIndex;
+use highwater_topic::ShareConfig;
 use highwater_topic::config_keys::Overrides;
 use uuid::Uuid;
 
 use super::backup::Backup;
 use super::feature::Feature;
+use super::group_configs::GroupConfigs;
 use super::name::folded;
 use super::partition::{Partition, RemovedReplica, ReplicaAssignment};
 use super::shared_map::SharedMap;
@@ -71,6 +73,7 @@ pub struct ClusterImage {
     policy: Arc<Policy>,
     policy_index: RaftIndex,
     cluster_config: Arc<Overrides>,
+    pub(super) group_configs: GroupConfigs,
     maintenance: Arc<BTreeSet<BrokerId>>,
     bucket: Option<Uuid>,
     backup: Arc<Backup>,
@@ -100,6 +103,7 @@ impl Default for ClusterImage {
             policy: Arc::default(),
             policy_index: RaftIndex(0),
             cluster_config: Arc::default(),
+            group_configs: GroupConfigs::default(),
             maintenance: Arc::default(),
             bucket: None,
             backup: Arc::default(),
@@ -167,6 +171,17 @@ impl ClusterImage {
     /// The keys of the brokers' configuration that are set for all of them.
     pub fn cluster_config(&self) -> &Arc<Overrides> {
         &self.cluster_config
+    }
+
+    /// The configs that a group sets. The group need not exist.
+    pub fn group_overrides(&self, group: &str) -> Overrides {
+        let set = self.group_configs.overrides(group);
+        set.cloned().unwrap_or_default()
+    }
+
+    /// The configuration in force on a share group. It costs a lookup, and no parsing.
+    pub fn share_config(&self, group: &str) -> Arc<ShareConfig> {
+        self.group_configs.share(group)
     }
 
     /// Whether a broker is to lead nothing that another can lead.
@@ -324,6 +339,7 @@ impl ClusterImage {
             policy: Arc::new(parts.policy),
             policy_index: parts.policy_index,
             cluster_config: Arc::new(parts.cluster_config),
+            group_configs: parts.group_configs,
             maintenance: Arc::new(parts.maintenance),
             bucket: parts.bucket,
             backup: Arc::new(parts.backup),
@@ -352,6 +368,7 @@ pub(super) struct Parts {
     pub(super) policy: Policy,
     pub(super) policy_index: RaftIndex,
     pub(super) cluster_config: Overrides,
+    pub(super) group_configs: GroupConfigs,
     pub(super) maintenance: BTreeSet<BrokerId>,
     pub(super) bucket: Option<Uuid>,
     pub(super) backup: Backup,

@@ -19,6 +19,7 @@ mod encoding;
 mod error;
 mod event;
 mod feature;
+mod group_configs;
 mod image;
 mod logs;
 mod machine;
@@ -46,6 +47,7 @@ pub use command::{
 pub use delta::Delta;
 pub use error::Error;
 pub use feature::{FIRST_FEATURE_LEVEL, Feature, LATEST_FEATURE_LEVEL};
+pub use group_configs::AlterGroupConfigs;
 pub use highwater_proto::{BrokerId, is_topic_name};
 pub use image::{
     Broker, BrokerState, CONTROLLER_GROUP, ClusterImage, DeletedTopic, FIRST_PARTITION_GROUP,

@@ -6,6 +6,7 @@ mod brokers;
 mod cancelling;
 mod draining;
 mod features;
+mod group_configs;
 mod limits;
 mod moves;
 mod policy;
@@ -110,6 +111,7 @@ impl ControllerMachine {
             } => self.raise_feature_level(level, &capable_runs),
             Command::CreateTopic(command) => self.create_topic(command, disks, None),
             Command::AlterTopic(command) => self.alter_topic(command),
+            Command::AlterGroupConfigs(command) => self.alter_group_configs(command),
             Command::AddPartitions(command) => self.add_partitions(&command, disks),
             Command::DeleteTopic(command) => self.delete_topic(&command),
             Command::CreateCoordinators {

@@ -17,6 +17,7 @@ use super::encoding::{
     encode_broker, encode_overrides, encode_removed, encode_retired, encode_topic, encode_uuid,
 };
 use super::feature::{FIRST_FEATURE_LEVEL, is_known_version};
+use super::group_configs::GroupConfigs;
 use super::image::{ClusterImage, DeletedTopic, NextIds, Parts};
 
 /// A snapshot that no known version wrote.
@@ -33,6 +34,11 @@ pub(super) fn encode(image: &ClusterImage) -> Bytes {
         topic: Some(encode_topic(&deleted.topic)),
         waiting_broker_ids: deleted.waiting.iter().map(|broker| broker.0).collect(),
     };
+    let configs = image.group_configs.iter();
+    let group_configs = configs.map(|(group, overrides)| wire::GroupConfigsSet {
+        group_id: group.clone(),
+        configs: encode_overrides(overrides),
+    });
     let snapshot = wire::ControllerSnapshot {
         version: image.feature_level.max(FIRST_FEATURE_LEVEL),
         metadata_version: image.metadata_version.0,
@@ -50,6 +56,7 @@ pub(super) fn encode(image: &ClusterImage) -> Bytes {
         removed_replicas: image.removed_replicas().map(encode_removed).collect(),
         retired_directories: image.retired().map(encode_retired).collect(),
         cluster_config: encode_overrides(image.cluster_config()),
+        group_configs: group_configs.collect(),
         maintenance_broker_ids: image
             .brokers()
             .filter(|broker| image.is_in_maintenance(broker.id))
@@ -99,8 +106,13 @@ fn image_of(snapshot: &[u8]) -> Result<ClusterImage, String> {
     let mut policy = Policy::default();
     let stored = Delta::decode(snapshot.policy.unwrap_or_default());
     policy.apply(&stored.map_err(|error| error.to_string())?);
+    let mut group_configs = GroupConfigs::default();
+    for set in snapshot.group_configs {
+        group_configs.set(&set.group_id, &decode_overrides(set.configs));
+    }
     ClusterImage::from_parts(Parts {
         policy,
+        group_configs,
         cluster_config: decode_overrides(snapshot.cluster_config),
         maintenance: decode_each(snapshot.maintenance_broker_ids, |id| Ok(BrokerId(id)))?,
         policy_index: RaftIndex(snapshot.policy_index),
@@ -198,6 +210,7 @@ mod tests {
             bucket: None,
             backup: Default::default(),
             cluster_config: Default::default(),
+            group_configs: Default::default(),
             maintenance: Default::default(),
             metadata_version: RaftIndex(90),
             cluster_id: Some(Uuid::from_u128(1)),

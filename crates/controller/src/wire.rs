@@ -15,6 +15,7 @@ use super::command::{
     Registration, Response, SetReplicationFactor,
 };
 use super::encoding::{decode_broker, decode_uuid, encode_broker, encode_uuid};
+use super::group_configs::AlterGroupConfigs;
 use super::image::Broker;
 
 records! {
@@ -31,6 +32,12 @@ records! {
     AlterTopic as AlterTopicCommand {
         name: name,
         topic_id: topic_id,
+        set: set,
+        unset: unset,
+        validate_only: validate_only
+    }
+    AlterGroupConfigs as AlterGroupConfigsCommand {
+        group: group_id,
         set: set,
         unset: unset,
         validate_only: validate_only
@@ -107,6 +114,7 @@ variants! {
         } as RaiseFeatureLevelCommand;
         CreateTopic(create);
         AlterTopic(alter);
+        AlterGroupConfigs(alter);
         AddPartitions(add);
         DeleteTopic(delete);
         CreateCoordinators {

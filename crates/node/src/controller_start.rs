@@ -281,6 +281,7 @@ impl ControllerStart<'_> {
         let limits = Limits {
             max_partitions_per_topic: topics.max_partitions_per_topic,
             max_partitions: topics.max_partitions as usize,
+            max_configured_groups: self.config.groups.max_configured,
             ..Limits::default()
         };
         let view = Arc::clone(self.cluster);

@@ -97,7 +97,8 @@ impl Topics {
         if Feature::needed_with_replicas(1, &topic.configs).is_some() {
             let replicas =
                 created_in(&self.change(create, needed, true).await?)?.replication_factor;
-            needed = Feature::needed_with_replicas(replicas, &topic.configs).or(needed);
+            let with_replicas = Feature::needed_with_replicas(replicas, &topic.configs);
+            needed = Feature::higher(needed, with_replicas);
         }
         // Only a valid request counts, and only the controller knows its number of partitions.
         if !topic.validate_only && caller.has_quota(QuotaKind::Mutations) {
@@ -167,7 +168,7 @@ impl Topics {
             .topic_named(&change.name)
             .map(|it| it.replication_factor);
         let needed = replicas.and_then(|count| Feature::needed_with_replicas(count, &change.set));
-        let needed = needed.or(Feature::needed_by_topic(&change.name, &change.set));
+        let needed = Feature::higher(needed, Feature::needed_by_topic(&change.name, &change.set));
         let audit = (!change.validate_only).then(|| {
             caller.change("topic_altered", |event| {
                 with_configs(

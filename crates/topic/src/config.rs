@@ -64,6 +64,10 @@ pub struct TopicConfig {
     pub value_validation: Validation,
     /// What is kept in object storage.
     pub tiering: Tiering,
+    /// Whether share groups may write their dead letters to it.
+    pub takes_dead_letters: bool,
+    /// Whether retention by time stops at the first record that a queue has not finished.
+    pub waits_for_queues: bool,
 }
 
 /// What the broker checks of a key or a value that is not null. Each includes those before it.
@@ -134,6 +138,8 @@ impl Default for TopicConfig {
             key_validation: Validation::None,
             value_validation: Validation::None,
             tiering: Tiering::default(),
+            takes_dead_letters: false,
+            waits_for_queues: false,
         }
     }
 }

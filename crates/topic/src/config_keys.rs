@@ -1,5 +1,7 @@
-//! The configuration of topics by Kafka's names: one table of names, bounds, defaults and meaning.
+//! The configuration of topics and [groups](group) by Kafka's names: for each, one table of names,
+//! bounds, defaults and meaning.
 
+pub mod group;
 mod table;
 mod tiering;
 mod value;
@@ -7,14 +9,14 @@ mod value;
 use std::collections::BTreeMap;
 
 use self::table::{COMPACTION, FIRST_LEVEL_MESSAGE_BYTES, KAFKA_ONLY, UNSUPPORTED};
-pub use self::table::{KEYS, OWNER, VALIDATION};
+pub use self::table::{KEYS, OWNER, QUEUES, VALIDATION};
 pub use self::tiering::REMOTE_STORAGE_ENABLE;
 use self::tiering::TIERING;
 use self::value::{Kind, Value};
 pub use self::value::{ValueType, list_items};
 use crate::{CleanupPolicy, TopicConfig};
 
-/// Configs that a topic sets itself, by name.
+/// Configs that a topic or a group sets itself, by name.
 pub type Overrides = BTreeMap<String, String>;
 
 /// A suggestion must be at least this similar to what was written, from 0 to 1.
@@ -22,9 +24,9 @@ const SIMILAR: f64 = 0.8;
 /// Characters of a refused name or value that are repeated in the answer.
 const SHOWN_CHARS: usize = 64;
 
-/// What a config means and which values it takes.
+/// What a config of `C` means and which values it takes.
 #[derive(Debug)]
-pub struct Key {
+pub struct Key<C = TopicConfig> {
     /// Its name, as in Kafka.
     pub name: &'static str,
     /// Kafka's name of the broker config that holds its default.
@@ -32,16 +34,16 @@ pub struct Key {
     /// What it means, with unit.
     pub documentation: &'static str,
     kind: Kind,
-    effect: Effect,
+    effect: Effect<C>,
 }
 
 /// What setting a config does.
 #[derive(Debug)]
-enum Effect {
-    /// It is a field of [`TopicConfig`].
+enum Effect<C> {
+    /// It is a field of `C`.
     Honoured {
-        get: fn(&TopicConfig) -> Value,
-        set: fn(&mut TopicConfig, &Value),
+        get: fn(&C) -> Value,
+        set: fn(&mut C, &Value),
     },
     /// It is checked, stored and shown, and changes nothing.
     StoredOnly { default: &'static str },
@@ -51,8 +53,10 @@ enum Effect {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// No config has this name.
-    #[error("there is no topic config `{name}`{}", suggest(*.suggestion))]
+    #[error("there is no {subject} config `{name}`{}", suggest(*.suggestion))]
     Unknown {
+        /// [`Configuration::SUBJECT`].
+        subject: &'static str,
         /// The name, cut to 64 characters.
         name: String,
         /// A config whose name is similar.
@@ -67,8 +71,10 @@ pub enum ConfigError {
         why: &'static str,
     },
     /// The value is not one that the config takes.
-    #[error("topic config `{name}` is `{value}`, it must be {expected}")]
+    #[error("{subject} config `{name}` is `{value}`, it must be {expected}")]
     Invalid {
+        /// [`Configuration::SUBJECT`].
+        subject: &'static str,
         /// The config.
         name: &'static str,
         /// The value, cut to 64 characters.
@@ -82,6 +88,88 @@ fn suggest(suggestion: Option<&'static str>) -> String {
     suggestion.map_or_else(String::new, |name| format!("; did you mean `{name}`?"))
 }
 
+/// The values that a table of configs makes: [`TopicConfig`] or
+/// [`ShareConfig`](crate::ShareConfig).
+pub trait Configuration: Default + 'static {
+    /// What has these configs, for messages.
+    const SUBJECT: &'static str;
+
+    /// Every config that may be set.
+    fn keys() -> impl Iterator<Item = &'static Key<Self>>;
+
+    /// The config of this name.
+    ///
+    /// # Errors
+    /// [`ConfigError::Unknown`], or [`ConfigError::Unsupported`] when only Kafka has it.
+    fn key(name: &str) -> Result<&'static Key<Self>, ConfigError> {
+        find(name)
+    }
+
+    /// Checks configs that are to be set; returns them as they are to be stored, without blanks
+    /// around the values.
+    ///
+    /// # Errors
+    /// The first name or value that is refused.
+    fn check(overrides: &Overrides) -> Result<Overrides, ConfigError> {
+        let check_one = |(name, text): (&String, &String)| {
+            let value = Self::key(name)?.parse(text)?;
+            Ok((name.clone(), value.to_string()))
+        };
+        overrides.iter().map(check_one).collect()
+    }
+
+    /// The values of overrides that were accepted, perhaps by another version: what this one does
+    /// not take stays at its default.
+    fn resolve(overrides: &Overrides) -> Self {
+        let mut config = Self::default();
+        for (name, text) in overrides {
+            if let Ok(key) = Self::key(name)
+                && let Effect::Honoured { set, .. } = key.effect
+                && let Ok(value) = key.parse(text)
+            {
+                set(&mut config, &value);
+            }
+        }
+        config
+    }
+}
+
+impl Configuration for TopicConfig {
+    const SUBJECT: &'static str = "topic";
+
+    fn keys() -> impl Iterator<Item = &'static Key<Self>> {
+        all()
+    }
+
+    fn key(name: &str) -> Result<&'static Key<Self>, ConfigError> {
+        match UNSUPPORTED.iter().find(|(known, _)| *known == name) {
+            Some((name, why)) => Err(ConfigError::Unsupported {
+                what: (*name).to_owned(),
+                why,
+            }),
+            None => find(name),
+        }
+    }
+}
+
+/// The config of this name; the error suggests a similar one.
+fn find<C: Configuration>(name: &str) -> Result<&'static Key<C>, ConfigError> {
+    if let Some(key) = C::keys().find(|key| key.name == name) {
+        return Ok(key);
+    }
+    let name = shown(name);
+    let similarity = |key: &Key<C>| strsim::jaro_winkler(key.name, &name);
+    let closest = C::keys().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+    let suggestion = closest
+        .filter(|key| similarity(key) >= SIMILAR)
+        .map(|key| key.name);
+    Err(ConfigError::Unknown {
+        subject: C::SUBJECT,
+        name,
+        suggestion,
+    })
+}
+
 /// Every config that a topic may set.
 pub fn all() -> impl Iterator<Item = &'static Key> {
     KEYS.iter().chain(COMPACTION).chain(listed_if_set())
@@ -91,60 +179,30 @@ fn listed_if_set() -> impl Iterator<Item = &'static Key> {
     KAFKA_ONLY.iter().chain(TIERING).chain(own())
 }
 
-/// The configs that Kafka does not have, and that are listed only if they are set.
+/// The configs that Kafka 4.3 does not have, and that are listed only if they are set.
 pub fn own() -> impl Iterator<Item = &'static Key> {
-    [&OWNER].into_iter().chain(&VALIDATION)
+    [&OWNER].into_iter().chain(&VALIDATION).chain(&QUEUES)
 }
 
-/// The config of this name.
+/// The topic config of this name.
 ///
 /// # Errors
-/// [`ConfigError::Unknown`], or [`ConfigError::Unsupported`] when only Kafka has it.
+/// As [`Configuration::key`].
 pub fn key(name: &str) -> Result<&'static Key, ConfigError> {
-    if let Some(key) = all().find(|key| key.name == name) {
-        return Ok(key);
-    }
-    if let Some((name, why)) = UNSUPPORTED.iter().find(|(known, _)| *known == name) {
-        return Err(ConfigError::Unsupported {
-            what: (*name).to_owned(),
-            why,
-        });
-    }
-    let name = shown(name);
-    let similarity = |key: &Key| strsim::jaro_winkler(key.name, &name);
-    let closest = all().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
-    let suggestion = closest
-        .filter(|key| similarity(key) >= SIMILAR)
-        .map(|key| key.name);
-    Err(ConfigError::Unknown { name, suggestion })
+    TopicConfig::key(name)
 }
 
-/// Checks configs that a topic is to set; returns them as they are to be stored, without blanks
-/// around the values.
+/// Checks configs that a topic is to set; returns them as they are to be stored.
 ///
 /// # Errors
-/// The first name or value that is refused.
+/// As [`Configuration::check`].
 pub fn check(overrides: &Overrides) -> Result<Overrides, ConfigError> {
-    let check_one = |(name, text): (&String, &String)| {
-        let value = key(name)?.parse(text)?;
-        Ok((name.clone(), value.to_string()))
-    };
-    overrides.iter().map(check_one).collect()
+    TopicConfig::check(overrides)
 }
 
-/// The configuration of a topic whose overrides were accepted, perhaps by another version: what
-/// this one does not take stays at its default.
+/// The configuration of a topic with these overrides.
 pub fn resolve(overrides: &Overrides) -> TopicConfig {
-    let mut config = TopicConfig::default();
-    for (name, text) in overrides {
-        if let Ok(key) = key(name)
-            && let Effect::Honoured { set, .. } = key.effect
-            && let Ok(value) = key.parse(text)
-        {
-            set(&mut config, &value);
-        }
-    }
-    config
+    TopicConfig::resolve(overrides)
 }
 
 /// Whether brokers of feature level 1 treat a topic with these configs correctly. They use the
@@ -156,14 +214,14 @@ pub fn suits_first_feature_level(overrides: &Overrides) -> bool {
         && message_bytes.is_none_or(|bytes| FIRST_LEVEL_MESSAGE_BYTES.contains(&bytes))
 }
 
-/// A config of a topic as it is in force.
+/// A config as it is in force.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
     /// Its name, as in Kafka.
     pub name: &'static str,
     /// Its value.
     pub value: String,
-    /// Whether the topic sets it itself.
+    /// Whether the topic or group sets it itself.
     pub is_override: bool,
     /// What it means, with unit.
     pub documentation: &'static str,
@@ -195,10 +253,10 @@ pub fn describe(overrides: &Overrides) -> Vec<Setting> {
     settings
 }
 
-impl Key {
-    /// The value in force when a topic does not set it.
+impl<C: Configuration> Key<C> {
+    /// The value in force when it is not set.
     pub fn default_value(&self) -> String {
-        self.value_in(&TopicConfig::default())
+        self.value_in(&C::default())
     }
 
     /// The type of its values.
@@ -211,7 +269,7 @@ impl Key {
         matches!(self.effect, Effect::Honoured { .. })
     }
 
-    fn value_in(&self, config: &TopicConfig) -> String {
+    fn value_in(&self, config: &C) -> String {
         match self.effect {
             Effect::Honoured { get, .. } => get(config).to_string(),
             Effect::StoredOnly { default } => default.to_owned(),
@@ -221,6 +279,7 @@ impl Key {
     fn parse(&self, text: &str) -> Result<Value, ConfigError> {
         let text = text.trim();
         self.kind.parse(text).ok_or_else(|| ConfigError::Invalid {
+            subject: C::SUBJECT,
             name: self.name,
             value: shown(text),
             expected: self.kind.to_string(),
@@ -323,6 +382,8 @@ mod tests {
                 ("flush.ms", "11"),
                 ("schema.validation.key", "id"),
                 ("schema.validation.value", "full"),
+                ("errors.deadletterqueue.group.enable", "true"),
+                ("retention.wait.for.queues", "true"),
             ]
             .map(|(name, value)| (name.to_owned(), value.to_owned())),
         );
@@ -355,6 +416,8 @@ mod tests {
             flush_ms: 11,
             owner: None,
             tiering: crate::Tiering::default(),
+            takes_dead_letters: true,
+            waits_for_queues: true,
         };
         assert!(!expected.caches_writes());
         assert_eq!(parse(&overrides), Ok(expected));

@@ -1,5 +1,7 @@
 //! The configuration in force on a share group, as values.
 
+use crate::OffsetReset;
+
 /// A share group's configuration, with defaults filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareConfig {
@@ -34,17 +36,6 @@ pub struct ShareConfig {
     pub delay_header: Option<String>,
     /// `queue.order` is `key`.
     pub orders_by_key: bool,
-}
-
-/// Where a new queue begins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OffsetReset {
-    /// At the first record.
-    Earliest,
-    /// After the last.
-    Latest,
-    /// At the first record that is at most this many milliseconds old.
-    ByDuration(u64),
 }
 
 impl ShareConfig {

@@ -1,10 +1,13 @@
-//! The small languages of the command line: times, amounts, output formats and topic configs.
+//! The small languages of the command line: times, amounts, output formats and configs.
+
+use std::fmt::Debug;
 
 use highwater_formats::format_string::FormatString;
 use highwater_formats::printer::{Form, Printer};
 use highwater_formats::{Record, time_spec};
 use highwater_terminal::{Size, Time, visible};
-use highwater_topic::config_keys::{self, Overrides};
+use highwater_topic::config_keys::{self, Configuration, Overrides};
+use highwater_topic::{ShareConfig, TopicConfig};
 use jiff::Timestamp;
 use jiff::tz::{TimeZone, offset};
 
@@ -20,7 +23,8 @@ pub(crate) fn argument(input: &[u8]) -> bool {
     let span = text.parse::<Time>().map(|time| {
         assert_eq!(format!("{}ms", time.0.as_millis()).parse(), Ok(time));
     });
-    let taken = [time(text), format(text), config(text), size.or(span).ok()];
+    let config = config::<TopicConfig>(text).or(config::<ShareConfig>(text));
+    let taken = [time(text), format(text), config, size.or(span).ok()];
     taken.iter().any(Option::is_some)
 }
 
@@ -61,12 +65,12 @@ fn format(text: &str) -> Option<()> {
 }
 
 /// The controller stores what the check returns, and every broker reads that again.
-fn config(text: &str) -> Option<()> {
+fn config<C: Configuration + Debug + PartialEq>(text: &str) -> Option<()> {
     let pair = |line: &str| Some(line.split_once('=')?).map(|(k, v)| (k.into(), v.into()));
     let given: Overrides = text.lines().map(pair).collect::<Option<_>>()?;
-    let stored = config_keys::check(&given).ok()?;
-    assert_eq!(config_keys::check(&stored).ok().as_ref(), Some(&stored));
-    assert_eq!(config_keys::resolve(&stored), config_keys::resolve(&given));
+    let stored = C::check(&given).ok()?;
+    assert_eq!(C::check(&stored).ok().as_ref(), Some(&stored));
+    assert_eq!(C::resolve(&stored), C::resolve(&given));
     Some(())
 }
 
@@ -85,6 +89,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         "1767225600000",
         r"%t/%p@%o %T %k{hex}\t%v{json} %s{base64} %h{json} %h %%\x41\n",
         "cleanup.policy=compact,delete\nretention.ms=60000",
+        "share.auto.offset.reset=by_duration:P1DT2H3M4.5S\nqueue.order=key",
     ];
     let defaults = config_keys::own().map(|key| format!("{}={}", key.name, key.default_value()));
     let all = written.map(String::from).into_iter().chain(defaults);

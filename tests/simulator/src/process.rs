@@ -38,6 +38,7 @@ use super::plan::Plan;
 pub(super) const CONTROLLER_LIMITS: controller::Limits = controller::Limits {
     max_partitions_per_topic: u32::MAX,
     max_partitions: usize::MAX,
+    max_configured_groups: usize::MAX,
     default_partitions: 1,
     default_replication_factor: 0,
 };

@@ -69,6 +69,7 @@ const PURE: &[&str] = &[
     "crates/controller/src/encoding",
     "crates/controller/src/event.rs",
     "crates/controller/src/feature.rs",
+    "crates/controller/src/group_configs.rs",
     "crates/controller/src/image.rs",
     "crates/controller/src/image/",
     "crates/controller/src/partition.rs",

@@ -19,6 +19,15 @@ impl ClusterImage {
         (self.client_topics()).any(|it| it.config.tiering.is_uploaded(by_default))
     }
 
+    /// What a cluster needs before it restores from a point with this image. The logs of that point
+    /// may hold share groups and queues, which no image shows.
+    pub fn feature_to_restore(&self) -> Feature {
+        match self.has_feature(Feature::Queues) {
+            true => Feature::Queues,
+            false => Feature::Backup,
+        }
+    }
+
     fn backup_mut(&mut self) -> &mut Backup {
         Arc::make_mut(&mut self.backup)
     }

@@ -41,12 +41,7 @@ impl ClusterImage {
             Event::TopicConfigsAltered {
                 topic_id,
                 overrides,
-            } => {
-                self.change_topic(*topic_id, |topic| {
-                    topic.overrides.clone_from(overrides);
-                    topic.config = Topic::config_of(overrides, topic.replication_factor);
-                })?;
-            }
+            } => self.alter_topic(*topic_id, overrides)?,
             Event::PartitionsAdded {
                 topic_id,
                 partitions,
@@ -97,8 +92,16 @@ impl ClusterImage {
             Event::MaintenanceSet { broker, enabled } => self.set_maintenance(*broker, *enabled),
             Event::BucketBound { identity } => self.bucket = Some(*identity),
             Event::Backup(event) => self.apply_to_backup(event)?,
+            Event::GroupConfigsSet { group, overrides } => self.group_configs.set(group, overrides),
         }
         Ok(())
+    }
+
+    fn alter_topic(&mut self, id: TopicId, overrides: &Overrides) -> Result<(), String> {
+        self.change_topic(id, |topic| {
+            topic.overrides.clone_from(overrides);
+            topic.config = Topic::config_of(overrides, topic.replication_factor);
+        })
     }
 
     fn alter_cluster_config(&mut self, set: &Overrides, unset: &[String]) {

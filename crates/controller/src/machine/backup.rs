@@ -128,12 +128,12 @@ impl ControllerMachine {
         if command.validate_only {
             return Ok(self.unchanged(Response::Done));
         }
-        self.check_feature(Some(Feature::Backup))?;
+        self.check_feature(Some(old.feature_to_restore()))?;
         Ok(propose(&events, Response::Done))
     }
 
-    /// Users, rules, quotas and configuration. What the new cluster has stays: its administrator
-    /// goes on with the password that they know.
+    /// Users, rules, quotas, and the configuration of brokers and groups. What the new cluster has
+    /// stays: its administrator goes on with the password that they know.
     fn settings_of(&self, old: &ClusterImage, command: &RestoreCluster) -> Vec<Event> {
         let (view, mut delta) = (self.view(), Box::new(old.policy().snapshot()));
         (delta.users).retain(|user| view.policy().user(&user.name).is_none());
@@ -143,7 +143,13 @@ impl ControllerMachine {
         set.retain(|key, _| !view.cluster_config().contains_key(key));
         let unset = Vec::new();
         let config = (!set.is_empty()).then_some(Event::ClusterConfigAltered { set, unset });
-        policy.into_iter().chain(config).collect()
+        let groups = (old.group_configs.iter())
+            .filter(|(group, _)| view.group_configs.overrides(group).is_none())
+            .map(|(group, overrides)| Event::GroupConfigsSet {
+                group: group.clone(),
+                overrides: overrides.clone(),
+            });
+        policy.into_iter().chain(config).chain(groups).collect()
     }
 }
 

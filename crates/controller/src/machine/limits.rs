@@ -1,4 +1,4 @@
-//! The configured limits and defaults that the controller applies to topics.
+//! The configured limits and defaults that the controller applies to topics and groups.
 
 /// Cluster limits and topic defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,6 +9,8 @@ pub struct Limits {
     /// `cluster.max.partitions`: partitions of all topics. Each is a Raft group with its memory and
     /// files.
     pub max_partitions: usize,
+    /// `groups.max_configured`: groups with configs. Every broker has them in memory.
+    pub max_configured_groups: usize,
     /// The partition count of a topic whose command names none. Brokers name their configured
     /// defaults, which can change while this machine runs.
     pub default_partitions: u32,
@@ -21,6 +23,7 @@ impl Default for Limits {
         Self {
             max_partitions_per_topic: 5_000,
             max_partitions: 20_000,
+            max_configured_groups: 10_000,
             default_partitions: 1,
             default_replication_factor: 0,
         }

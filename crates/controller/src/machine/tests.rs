@@ -1,5 +1,6 @@
 mod backup;
 mod features;
+mod group_configs;
 mod moves;
 mod recovery;
 
@@ -21,6 +22,7 @@ use crate::{
 const LIMITS: Limits = Limits {
     max_partitions_per_topic: 8,
     max_partitions: 20,
+    max_configured_groups: 2,
     default_partitions: 2,
     default_replication_factor: 1,
 };

@@ -79,6 +79,8 @@ impl Backups {
                 "that topic was not uploaded, so {id} has none of its records"
             )));
         }
+        let needed = chosen.image.feature_to_restore();
+        self.controller.check_support(needed).await?;
         let checking = asked.command(caller, &chosen, true)?;
         self.controller.ask(checking.into()).await?;
         if let Some((topic, name)) = chosen.topics.first_mut().zip(asked.new_name.clone()) {
@@ -101,7 +103,7 @@ impl Backups {
                 self.claim(own, origins.chain([id.cluster]).collect(), id)
                     .await?;
             }
-            self.controller.require(Feature::Backup).await?;
+            self.controller.require(needed).await?;
             let command = asked.command(caller, &chosen, false)?;
             self.controller.ask(command.into()).await
         };

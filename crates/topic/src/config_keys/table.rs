@@ -28,7 +28,7 @@ pub static OWNER: Key = Key {
     kind: Kind::GroupId,
     effect: Effect::Honoured {
         get: |config| Value::text(config.owner.as_deref().unwrap_or_default()),
-        set: |config, value| config.owner = Some(value.to_string()).filter(|id| !id.is_empty()),
+        set: |config, value| config.owner = value.name(),
     },
 };
 
@@ -54,6 +54,31 @@ pub static VALIDATION: [Key; 2] = [
         effect: Effect::Honoured {
             get: |config| Value::text(VALIDATIONS[config.value_validation as usize]),
             set: |config, value| config.value_validation = validation(value),
+        },
+    },
+];
+
+/// The configs that concern queues. Kafka 4.4 has the first.
+pub static QUEUES: [Key; 2] = [
+    Key {
+        name: "errors.deadletterqueue.group.enable",
+        broker_name: None,
+        documentation: "Whether share groups may write their dead letters to the topic.",
+        kind: Kind::Flag,
+        effect: Effect::Honoured {
+            get: |config| Value::Flag(config.takes_dead_letters),
+            set: |config, value| config.takes_dead_letters = *value == Value::Flag(true),
+        },
+    },
+    Key {
+        name: "retention.wait.for.queues",
+        broker_name: None,
+        documentation: "Whether `retention.ms` spares the records that a share group has not \
+                        finished. `retention.bytes` and trims remove them all the same.",
+        kind: Kind::Flag,
+        effect: Effect::Honoured {
+            get: |config| Value::Flag(config.waits_for_queues),
+            set: |config, value| config.waits_for_queues = *value == Value::Flag(true),
         },
     },
 ];
@@ -166,10 +191,7 @@ pub static KEYS: &[Key] = &[
         kind: Kind::Int(1, i32::MAX),
         effect: Effect::Honoured {
             get: |config| Value::of(u64::from(config.min_insync_replicas)),
-            set: |config, value| {
-                config.min_insync_replicas =
-                    u32::try_from(value.natural()).expect("the table bounds it by i32::MAX");
-            },
+            set: |config, value| config.min_insync_replicas = value.small(),
         },
     },
     Key {
@@ -400,13 +422,13 @@ pub(super) static UNSUPPORTED: &[(&str, &str)] = &[
     ("request_percentage", "see `highwater quota`"),
 ];
 
-const fn stored_only(
+pub(super) const fn stored_only<C>(
     name: &'static str,
     broker_name: Option<&'static str>,
     kind: Kind,
     default: &'static str,
     documentation: &'static str,
-) -> Key {
+) -> Key<C> {
     Key {
         name,
         broker_name,

@@ -1,11 +1,15 @@
-//! The values that topic configs take, and how they are read from text.
+//! The values that configs take, and how they are read from text.
 
 use std::fmt;
 
+use highwater_proto::is_topic_name;
+
+use crate::OffsetReset;
+
 /// Longest value in bytes: the longest string that every version of Kafka's protocol can carry.
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
-/// Longest id of a consumer group.
-const MAX_GROUP_ID_BYTES: usize = 249;
+/// Longest id of a consumer group, and longest name of a header.
+const MAX_NAME_BYTES: usize = 249;
 
 /// The type of a config, as Kafka's tools show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +53,12 @@ pub(super) enum Kind {
     Replicas,
     /// The id of a consumer group, or nothing.
     GroupId,
+    /// The name of a topic, or nothing.
+    TopicName,
+    /// The name of a record's header, or nothing.
+    HeaderName,
+    /// Where a new queue begins.
+    OffsetReset,
 }
 
 impl Kind {
@@ -58,7 +68,11 @@ impl Kind {
             Self::Long(_) => ValueType::Long,
             Self::Ratio => ValueType::Double,
             Self::Flag => ValueType::Boolean,
-            Self::OneOf(_) | Self::GroupId => ValueType::String,
+            Self::OneOf(_)
+            | Self::GroupId
+            | Self::TopicName
+            | Self::HeaderName
+            | Self::OffsetReset => ValueType::String,
             Self::ListOf(_) | Self::Replicas => ValueType::List,
         }
     }
@@ -88,8 +102,12 @@ impl Kind {
                 .all(|item| words.contains(&item))
                 .then(list),
             Self::Replicas => (text == "*" || list_items(text).all(is_replica)).then(list),
-            Self::GroupId => (text.len() <= MAX_GROUP_ID_BYTES && !text.contains(char::is_control))
-                .then(|| Value::text(text)),
+            Self::GroupId | Self::HeaderName => {
+                let is_name = text.len() <= MAX_NAME_BYTES && !text.contains(char::is_control);
+                is_name.then(|| Value::text(text))
+            }
+            Self::TopicName => (text.is_empty() || is_topic_name(text)).then(|| Value::text(text)),
+            Self::OffsetReset => OffsetReset::parse(text).map(|_| Value::text(text)),
         }
     }
 }
@@ -105,7 +123,13 @@ impl fmt::Display for Kind {
             Self::Flag => f.write_str("`true` or `false`"),
             Self::OneOf(words) => write!(f, "one of {}", words.join(", ")),
             Self::ListOf(words) => write!(f, "a list of any of {}", words.join(", ")),
-            Self::GroupId => write!(f, "a group id of at most {MAX_GROUP_ID_BYTES} bytes"),
+            Self::GroupId => write!(f, "a group id of at most {MAX_NAME_BYTES} bytes"),
+            Self::TopicName => f.write_str("the name of a topic, or empty"),
+            Self::HeaderName => write!(f, "a header's name of at most {MAX_NAME_BYTES} bytes"),
+            Self::OffsetReset => f.write_str(
+                "`earliest`, `latest`, or `by_duration:` and a duration of ISO 8601, such as \
+                 `by_duration:PT1H30M`",
+            ),
             Self::Replicas => write!(
                 f,
                 "`*`, or a list of PARTITION:BROKER of at most {MAX_VALUE_BYTES} bytes"
@@ -154,6 +178,16 @@ impl Value {
     /// Whether it is this word, or a list with it.
     pub(super) fn has(&self, word: &str) -> bool {
         matches!(self, Self::Text(text) if list_items(text).any(|item| item == word))
+    }
+
+    /// The text, unless it is empty.
+    pub(super) fn name(&self) -> Option<String> {
+        Some(self.to_string()).filter(|name| !name.is_empty())
+    }
+
+    /// A number of [`Kind::Int`] that is not negative.
+    pub(super) fn small(&self) -> u32 {
+        u32::try_from(self.natural()).expect("the table bounds it by i32::MAX")
     }
 
     pub(super) fn level(&self) -> i32 {

@@ -10,7 +10,7 @@ use crate::backup::{BackupCommand, HoldCause, KeptPoint, PointId, RestoreCluster
 const TENURE: u64 = 7;
 
 impl Controller {
-    fn raise_to(&mut self, level: u32) {
+    pub(super) fn raise_to(&mut self, level: u32) {
         let capable_runs = vec![Start::default().run_id];
         self.done(Command::RaiseFeatureLevel {
             level,
