@@ -3133,6 +3133,382 @@ pub struct DeletedTopic {
     #[prost(uint32, repeated, tag = "2")]
     pub waiting_broker_ids: ::prost::alloc::vec::Vec<u32>,
 }
+/// The queues of a partition.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PartitionQueues {
+    /// By group.
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<StoredQueue>,
+    /// Those that were dropped lately, by group.
+    #[prost(message, repeated, tag = "2")]
+    pub dropped: ::prost::alloc::vec::Vec<DroppedQueue>,
+    /// Bytes of all frames with events of queues that the log has ever had.
+    #[prost(uint64, tag = "3")]
+    pub event_bytes: u64,
+    /// That number at earlier offsets, oldest first.
+    #[prost(message, repeated, tag = "4")]
+    pub event_marks: ::prost::alloc::vec::Vec<EventMark>,
+}
+/// How many bytes the events of queues had taken before a record.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EventMark {
+    /// Offset of the record.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// The bytes.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+}
+/// A queue that late controls must not bring back.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DroppedQueue {
+    /// Its group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The generation that dropped it.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    /// When, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub timestamp_ms: i64,
+}
+/// The progress of a share group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredQueue {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The generation of the last control that it has seen.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    /// Whether the group was founded over gRPC.
+    #[prost(bool, tag = "3")]
+    pub is_native: bool,
+    /// Rises with each step and each reset.
+    #[prost(uint64, tag = "4")]
+    pub version: u64,
+    /// The first offset that was never looked at.
+    #[prost(uint64, tag = "5")]
+    pub next_offset: u64,
+    /// The records below that are not done, in order.
+    #[prost(message, repeated, tag = "6")]
+    pub runs: ::prost::alloc::vec::Vec<QueueRun>,
+    /// What has become of records.
+    #[prost(message, optional, tag = "7")]
+    pub totals: ::core::option::Option<QueueTotals>,
+    /// Absent if no dead letter was ever written.
+    #[prost(message, optional, tag = "8")]
+    pub courier: ::core::option::Option<QueueCourier>,
+}
+/// Counts of records.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueTotals {
+    /// Accepted.
+    #[prost(uint64, tag = "1")]
+    pub accepted: u64,
+    /// Rejected.
+    #[prost(uint64, tag = "2")]
+    pub rejected: u64,
+    /// At the delivery limit.
+    #[prost(uint64, tag = "3")]
+    pub exhausted: u64,
+    /// Removed from the log before they were done.
+    #[prost(uint64, tag = "4")]
+    pub lost: u64,
+}
+/// Adjacent records in one state.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueRun {
+    /// The first.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// How many.
+    #[prost(uint64, tag = "2")]
+    pub length: u64,
+    /// How often each was delivered.
+    #[prost(uint32, tag = "3")]
+    pub deliveries: u32,
+    /// Absent: the keys were not looked at.
+    #[prost(oneof = "queue_run::Key", tags = "4, 5")]
+    pub key: ::core::option::Option<queue_run::Key>,
+    /// Absent: available.
+    #[prost(oneof = "queue_run::Status", tags = "6, 7, 8, 9")]
+    pub status: ::core::option::Option<queue_run::Status>,
+}
+/// Nested message and enum types in `QueueRun`.
+pub mod queue_run {
+    /// Absent: the keys were not looked at.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Key {
+        /// The hash of the key of its only record.
+        #[prost(fixed64, tag = "4")]
+        KeyHash(u64),
+        /// They have no keys.
+        #[prost(bool, tag = "5")]
+        Keyless(bool),
+    }
+    /// Absent: available.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Status {
+        /// A worker holds them.
+        #[prost(message, tag = "6")]
+        Locked(super::QueueLock),
+        /// They are due at this time, in milliseconds since the Unix epoch.
+        #[prost(int64, tag = "7")]
+        WaitingUntilMs(i64),
+        /// They wait for their dead letters, with this message.
+        #[prost(string, tag = "8")]
+        Dead(::prost::alloc::string::String),
+        /// Only in a step: they are done.
+        #[prost(bool, tag = "9")]
+        Done(bool),
+    }
+}
+/// Who holds records.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueLock {
+    /// The hash of the member id.
+    #[prost(fixed64, tag = "1")]
+    pub member: u64,
+    /// Whether it holds them through a session of Kafka's protocol.
+    #[prost(bool, tag = "2")]
+    pub in_session: bool,
+    /// The version of the queue from which they were granted.
+    #[prost(uint64, tag = "3")]
+    pub grant: u64,
+}
+/// The producer of a queue's dead letters.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueCourier {
+    /// Its id.
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    /// UUID of the dead-letter topic.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// The partition that it writes to.
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// The sequence of its next batch.
+    #[prost(int32, tag = "4")]
+    pub sequence: i32,
+    /// The records of that batch, if it may have been sent.
+    #[prost(uint64, repeated, tag = "5")]
+    pub offsets: ::prost::alloc::vec::Vec<u64>,
+}
+/// A change of a queue by its leader.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueStep {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The version of the queue that it changes.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// The new first offset that was never looked at.
+    #[prost(uint64, tag = "3")]
+    pub next_offset: u64,
+    /// The new states of records, applied in this order.
+    #[prost(message, repeated, tag = "4")]
+    pub runs: ::prost::alloc::vec::Vec<QueueRun>,
+    /// What is added to the counts.
+    #[prost(message, optional, tag = "5")]
+    pub totals: ::core::option::Option<QueueTotals>,
+    /// The new courier; absent: unchanged.
+    #[prost(message, optional, tag = "6")]
+    pub courier: ::core::option::Option<QueueCourier>,
+    /// Whether the keys of all records are forgotten first.
+    #[prost(bool, tag = "7")]
+    pub forgets_keys: bool,
+}
+/// What a coordinator tells a partition about a queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueControl {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// A control changes nothing unless this is above the last one that the queue has seen.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    /// What to do.
+    #[prost(enumeration = "QueueAction", tag = "3")]
+    pub action: i32,
+    /// Whether the group was founded over gRPC.
+    #[prost(bool, tag = "4")]
+    pub is_native: bool,
+    /// Where the queue begins; absent: at the end of the log. In the log it is always an offset.
+    #[prost(oneof = "queue_control::Start", tags = "5, 6")]
+    pub start: ::core::option::Option<queue_control::Start>,
+}
+/// Nested message and enum types in `QueueControl`.
+pub mod queue_control {
+    /// Where the queue begins; absent: at the end of the log. In the log it is always an offset.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Start {
+        /// At this offset, or the nearest that the log has.
+        #[prost(uint64, tag = "5")]
+        Offset(u64),
+        /// At the first record that is dated so or later.
+        #[prost(int64, tag = "6")]
+        TimestampMs(i64),
+    }
+}
+/// A control in a partition's log.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueControlled {
+    /// The control.
+    #[prost(message, optional, tag = "1")]
+    pub control: ::core::option::Option<QueueControl>,
+    /// The leader's clock, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "2")]
+    pub timestamp_ms: i64,
+}
+/// What a control does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QueueAction {
+    /// Not valid.
+    Unspecified = 0,
+    /// Create the queue unless it exists.
+    Open = 1,
+    /// Create or replace it.
+    Reset = 2,
+    /// Delete it.
+    Drop = 3,
+}
+impl QueueAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "QUEUE_ACTION_UNSPECIFIED",
+            Self::Open => "QUEUE_ACTION_OPEN",
+            Self::Reset => "QUEUE_ACTION_RESET",
+            Self::Drop => "QUEUE_ACTION_DROP",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUEUE_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "QUEUE_ACTION_OPEN" => Some(Self::Open),
+            "QUEUE_ACTION_RESET" => Some(Self::Reset),
+            "QUEUE_ACTION_DROP" => Some(Self::Drop),
+            _ => None,
+        }
+    }
+}
+/// A share group changes. Needs feature level 9.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShareEvent {
+    /// When, in milliseconds since the Unix epoch; 0 in a snapshot.
+    #[prost(int64, tag = "1")]
+    pub at_ms: i64,
+    /// How.
+    #[prost(oneof = "share_event::Change", tags = "2, 3, 4, 5, 6, 7, 8")]
+    pub change: ::core::option::Option<share_event::Change>,
+}
+/// Nested message and enum types in `ShareEvent`.
+pub mod share_event {
+    /// How.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Change {
+        /// The id names a share group from now on.
+        #[prost(message, tag = "2")]
+        Founded(super::ShareGroupFounded),
+        /// A member is new, or wants something else.
+        #[prost(message, tag = "3")]
+        MemberSet(super::ShareMember),
+        /// The member with this id is gone.
+        #[prost(string, tag = "4")]
+        MemberRemoved(::prost::alloc::string::String),
+        /// The group has queues in a topic, or that has more partitions.
+        #[prost(message, tag = "5")]
+        TopicSet(super::QueuedTopic),
+        /// The topic with this UUID and its queues are forgotten.
+        #[prost(bytes, tag = "6")]
+        TopicRemoved(::prost::bytes::Bytes),
+        /// Queues are new, changed or gone.
+        #[prost(message, tag = "7")]
+        QueuesSet(super::KeptQueues),
+        /// The group ends with its last queue. Always true.
+        #[prost(bool, tag = "8")]
+        DeletionBegun(bool),
+    }
+}
+/// An id names a share group from now on.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareGroupFounded {
+    /// Whether it was founded over gRPC.
+    #[prost(bool, tag = "1")]
+    pub is_native: bool,
+    /// The highest generation of its controls so far.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+}
+/// A member of a share group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareMember {
+    /// Its id.
+    #[prost(string, tag = "1")]
+    pub member_id: ::prost::alloc::string::String,
+    /// The name of its client.
+    #[prost(string, tag = "2")]
+    pub client_id: ::prost::alloc::string::String,
+    /// The IP address of its client; empty: not known.
+    #[prost(string, tag = "3")]
+    pub client_host: ::prost::alloc::string::String,
+    /// Its rack; absent: not said.
+    #[prost(string, optional, tag = "4")]
+    pub rack: ::core::option::Option<::prost::alloc::string::String>,
+    /// How long the coordinator waits for it to be heard.
+    #[prost(uint32, tag = "5")]
+    pub session_timeout_ms: u32,
+    /// Names of the topics that it takes records from.
+    #[prost(string, repeated, tag = "6")]
+    pub topic_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A topic in which a share group has queues.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueuedTopic {
+    /// Its UUID, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Its name.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Number of its partitions, as the group last saw it.
+    #[prost(uint32, tag = "3")]
+    pub partitions: u32,
+}
+/// Queues of one group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeptQueues {
+    /// The queues.
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<KeptQueue>,
+}
+/// What a coordinator knows of a queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeptQueue {
+    /// UUID of the topic, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Number of the partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Its last control, without `group` and `is_native`; absent: the queue is gone.
+    #[prost(message, optional, tag = "3")]
+    pub control: ::core::option::Option<QueueControl>,
+    /// The Raft group that the partition had when that was issued.
+    #[prost(uint64, tag = "4")]
+    pub log: u64,
+    /// Whether the partition has confirmed it.
+    #[prost(bool, tag = "5")]
+    pub is_confirmed: bool,
+}
 /// A producer id with its epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransactionProducer {
@@ -3178,7 +3554,7 @@ pub struct CoordinatorEvent {
     /// Which.
     #[prost(
         oneof = "coordinator_event::Event",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
     )]
     pub event: ::core::option::Option<coordinator_event::Event>,
 }
@@ -3229,6 +3605,9 @@ pub mod coordinator_event {
         /// The group forgets the transactions of the producer with this id.
         #[prost(int64, tag = "15")]
         StagingForgotten(i64),
+        /// A share group changes.
+        #[prost(message, tag = "16")]
+        Share(super::ShareEvent),
     }
 }
 /// Partitions of one topic.
@@ -3642,7 +4021,7 @@ pub struct StagingEnded {
 /// The applied state of a coordinator at one index.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CoordinatorSnapshot {
-    /// Form of the snapshot: 3 if it holds state of feature level 3, 2 if it holds a classic group, otherwise 1.
+    /// Form of the snapshot: 9 if it holds a share group, 3 if it holds state of feature level 3, 2 if it holds a classic group, otherwise 1.
     /// A replica that meets another version does not start.
     #[prost(uint32, tag = "1")]
     pub version: u32,
@@ -3653,7 +4032,7 @@ pub struct CoordinatorSnapshot {
     #[prost(message, repeated, tag = "3")]
     pub transactions: ::prost::alloc::vec::Vec<CoordinatorEvent>,
 }
-/// A consumer group.
+/// A group.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CoordinatedGroup {
     /// Its id.
@@ -3674,6 +4053,9 @@ pub struct CoordinatedGroup {
     /// Present: it uses Kafka's classic protocol, and `members` is empty.
     #[prost(message, optional, tag = "6")]
     pub classic: ::core::option::Option<ClassicGroup>,
+    /// Not empty: it is the share group that these events create, and `members` is empty.
+    #[prost(message, repeated, tag = "7")]
+    pub share: ::prost::alloc::vec::Vec<ShareEvent>,
 }
 /// A member, and what it has.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4014,273 +4396,6 @@ pub mod disk_service_server {
     pub const SERVICE_NAME: &str = "highwater.internal.v1.DiskService";
     impl<T> tonic::server::NamedService for DiskServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// The queues of a partition.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PartitionQueues {
-    /// By group.
-    #[prost(message, repeated, tag = "1")]
-    pub queues: ::prost::alloc::vec::Vec<StoredQueue>,
-    /// Those that were dropped lately, by group.
-    #[prost(message, repeated, tag = "2")]
-    pub dropped: ::prost::alloc::vec::Vec<DroppedQueue>,
-    /// Bytes of all frames with events of queues that the log has ever had.
-    #[prost(uint64, tag = "3")]
-    pub event_bytes: u64,
-    /// That number at earlier offsets, oldest first.
-    #[prost(message, repeated, tag = "4")]
-    pub event_marks: ::prost::alloc::vec::Vec<EventMark>,
-}
-/// How many bytes the events of queues had taken before a record.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct EventMark {
-    /// Offset of the record.
-    #[prost(uint64, tag = "1")]
-    pub offset: u64,
-    /// The bytes.
-    #[prost(uint64, tag = "2")]
-    pub bytes: u64,
-}
-/// A queue that late controls must not bring back.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DroppedQueue {
-    /// Its group.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// The generation that dropped it.
-    #[prost(uint64, tag = "2")]
-    pub generation: u64,
-    /// When, in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "3")]
-    pub timestamp_ms: i64,
-}
-/// The progress of a share group.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct StoredQueue {
-    /// The group.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// The generation of the last control that it has seen.
-    #[prost(uint64, tag = "2")]
-    pub generation: u64,
-    /// Whether the group was founded over gRPC.
-    #[prost(bool, tag = "3")]
-    pub is_native: bool,
-    /// Rises with each step and each reset.
-    #[prost(uint64, tag = "4")]
-    pub version: u64,
-    /// The first offset that was never looked at.
-    #[prost(uint64, tag = "5")]
-    pub next_offset: u64,
-    /// The records below that are not done, in order.
-    #[prost(message, repeated, tag = "6")]
-    pub runs: ::prost::alloc::vec::Vec<QueueRun>,
-    /// What has become of records.
-    #[prost(message, optional, tag = "7")]
-    pub totals: ::core::option::Option<QueueTotals>,
-    /// Absent if no dead letter was ever written.
-    #[prost(message, optional, tag = "8")]
-    pub courier: ::core::option::Option<QueueCourier>,
-}
-/// Counts of records.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueTotals {
-    /// Accepted.
-    #[prost(uint64, tag = "1")]
-    pub accepted: u64,
-    /// Rejected.
-    #[prost(uint64, tag = "2")]
-    pub rejected: u64,
-    /// At the delivery limit.
-    #[prost(uint64, tag = "3")]
-    pub exhausted: u64,
-    /// Removed from the log before they were done.
-    #[prost(uint64, tag = "4")]
-    pub lost: u64,
-}
-/// Adjacent records in one state.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueRun {
-    /// The first.
-    #[prost(uint64, tag = "1")]
-    pub offset: u64,
-    /// How many.
-    #[prost(uint64, tag = "2")]
-    pub length: u64,
-    /// How often each was delivered.
-    #[prost(uint32, tag = "3")]
-    pub deliveries: u32,
-    /// Absent: the keys were not looked at.
-    #[prost(oneof = "queue_run::Key", tags = "4, 5")]
-    pub key: ::core::option::Option<queue_run::Key>,
-    /// Absent: available.
-    #[prost(oneof = "queue_run::Status", tags = "6, 7, 8, 9")]
-    pub status: ::core::option::Option<queue_run::Status>,
-}
-/// Nested message and enum types in `QueueRun`.
-pub mod queue_run {
-    /// Absent: the keys were not looked at.
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Key {
-        /// The hash of the key of its only record.
-        #[prost(fixed64, tag = "4")]
-        KeyHash(u64),
-        /// They have no keys.
-        #[prost(bool, tag = "5")]
-        Keyless(bool),
-    }
-    /// Absent: available.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Status {
-        /// A worker holds them.
-        #[prost(message, tag = "6")]
-        Locked(super::QueueLock),
-        /// They are due at this time, in milliseconds since the Unix epoch.
-        #[prost(int64, tag = "7")]
-        WaitingUntilMs(i64),
-        /// They wait for their dead letters, with this message.
-        #[prost(string, tag = "8")]
-        Dead(::prost::alloc::string::String),
-        /// Only in a step: they are done.
-        #[prost(bool, tag = "9")]
-        Done(bool),
-    }
-}
-/// Who holds records.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueLock {
-    /// The hash of the member id.
-    #[prost(fixed64, tag = "1")]
-    pub member: u64,
-    /// Whether it holds them through a session of Kafka's protocol.
-    #[prost(bool, tag = "2")]
-    pub in_session: bool,
-    /// The version of the queue from which they were granted.
-    #[prost(uint64, tag = "3")]
-    pub grant: u64,
-}
-/// The producer of a queue's dead letters.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueCourier {
-    /// Its id.
-    #[prost(int64, tag = "1")]
-    pub producer_id: i64,
-    /// UUID of the dead-letter topic.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub topic_id: ::prost::bytes::Bytes,
-    /// The partition that it writes to.
-    #[prost(uint32, tag = "3")]
-    pub partition: u32,
-    /// The sequence of its next batch.
-    #[prost(int32, tag = "4")]
-    pub sequence: i32,
-    /// The records of that batch, if it may have been sent.
-    #[prost(uint64, repeated, tag = "5")]
-    pub offsets: ::prost::alloc::vec::Vec<u64>,
-}
-/// A change of a queue by its leader.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueStep {
-    /// The group.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// The version of the queue that it changes.
-    #[prost(uint64, tag = "2")]
-    pub version: u64,
-    /// The new first offset that was never looked at.
-    #[prost(uint64, tag = "3")]
-    pub next_offset: u64,
-    /// The new states of records, applied in this order.
-    #[prost(message, repeated, tag = "4")]
-    pub runs: ::prost::alloc::vec::Vec<QueueRun>,
-    /// What is added to the counts.
-    #[prost(message, optional, tag = "5")]
-    pub totals: ::core::option::Option<QueueTotals>,
-    /// The new courier; absent: unchanged.
-    #[prost(message, optional, tag = "6")]
-    pub courier: ::core::option::Option<QueueCourier>,
-    /// Whether the keys of all records are forgotten first.
-    #[prost(bool, tag = "7")]
-    pub forgets_keys: bool,
-}
-/// What a coordinator tells a partition about a queue.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueControl {
-    /// The group.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// A control changes nothing unless this is above the last one that the queue has seen.
-    #[prost(uint64, tag = "2")]
-    pub generation: u64,
-    /// What to do.
-    #[prost(enumeration = "QueueAction", tag = "3")]
-    pub action: i32,
-    /// Whether the group was founded over gRPC.
-    #[prost(bool, tag = "4")]
-    pub is_native: bool,
-    /// Where the queue begins; absent: at the end of the log. In the log it is always an offset.
-    #[prost(oneof = "queue_control::Start", tags = "5, 6")]
-    pub start: ::core::option::Option<queue_control::Start>,
-}
-/// Nested message and enum types in `QueueControl`.
-pub mod queue_control {
-    /// Where the queue begins; absent: at the end of the log. In the log it is always an offset.
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Start {
-        /// At this offset, or the nearest that the log has.
-        #[prost(uint64, tag = "5")]
-        Offset(u64),
-        /// At the first record that is dated so or later.
-        #[prost(int64, tag = "6")]
-        TimestampMs(i64),
-    }
-}
-/// A control in a partition's log.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueControlled {
-    /// The control.
-    #[prost(message, optional, tag = "1")]
-    pub control: ::core::option::Option<QueueControl>,
-    /// The leader's clock, in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "2")]
-    pub timestamp_ms: i64,
-}
-/// What a control does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum QueueAction {
-    /// Not valid.
-    Unspecified = 0,
-    /// Create the queue unless it exists.
-    Open = 1,
-    /// Create or replace it.
-    Reset = 2,
-    /// Delete it.
-    Drop = 3,
-}
-impl QueueAction {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "QUEUE_ACTION_UNSPECIFIED",
-            Self::Open => "QUEUE_ACTION_OPEN",
-            Self::Reset => "QUEUE_ACTION_RESET",
-            Self::Drop => "QUEUE_ACTION_DROP",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "QUEUE_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
-            "QUEUE_ACTION_OPEN" => Some(Self::Open),
-            "QUEUE_ACTION_RESET" => Some(Self::Reset),
-            "QUEUE_ACTION_DROP" => Some(Self::Drop),
-            _ => None,
-        }
     }
 }
 /// Events of a partition, in an entry of kind events.

@@ -1889,6 +1889,14 @@ pub struct DescribedGroup {
     /// During a rebalance, members are REVOKING until they have joined again, and then WAITING.
     #[prost(string, optional, tag = "10")]
     pub classic_protocol_type: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether it is a share group. Its members have the same partitions, and it has no committed offsets:
+    /// QueuesService describes its queues.
+    #[prost(bool, tag = "11")]
+    pub is_share: bool,
+    /// Whether it is a share group that was founded over gRPC. Unless its configs say otherwise, the queues of such a group
+    /// begin at the first record and leave out uncommitted ones; those of others begin at the end and deliver all.
+    #[prost(bool, tag = "12")]
+    pub is_native: bool,
 }
 /// Asks about groups.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1925,6 +1933,12 @@ pub struct ListedGroup {
     /// Present: the group uses Kafka's classic protocol with this protocol type.
     #[prost(string, optional, tag = "5")]
     pub classic_protocol_type: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether it is a share group.
+    #[prost(bool, tag = "6")]
+    pub is_share: bool,
+    /// Number of partitions in which it has a queue.
+    #[prost(uint32, tag = "7")]
+    pub queues: u32,
 }
 /// A share of all groups that another broker coordinates, or that currently has no coordinator.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2335,7 +2349,7 @@ pub mod groups_service_client {
                 .insert(GrpcMethod::new("highwater.v1.GroupsService", "ListGroups"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes a group without members, with all its committed offsets.
+        /// Deletes a group without members, with all its committed offsets or queues.
         pub async fn delete_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteGroupRequest>,
@@ -2424,7 +2438,7 @@ pub mod groups_service_server {
             tonic::Response<super::ListGroupsResponse>,
             tonic::Status,
         >;
-        /// Deletes a group without members, with all its committed offsets.
+        /// Deletes a group without members, with all its committed offsets or queues.
         async fn delete_group(
             &self,
             request: tonic::Request<super::DeleteGroupRequest>,

@@ -206,7 +206,9 @@ pub fn of_coordinator(error: &coordinator::Error) -> ApiError {
         Error::NoRoom { bytes, limit } => api.with("bytes", bytes).with("most_bytes", limit),
         Error::NotEmpty { members } => api.with("members", members),
         Error::MixingNotEnabled => api.with(NEEDS_MIXING, true).retry_after(RETRY_SOON),
-        Error::MetadataBehind | Error::UnreleasedInstance => api.retry_after(RETRY_SOON),
+        Error::MetadataBehind | Error::UnreleasedInstance | Error::QueuesChanging => {
+            api.retry_after(RETRY_SOON)
+        }
         _ => api,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_proto::{PartitionIndex, TopicId};
+use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
 
 /// What `highwater app dead --replay` appends to the name of an app for its own group.
 const REPLAY_SUFFIX: &str = "-dead-replay";
@@ -30,6 +30,8 @@ pub struct Catalog {
     topics: BTreeMap<TopicId, CatalogTopic>,
     by_name: BTreeMap<String, TopicId>,
     owners: BTreeSet<String>,
+    /// For each topic, the Raft group of each partition, in index order.
+    logs: BTreeMap<TopicId, Vec<u64>>,
     /// Whether the feature level lets a group have members of two protocols.
     pub(super) allows_mixing: bool,
 }
@@ -47,6 +49,7 @@ impl Catalog {
             topics,
             by_name,
             owners: BTreeSet::new(),
+            logs: BTreeMap::new(),
             allows_mixing: false,
         }
     }
@@ -55,6 +58,12 @@ impl Catalog {
     #[must_use]
     pub fn with_owners(self, owners: BTreeSet<String>) -> Self {
         Self { owners, ..self }
+    }
+
+    /// With the ids of the partitions' Raft groups, for each topic in index order.
+    #[must_use]
+    pub fn with_logs(self, logs: BTreeMap<TopicId, Vec<u64>>) -> Self {
+        Self { logs, ..self }
     }
 
     /// With whether a group may have members of two protocols.
@@ -91,6 +100,18 @@ impl Catalog {
     /// Names and ids, by name.
     pub fn names(&self) -> impl Iterator<Item = (&str, TopicId)> {
         self.by_name.iter().map(|(name, id)| (name.as_str(), *id))
+    }
+
+    pub(super) fn has_partition(&self, partition: TopicIdPartition) -> bool {
+        let topic = self.topic(partition.topic);
+        topic.is_some_and(|topic| partition.index.0 < topic.partition_count())
+    }
+
+    /// A number that changes when a partition is recovered or restored, and so may have gone back.
+    pub fn log_of(&self, partition: TopicIdPartition) -> u64 {
+        let logs = self.logs.get(&partition.topic);
+        let log = logs.and_then(|logs| logs.get(partition.index.0 as usize));
+        log.copied().unwrap_or_default()
     }
 
     /// Whether a partition has a replica in this rack.

@@ -14,6 +14,7 @@ use super::classic;
 use super::consumer::dialect::Dialect;
 use super::group::Epoch;
 use super::offsets::CommittedOffset;
+use super::share;
 use super::subscription::Subscription;
 use super::tasks::{TaskId, Tasks};
 use super::transaction;
@@ -30,6 +31,8 @@ pub enum Command {
     KafkaCommit(KafkaCommit),
     /// A request of the classic protocol.
     Classic(Box<classic::Request>),
+    /// A request about a share group.
+    Share(Box<share::Request>),
     /// A request about transactions.
     Transaction(Box<transaction::Command>),
     /// Fetch committed offsets.
@@ -51,7 +54,7 @@ pub enum Command {
     List,
     /// List the committed offsets of all groups.
     ListOffsets,
-    /// Delete a group without members.
+    /// Delete a group without members. A share group ends once its queues are dropped.
     DeleteGroup {
         /// The group.
         group: Arc<str>,
@@ -70,7 +73,7 @@ pub enum Command {
         /// The ids of classic groups whose deadline for joins or syncs has passed.
         rebalances: Vec<Arc<str>>,
     },
-    /// Recompute the targets of groups whose subscribed topics have changed.
+    /// Recompute the targets and queues of groups whose topics have changed.
     Refresh {
         /// The broker's current topic metadata.
         catalog: Arc<Catalog>,
@@ -94,7 +97,7 @@ pub enum PointStep {
         /// Arrival time on the leader's monotonic clock.
         at: Duration,
     },
-    /// Give the committed offsets.
+    /// Give the committed offsets and the share groups.
     Capture,
     /// End a pause.
     Resume {
@@ -267,6 +270,8 @@ pub enum Response {
     },
     /// The answer to a request of the classic protocol.
     Classic(classic::Answer),
+    /// The answer to a request about a share group.
+    Share(share::Answer),
     /// The answer to a request about transactions.
     Transaction(transaction::Answer),
     /// The error of each item, if any, in request order.
@@ -284,7 +289,7 @@ pub enum Response {
         /// Whether none is under way.
         is_quiet: bool,
     },
-    /// A snapshot with the offsets, and without members and transactions.
+    /// A snapshot with the offsets and share groups, and without members and transactions.
     Captured(bytes::Bytes),
     /// Commits go on.
     Resumed {

@@ -6,6 +6,7 @@ use super::consumer;
 use super::error::Error;
 use super::event::Change;
 use super::group::{Group, Kind};
+use super::share::group::as_share;
 
 /// Decides which offsets of a commit are accepted, and why the others are not.
 ///
@@ -37,6 +38,7 @@ pub(super) fn check_all(group: Option<&Group>, commit: &Commit) -> Result<(), Er
 
 fn refusals(group: Option<&Group>, commit: &Commit) -> Result<Vec<Option<Error>>, Error> {
     match (&commit.member, group.map(|group| &group.kind)) {
+        (_, Some(Kind::Share(_))) => Err(Error::ShareGroup),
         (Some((member, epoch)), Some(Kind::Consumer(group))) => {
             consumer::commit::refusals(group, member, *epoch, &commit.items)
         }
@@ -56,6 +58,7 @@ pub(super) fn check_kafka_producer(
     group: Option<&Group>,
     commit: &KafkaCommit,
 ) -> Result<(), Error> {
+    refuse_share(group)?;
     if commit.generation < 0 && commit.identity.member.is_empty() {
         return Ok(());
     }
@@ -74,6 +77,7 @@ pub(super) fn decide_for_kafka(
     commit: KafkaCommit,
     now_ms: i64,
 ) -> Result<Vec<Change>, Error> {
+    refuse_share(group)?;
     if commit.generation >= 0 || group.is_some_and(|group| !group.is_empty()) {
         check_kafka_member(group.ok_or(Error::UnknownGroup)?, &commit)?;
     }
@@ -82,6 +86,14 @@ pub(super) fn decide_for_kafka(
         changes.push(Change::OffsetsRemoved(commit.cleared));
     }
     Ok(changes)
+}
+
+/// A share group has no offsets, even while it has no members.
+fn refuse_share(group: Option<&Group>) -> Result<(), Error> {
+    match group.and_then(as_share) {
+        Some(_) => Err(Error::ShareGroup),
+        None => Ok(()),
+    }
 }
 
 fn check_kafka_member(group: &Group, commit: &KafkaCommit) -> Result<(), Error> {
@@ -94,6 +106,7 @@ fn check_kafka_member(group: &Group, commit: &KafkaCommit) -> Result<(), Error> 
                 _ => Ok(()),
             }
         }
+        Kind::Share(_) => Err(Error::ShareGroup),
     }
 }
 
@@ -126,6 +139,7 @@ pub(super) fn delete(
                 .map(|one| refusal(read.contains(&one.topic)))
                 .collect()
         }
+        Kind::Share(_) => return Err(Error::ShareGroup),
     };
     let valid = delete.partitions.into_iter().zip(&refusals);
     let removed: Vec<_> = valid
@@ -137,6 +151,7 @@ pub(super) fn delete(
 }
 
 /// Checks that a member may fetch offsets with the epoch that it sent. Any classic member may.
+/// Tools ask without a member, and for every kind of group.
 ///
 /// # Errors
 /// The member is unknown or has left temporarily, or its epoch is fenced.
@@ -147,5 +162,6 @@ pub(super) fn check_fetcher(group: Option<&Group>, fetch: &FetchOffsets) -> Resu
     match &group.ok_or(Error::UnknownMember)?.kind {
         Kind::Consumer(group) => consumer::commit::check_fetcher(group, member, *epoch),
         Kind::Classic(_) => Ok(()),
+        Kind::Share(_) => Err(Error::ShareGroup),
     }
 }

@@ -12,6 +12,24 @@ pub enum Error {
     /// No group has this id.
     #[error("unknown group: it never had members or commits, or it was deleted")]
     UnknownGroup,
+    /// A request for consumer groups names a share group.
+    #[error(
+        "the id names a share group, which has queues instead of offsets and takes no consumers: \
+         use another id, or delete that group"
+    )]
+    ShareGroup,
+    /// A request for share groups names a group of another kind.
+    #[error(
+        "the id names a consumer group, which has offsets instead of queues: use another id for \
+         the share group, or delete that group"
+    )]
+    NotShareGroup,
+    /// Partitions have yet to confirm a reset or a drop.
+    #[error(
+        "queues of the group are being reset or deleted: try again. If it lasts, one of their \
+         partitions has no leader"
+    )]
+    QueuesChanging,
     /// The group does not know the member.
     #[error("the group has no member of this id: it was removed, or never joined. Join again")]
     UnknownMember,
@@ -139,7 +157,7 @@ impl Error {
     /// The reason reported to clients.
     pub fn reason(&self) -> Reason {
         match self {
-            Self::UnknownGroup => Reason::GroupIdNotFound,
+            Self::UnknownGroup | Self::ShareGroup | Self::NotShareGroup => Reason::GroupIdNotFound,
             Self::UnknownMember => Reason::UnknownMemberId,
             Self::FencedEpoch { .. } | Self::Away | Self::NotItsPartition | Self::NotAssigned => {
                 Reason::FencedMemberEpoch
@@ -154,9 +172,10 @@ impl Error {
             Self::TooManyGroups { .. } | Self::NoRoom { .. } => Reason::LimitExceeded,
             Self::NotEmpty { .. } => Reason::NonEmptyGroup,
             Self::Subscribed => Reason::GroupSubscribedToTopic,
-            Self::MetadataBehind | Self::MixingNotEnabled | Self::ChangingProtocol => {
-                Reason::CoordinatorLoadInProgress
-            }
+            Self::MetadataBehind
+            | Self::MixingNotEnabled
+            | Self::ChangingProtocol
+            | Self::QueuesChanging => Reason::CoordinatorLoadInProgress,
             Self::Invalid { .. } => Reason::InvalidRequest,
             Self::Transaction(error) => error.reason(),
             Self::Refused(refusal) => {

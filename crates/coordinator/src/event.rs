@@ -10,6 +10,7 @@ use super::command::CommitItem;
 use super::consumer::group::Change as ConsumerChange;
 use super::group::Epoch;
 use super::offsets::CommittedOffset;
+use super::share::group::Change as ShareChange;
 use super::transaction::Owner;
 use super::transaction::table::Change as TransactionChange;
 
@@ -46,17 +47,21 @@ pub(super) enum Change {
     Consumer(ConsumerChange),
     /// A classic group changes at this time.
     Classic { at_ms: i64, change: ClassicChange },
+    /// A share group changes at this time.
+    Share { at_ms: i64, change: ShareChange },
     /// A transaction or its staged offsets change.
     Transaction(TransactionChange),
 }
 
 impl Change {
-    /// The wall-clock time of an offset commit, a member removal or a classic group's change.
+    /// The wall-clock time of an offset commit, a member removal, or a change of a classic or share
+    /// group.
     pub(super) fn timestamp_ms(&self) -> Option<i64> {
         match self {
             Self::OffsetsCommitted { at_ms, .. }
             | Self::Consumer(ConsumerChange::MemberRemoved { at_ms, .. })
-            | Self::Classic { at_ms, .. } => Some(*at_ms),
+            | Self::Classic { at_ms, .. }
+            | Self::Share { at_ms, .. } => Some(*at_ms),
             _ => None,
         }
     }
@@ -86,13 +91,14 @@ impl Change {
         }
     }
 
-    /// Whether it can change the membership, or create or delete the group.
+    /// Whether it can change the membership or the queues, or create or delete the group.
     pub(super) fn affects_membership(&self) -> bool {
         match self {
             Self::EpochSet { .. }
             | Self::Consumer(_)
             | Self::OffsetsExpired { .. }
             | Self::Classic { .. }
+            | Self::Share { .. }
             | Self::Removed => true,
             Self::OffsetsCommitted { .. } | Self::Transaction(_) | Self::OffsetsRemoved(_) => false,
         }

@@ -9,6 +9,7 @@ use highwater_proto::TopicId;
 use super::classic::group::ClassicGroup;
 use super::consumer::group::{Change as ConsumerChange, ConsumerGroup, consumers};
 use super::event::Change;
+use super::share::group::{Change as ShareChange, ShareGroup};
 
 /// A counter of a group's changes, starting at 0. A member's epoch is the group epoch at which it
 /// was last assigned partitions or, over Kafka's protocol, finished revoking some.
@@ -54,6 +55,8 @@ pub(super) enum Kind {
     /// Also the kind of a group that only stores offsets.
     Consumer(ConsumerGroup),
     Classic(ClassicGroup),
+    /// Only a new group gets this kind, and keeps it.
+    Share(ShareGroup),
 }
 
 impl Group {
@@ -76,6 +79,7 @@ impl Group {
         match &self.kind {
             Kind::Consumer(group) => group.records.len(),
             Kind::Classic(group) => group.members.len(),
+            Kind::Share(group) => group.members.len(),
         }
     }
 
@@ -84,6 +88,7 @@ impl Group {
         match &self.kind {
             Kind::Consumer(group) => group.sessions().collect(),
             Kind::Classic(group) => group.sessions().collect(),
+            Kind::Share(group) => group.sessions().collect(),
         }
     }
 
@@ -117,7 +122,9 @@ impl Group {
             Change::Consumer(own) => {
                 match &mut self.kind {
                     Kind::Consumer(group) => group.apply(own)?,
-                    Kind::Classic(_) => self.convert(Kind::Consumer(Default::default()), change)?,
+                    Kind::Classic(_) | Kind::Share(_) => {
+                        self.convert(Kind::Consumer(Default::default()), change)?
+                    }
                 }
                 if let ConsumerChange::HeldSet { held, .. } = own {
                     self.epoch = self.epoch.max(held.epoch);
@@ -125,7 +132,18 @@ impl Group {
             }
             Change::Classic { change: own, .. } => match &mut self.kind {
                 Kind::Classic(group) => group.apply(own)?,
-                Kind::Consumer(_) => self.convert(Kind::Classic(Default::default()), change)?,
+                Kind::Consumer(_) | Kind::Share(_) => {
+                    self.convert(Kind::Classic(Default::default()), change)?
+                }
+            },
+            Change::Share { change: own, .. } => match (&mut self.kind, own) {
+                (Kind::Share(group), _) => group.apply(own)?,
+                (Kind::Consumer(_), ShareChange::Founded { .. }) => {
+                    self.convert(Kind::Share(Default::default()), change)?;
+                }
+                (Kind::Consumer(_) | Kind::Classic(_), _) => {
+                    return Err("the event is for a share group, and it is none".to_owned());
+                }
             },
             Change::OffsetsCommitted { .. }
             | Change::OffsetsRemoved(_)
@@ -142,6 +160,9 @@ impl Group {
     fn convert(&mut self, kind: Kind, change: &Change) -> Result<(), String> {
         if !self.is_empty() {
             return Err("it has members, and the event is for another kind of group".to_owned());
+        }
+        if matches!(self.kind, Kind::Share(_)) {
+            return Err("it is a share group, and the event is for another kind".to_owned());
         }
         self.kind = kind;
         self.apply(change)

@@ -31,7 +31,7 @@ pub struct RemovedMember {
     pub expiry: Expiry,
     /// When it was removed, in milliseconds since the Unix epoch.
     pub at_ms: i64,
-    /// The partitions that it owned at that time. Empty for a member of a classic group.
+    /// The partitions that it owned at that time. Empty for a member of a classic or share group.
     pub had: Vec<TopicIdPartition>,
 }
 

@@ -6,8 +6,8 @@
 //! leader keeps. "The leader" in this crate is that Raft leader, unless the text is about the
 //! member that leads a classic group.
 //!
-//! A group is of one of two kinds: a *consumer* group, whose protocol is that of KIP-848, or a
-//! [`classic`] one.
+//! A group is of one of three kinds: a *consumer* group, whose protocol is that of KIP-848, a
+//! [`classic`] one, or a [`share`] group.
 //!
 //! A member whose session times out, or that does not revoke partitions within its rebalance
 //! timeout, is removed by an event that the leader proposes. These timers are not replicated. A new
@@ -36,9 +36,11 @@ mod leader_notes;
 mod machine;
 mod mixed;
 mod offsets;
+mod pending_controls;
 mod published;
 mod replica;
 mod sessions;
+pub mod share;
 mod size;
 mod snapshot;
 mod state;
@@ -64,6 +66,7 @@ pub use heard::Heard;
 pub use leader_notes::RemovedMember;
 pub use machine::{CoordinatorMachine, Limits};
 pub use offsets::CommittedOffset;
+pub use pending_controls::{ControlsWatch, PendingControl, PendingControls};
 pub use published::CoordinatorView;
 pub use replica::{CoordinatorReplica, PAUSE_LIMIT};
 pub use snapshot::BadSnapshot;

@@ -4,8 +4,10 @@ mod kafka;
 mod point;
 mod proposals;
 mod retention;
+mod share;
 mod transaction_cleanup;
 mod transactions;
+mod upkeep;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -14,12 +16,8 @@ use bytes::Bytes;
 use highwater_consensus::machine::{Decision, EntryKind, NewEntry, Timestamp};
 use highwater_storage::{LazySnapshot, RaftIndex};
 
-use super::catalog::Catalog;
-use super::classic::rebalance::Rebalance;
-use super::command::{
-    Command, CommitItem, ExpiredMember, Expiry, FetchOffsets, Heartbeat, HeartbeatKind, Response,
-};
-use super::consumer::{heartbeat, target};
+use super::command::{Command, CommitItem, FetchOffsets, Heartbeat, HeartbeatKind, Response};
+use super::consumer::heartbeat;
 use super::error::Error;
 use super::event::{Change, Event};
 use super::group::{Group, Kind};
@@ -29,7 +27,7 @@ use super::snapshot::{self, BadSnapshot};
 use super::state::State;
 use super::transaction::table::Table;
 use super::transaction::{Owner, Transaction};
-use super::{commit, mixed, subscription, view, wire};
+use super::{commit, mixed, view, wire};
 
 /// Maximum groups changed by one entry during a scan of all groups, so that entries stay small
 /// enough to replicate fast.
@@ -182,6 +180,7 @@ impl CoordinatorMachine {
         match command {
             Command::Heartbeat(heartbeat) => self.heartbeat(*heartbeat, now),
             Command::Classic(request) => self.classic_request(*request, now),
+            Command::Share(request) => self.share_request(&request, now),
             Command::KafkaCommit(command) => self.kafka_commit(command, now),
             Command::Transaction(command) => self.transaction_command(*command, now),
             Command::Commit(command) => {
@@ -220,12 +219,12 @@ impl CoordinatorMachine {
                 });
                 Ok(answer_now(Response::AllOffsets(offsets.collect())))
             }
-            Command::DeleteGroup { group } => self.delete_group(&group),
+            Command::DeleteGroup { group } => self.delete_group(&group, now),
             Command::Expire {
                 members,
                 rebalances,
             } => Ok(self.expire(members, &rebalances, now)),
-            Command::Refresh { catalog } => Ok(self.refresh(&catalog)),
+            Command::Refresh { catalog } => Ok(self.refresh(&catalog, now)),
             // The clock jumped after it was checked, so ages are unreliable.
             Command::ExpireOffsets { trusted, .. } if !now.is_soon_after(trusted) => {
                 Ok(answer_now(Response::More))
@@ -344,85 +343,29 @@ impl CoordinatorMachine {
             return Ok(());
         };
         let growth: usize = entries.iter().map(growth_bytes).sum();
-        let pending = self.proposals.iter().map(|proposal| proposal.growth_bytes);
-        let bytes = self.applied.bytes + self.applied.transactions.bytes + pending.sum::<usize>();
-        let limit = self.limits.max_bytes;
+        let (bytes, limit) = (self.bytes(), self.limits.max_bytes);
         if bytes + growth <= limit {
             return Ok(());
         }
         Err(Error::NoRoom { bytes, limit })
     }
 
-    fn delete_group(&self, group: &Arc<str>) -> Decided {
-        let members = self.view(group).ok_or(Error::UnknownGroup)?.member_count();
+    /// Upper bound on the size of a snapshot, including pending proposals.
+    fn bytes(&self) -> usize {
+        let pending = self.proposals.iter().map(|proposal| proposal.growth_bytes);
+        self.applied.bytes + self.applied.transactions.bytes + pending.sum::<usize>()
+    }
+
+    fn delete_group(&self, group: &Arc<str>, now: Timestamp) -> Decided {
+        let found = self.view(group).ok_or(Error::UnknownGroup)?;
+        let members = match found.kind {
+            Kind::Consumer(_) | Kind::Classic(_) => found.member_count(),
+            Kind::Share(_) => return self.delete_share_group(group, now),
+        };
         if members > 0 {
             return Err(Error::NotEmpty { members });
         }
         Ok(self.change(group, Some(Change::Removed), Response::Done))
-    }
-
-    fn expire(
-        &self,
-        members: Vec<ExpiredMember>,
-        rebalances: &[Arc<str>],
-        now: Timestamp,
-    ) -> Decision<Response> {
-        let mut by_group: BTreeMap<Arc<str>, Vec<(Arc<str>, Expiry)>> = BTreeMap::new();
-        for ExpiredMember {
-            group,
-            member,
-            expiry,
-        } in members
-        {
-            by_group.entry(group).or_default().push((member, expiry));
-        }
-        for group in rebalances {
-            by_group.entry(Arc::clone(group)).or_default();
-        }
-        let mut events = Vec::new();
-        for (id, expired) in by_group {
-            if let Some(group) = self.shared(&id) {
-                let mut update = GroupUpdate::new(&id, Some(group));
-                match &group.kind {
-                    Kind::Consumer(_) => heartbeat::expire(&mut update, &expired, now.0),
-                    Kind::Classic(_) => {
-                        let silent = expired.iter().map(|(member, _)| member);
-                        Rebalance::new(&mut update, now.0).expire(silent, rebalances.contains(&id));
-                    }
-                }
-                mixed::conversion::to_classic(&mut update, now.0);
-                events.extend(update.into_events());
-            }
-        }
-        self.propose(self.with_aborts(events, now.0), Response::Done)
-    }
-
-    /// Updates a limited number of groups to match the current topics.
-    fn refresh(&self, catalog: &Catalog) -> Decision<Response> {
-        let mut events = Vec::new();
-        let mut changed = 0;
-        let mut resolver = subscription::Resolver::new(catalog);
-        for (id, group) in self.groups() {
-            let follows_topics = match &group.kind {
-                Kind::Consumer(_) => !group.is_empty(),
-                // Its members watch the topics themselves.
-                Kind::Classic(_) => false,
-            };
-            if !follows_topics || group.catalog_version >= catalog.version() {
-                continue;
-            }
-            let mut update = GroupUpdate::new(id, Some(group));
-            if !target::resolve_with(&mut update, &mut resolver) {
-                continue;
-            }
-            target::retarget(&mut update, Some(catalog));
-            events.extend(update.into_events());
-            changed += 1;
-            if changed == GROUPS_PER_ENTRY {
-                return self.propose(events, Response::More);
-            }
-        }
-        self.propose(events, Response::Done)
     }
 
     fn change(

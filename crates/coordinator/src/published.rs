@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
+use crate::pending_controls::PendingControls;
 use crate::transaction::PublishedTransactions;
 
 /// The watchers of each group id or transaction key, each with a unique watch id.
@@ -19,6 +20,8 @@ type Watchers = HashMap<Arc<str>, Vec<(u64, Arc<Notify>)>>;
 pub struct CoordinatorView {
     /// The unfinished transactions and their staged offsets.
     pub transactions: PublishedTransactions,
+    /// What share groups have yet to tell the partitions about their queues.
+    pub controls: PendingControls,
     groups: AtomicUsize,
     members: AtomicUsize,
     next_watch: AtomicU64,

@@ -3,6 +3,7 @@
 
 mod description;
 mod pause;
+mod share;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -51,6 +52,8 @@ pub struct CoordinatorReplica {
     paused_since: Option<Duration>,
     /// Groups that changed since the last publication.
     changed: Vec<Arc<str>>,
+    /// The share groups among them.
+    changed_share_groups: BTreeSet<Arc<str>>,
     /// The group ids and transaction keys whose watchers the next publication wakes.
     to_wake: Vec<Arc<str>>,
     view: Arc<CoordinatorView>,
@@ -76,6 +79,7 @@ impl CoordinatorReplica {
             trusts_clock: false,
             paused_since: None,
             changed: Vec::new(),
+            changed_share_groups: BTreeSet::new(),
             to_wake: Vec::new(),
             view,
         };
@@ -91,6 +95,8 @@ impl CoordinatorReplica {
         self.view.publish_counts(self.machine.counts());
         self.view
             .publish_ids(self.machine.applied_groups().cloned().collect());
+        let published = self.view.controls.groups();
+        self.publish_controls(self.machine.applied_groups().chain(&published));
     }
 
     /// Updates the rebalance deadline of every classic group to match its phase.
@@ -218,6 +224,7 @@ impl CoordinatorReplica {
                 ));
             }
             Kind::Consumer(mixed) => mixed.record(member).filter(|it| it.member.is_classic())?,
+            Kind::Share(_) => return None,
         };
         let mut update = renewal(group, member, at, record.member.session_timeout_ms);
         if let SoftUpdate::Heard { revoke_within, .. } = &mut update {
@@ -315,6 +322,7 @@ impl Machine for CoordinatorReplica {
                 self.describe(group, at, catalog, now, heard)
             }
             Command::Classic(request) => self.classic_request(request, dated, heard),
+            Command::Share(request) => self.share_request(request, dated, heard),
             Command::KafkaCommit(commit) => self.kafka_commit(commit, dated, heard),
             Command::Point(step) => Ok(self.point_step(step, dated, heard)),
             Command::Transaction(command) if self.must_wait(&command) => {
@@ -399,6 +407,9 @@ impl Machine for CoordinatorReplica {
             {
                 self.sessions.forget(&group, member);
             }
+            if matches!(change, Change::Share { .. }) {
+                self.changed_share_groups.insert(Arc::clone(&group));
+            }
             if let Some(owner) = change.idle_owner() {
                 self.to_wake.push(owner.watch_key());
             }
@@ -464,6 +475,8 @@ impl Machine for CoordinatorReplica {
             .iter()
             .map(|group| (group, machine.has_applied(group)));
         self.view.publish_groups(groups);
+        self.publish_controls(self.changed_share_groups.iter());
+        self.changed_share_groups.clear();
         self.view.wake(&std::mem::take(&mut self.to_wake));
     }
 }

@@ -9,6 +9,7 @@ use prost::Message as _;
 use super::classic::group::{Change, ClassicGroup};
 use super::consumer::member::{CurrentAssignment, Member, MemberRecord};
 use super::group::{Group, Kind};
+use super::share::group::{self as share, QueuedTopic, ShareGroup};
 use super::transaction::{Owner, Transaction};
 
 /// A tag and a length, or a tag and a number of 32 bits.
@@ -29,6 +30,11 @@ pub(super) fn of_kind(kind: &Kind) -> usize {
     match kind {
         Kind::Consumer(group) => group.records.values().map(of_record).sum(),
         Kind::Classic(group) => of_generation(group) + of_classic_members(group),
+        Kind::Share(group) => {
+            let members = group.members.values().map(|it| of_share_member(it));
+            let topics = group.topics.values().map(of_queued_topic);
+            of_queues(group) + members.chain(topics).sum::<usize>()
+        }
     }
 }
 
@@ -102,6 +108,41 @@ fn of_classic_member(group: &ClassicGroup, id: &str) -> usize {
         + text(&profile.client_host)
         + protocols.sum::<usize>()
         + member.assignment.len()
+}
+
+/// The part of a share group that a change can create or resize.
+pub(super) fn of_share_part(group: &ShareGroup, change: &share::Change) -> usize {
+    use share::Change;
+    let member = |id: &str| group.members.get(id).map_or(0, |it| of_share_member(it));
+    let named = match change {
+        Change::Founded { .. } | Change::QueuesSet(_) | Change::DeletionBegun => 0,
+        Change::MemberSet(set) => member(&set.id),
+        Change::MemberRemoved(id) => member(id),
+        Change::TopicSet(id, _) | Change::TopicRemoved(id) => {
+            group.topics.get(id).map_or(0, of_queued_topic)
+        }
+    };
+    of_queues(group) + named
+}
+
+/// A share group apart from its members and topics.
+fn of_queues(group: &ShareGroup) -> usize {
+    let queue = 4 * SMALL + TOPIC_ID + 3 * NUMBER;
+    7 * SMALL + NUMBER + group.queues.len() * queue
+}
+
+fn of_queued_topic(topic: &QueuedTopic) -> usize {
+    3 * SMALL + TOPIC_ID + text(&topic.name)
+}
+
+fn of_share_member(member: &share::Member) -> usize {
+    let topics: usize = member.topics.iter().map(|name| text(name)).sum();
+    3 * SMALL
+        + text(&member.id)
+        + text(&member.client_id)
+        + text(&member.client_host)
+        + text(member.rack.as_deref().unwrap_or_default())
+        + topics
 }
 
 fn of_member(member: &Member) -> usize {

@@ -10,12 +10,14 @@ use super::group::{Group, Kind};
 use super::offsets::Offsets;
 use super::state::{Entry, State};
 use super::wire as codec;
-use super::{classic, consumer};
+use super::{classic, consumer, share};
 
 /// Version of a snapshot with a classic group, which older brokers would silently drop.
 pub(super) const CLASSIC_VERSION: u32 = 2;
 /// Version of a snapshot with state of feature level 3, likewise.
 pub(super) const LEVEL_3_VERSION: u32 = 3;
+/// Version of a snapshot with a share group, likewise.
+const SHARE_VERSION: u32 = 9;
 
 /// A snapshot that is malformed or of an unknown version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,6 +37,7 @@ pub(super) fn encode(state: &State) -> Bytes {
     let versions = state.groups.values().map(|entry| match entry.group.kind {
         Kind::Consumer(_) => codec::VERSION,
         Kind::Classic(_) => CLASSIC_VERSION,
+        Kind::Share(_) => SHARE_VERSION,
     });
     let of_transactions = (!transactions.is_empty()).then_some(LEVEL_3_VERSION);
     let snapshot = wire::CoordinatorSnapshot {
@@ -49,10 +52,12 @@ pub(super) fn encode(state: &State) -> Bytes {
 
 fn encode_group((id, entry): (&Arc<str>, &Entry)) -> wire::CoordinatedGroup {
     let group = &entry.group;
-    let (members, classic) = match &group.kind {
-        Kind::Consumer(group) => (consumer::wire::encode_group(group), None),
-        Kind::Classic(group) => (Vec::new(), Some(classic::wire::encode_group(group))),
-    };
+    let (mut members, mut classic, mut share) = (Vec::new(), None, Vec::new());
+    match &group.kind {
+        Kind::Consumer(group) => members = consumer::wire::encode_group(group),
+        Kind::Classic(group) => classic = Some(classic::wire::encode_group(group)),
+        Kind::Share(group) => share = share::wire::encode_group(group),
+    }
     wire::CoordinatedGroup {
         group_id: id.to_string(),
         epoch: Some(codec::encode_epoch(
@@ -64,6 +69,7 @@ fn encode_group((id, entry): (&Arc<str>, &Entry)) -> wire::CoordinatedGroup {
         members,
         offsets: entry.offsets.iter().map(codec::encode_committed).collect(),
         classic,
+        share,
     }
 }
 
@@ -78,7 +84,13 @@ pub(super) fn decode(snapshot: &[u8]) -> Result<State, BadSnapshot> {
 fn state_of(snapshot: &[u8]) -> Result<State, String> {
     let snapshot =
         wire::CoordinatorSnapshot::decode(snapshot).map_err(|error| error.to_string())?;
-    if ![codec::VERSION, CLASSIC_VERSION, LEVEL_3_VERSION].contains(&snapshot.version) {
+    let known = [
+        codec::VERSION,
+        CLASSIC_VERSION,
+        LEVEL_3_VERSION,
+        SHARE_VERSION,
+    ];
+    if !known.contains(&snapshot.version) {
         return Err(format!("version {} is not known", snapshot.version));
     }
     let mut state = State::default();
@@ -100,12 +112,11 @@ fn state_of(snapshot: &[u8]) -> Result<State, String> {
 fn decode_group(wire: wire::CoordinatedGroup) -> Result<Entry, String> {
     let (epoch, catalog_version, topics) =
         codec::decode_epoch(wire.epoch.ok_or("it has no epoch")?)?;
-    let kind = match wire.classic {
-        None => Kind::Consumer(consumer::wire::decode_group(wire.members)?),
-        Some(group) if wire.members.is_empty() => {
-            Kind::Classic(classic::wire::decode_group(group)?)
-        }
-        Some(_) => return Err("it is classic and has KIP-848 members".to_owned()),
+    let kind = match (wire.classic, wire.members.is_empty(), wire.share.is_empty()) {
+        (None, _, true) => Kind::Consumer(consumer::wire::decode_group(wire.members)?),
+        (Some(group), true, true) => Kind::Classic(classic::wire::decode_group(group)?),
+        (None, true, false) => Kind::Share(share::wire::decode_group(wire.share)?),
+        _ => return Err("it is of two kinds".to_owned()),
     };
     let group = Group {
         epoch,

@@ -157,11 +157,15 @@ fn changed_part_bytes(event: &Event, group: &Group) -> usize {
         // An event of another kind replaces all that the group's own kind stores.
         Change::Consumer(change) => match &group.kind {
             Kind::Consumer(group) => group.record(change.member()).map_or(0, size::of_record),
-            Kind::Classic(_) => size::of_kind(&group.kind),
+            Kind::Classic(_) | Kind::Share(_) => size::of_kind(&group.kind),
         },
         Change::Classic { change, .. } => match &group.kind {
             Kind::Classic(group) => size::of_classic_part(group, change),
-            Kind::Consumer(_) => size::of_kind(&group.kind),
+            Kind::Consumer(_) | Kind::Share(_) => size::of_kind(&group.kind),
+        },
+        Change::Share { change, .. } => match &group.kind {
+            Kind::Share(group) => size::of_share_part(group, change),
+            Kind::Consumer(_) | Kind::Classic(_) => size::of_kind(&group.kind),
         },
         Change::OffsetsCommitted { .. }
         | Change::OffsetsRemoved(_)

@@ -13,6 +13,8 @@ use super::consumer::target::assignor_of;
 use super::consumer::view::describe_member;
 use super::group::{Epoch, Group, Kind};
 use super::leader_notes::RemovedMember;
+use super::share;
+use super::share::group::as_share;
 use super::state::Entry;
 use super::subscription::Subscription;
 
@@ -36,6 +38,11 @@ pub enum GroupKind {
     Consumer,
     /// Kafka's classic protocol.
     Classic(Generation),
+    /// A share group, over either API.
+    Share {
+        /// Whether it was founded over gRPC, which decides the defaults of its configs.
+        is_native: bool,
+    },
 }
 
 /// The bytes that a member of a stable classic group exchanged with the group leader.
@@ -151,12 +158,15 @@ pub struct GroupSummary {
     pub members: usize,
     /// Number of partitions with a committed offset.
     pub committed_partitions: usize,
+    /// Number of partitions with a queue.
+    pub queues: usize,
 }
 
 fn state_of(group: &Group) -> GroupState {
     let is_stable = match &group.kind {
         Kind::Consumer(group) => group.is_settled(),
         Kind::Classic(group) => group.phase() == Phase::Stable,
+        Kind::Share(_) => true,
     };
     if group.is_empty() {
         GroupState::Empty
@@ -172,6 +182,9 @@ fn kind_of(group: &Group) -> GroupKind {
         Kind::Consumer(_) if group.epoch == Epoch(0) => GroupKind::Simple,
         Kind::Consumer(_) => GroupKind::Consumer,
         Kind::Classic(group) => GroupKind::Classic(group.generation.clone()),
+        Kind::Share(group) => GroupKind::Share {
+            is_native: group.is_native,
+        },
     }
 }
 
@@ -186,6 +199,11 @@ pub(super) fn describe(id: &Arc<str>, group: &Group, catalog: &Catalog) -> Group
             classic::view::epoch(group),
             group.generation.protocol.clone(),
             classic::view::members(group, catalog),
+        ),
+        Kind::Share(sharing) => (
+            group.epoch,
+            share::view::ASSIGNOR.to_owned(),
+            share::view::members(sharing, group.epoch),
         ),
     };
     GroupView {
@@ -207,5 +225,6 @@ pub(super) fn summarize(id: &Arc<str>, entry: &Entry) -> GroupSummary {
         kind: kind_of(&entry.group),
         members: entry.group.member_count(),
         committed_partitions: entry.offsets.len(),
+        queues: as_share(&entry.group).map_or(0, |group| group.queues.len()),
     }
 }

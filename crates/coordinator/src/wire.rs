@@ -15,7 +15,7 @@ use super::consumer;
 use super::event::{Change, Event};
 use super::group::Epoch;
 use super::offsets::CommittedOffset;
-use super::transaction;
+use super::{share, transaction};
 
 /// The format version of the events and snapshots that this build writes and reads.
 pub(super) const VERSION: u32 = 1;
@@ -69,6 +69,9 @@ pub(super) fn encode_event(event: &Event) -> wire::CoordinatorEvent {
             at_ms: *at_ms,
             change: Some(classic::wire::encode_change(change)),
         }),
+        Change::Share { at_ms, change } => {
+            WireEvent::Share(share::wire::encode_event(*at_ms, change))
+        }
     };
     wire::CoordinatorEvent {
         group_id: event.group.to_string(),
@@ -108,6 +111,10 @@ pub(super) fn decode_event(event: wire::CoordinatorEvent) -> Result<Event, Strin
         WireEvent::Classic(event) => Change::Classic {
             at_ms: event.at_ms,
             change: classic::wire::decode_change(event.change)?,
+        },
+        WireEvent::Share(event) => Change::Share {
+            at_ms: event.at_ms,
+            change: share::wire::decode_change(event.change)?,
         },
         other => Change::Transaction(transaction::wire::decode_change(&event.group_id, other)?),
     };
@@ -362,6 +369,25 @@ mod tests {
             hex(&encode(&[event])),
             "0801120e0a01675a0908051a050a016d1006"
         );
+    }
+
+    #[test]
+    fn only_a_snapshot_with_a_share_group_has_its_version() {
+        let event = |change| Event {
+            group: "g".into(),
+            change,
+        };
+        let change = share::group::Change::Founded {
+            is_native: true,
+            generation: 0,
+        };
+        let founded = event(Change::Share { at_ms: 5, change });
+        let mut state = State::default();
+        state.apply(&founded).unwrap();
+        assert_eq!(snapshot::encode(&state)[..2], [8, 9]);
+        assert_eq!(hex(&encode(&[founded])), "0801120c0a0167820106080512020801");
+        state.apply(&event(Change::Removed)).unwrap();
+        assert_eq!(state, State::default());
     }
 
     #[test]

@@ -60,6 +60,7 @@ fn listed(group: &GroupSummary) -> ListedGroup {
     let group_type = match group.kind {
         GroupKind::Consumer => "consumer",
         GroupKind::Simple | GroupKind::Classic(_) => "classic",
+        GroupKind::Share { .. } => "share",
     };
     ListedGroup {
         group_id: group.id.to_string(),
@@ -267,6 +268,7 @@ fn protocol_type(kind: &GroupKind) -> &str {
         GroupKind::Simple => "",
         GroupKind::Consumer => PROTOCOL_TYPE,
         GroupKind::Classic(generation) => &generation.protocol_type,
+        GroupKind::Share { .. } => "share",
     }
 }
 

@@ -56,6 +56,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-proto",
             "highwater-storage",
             "highwater-testscript",
+            "highwater-topic",
         ],
     ),
     (

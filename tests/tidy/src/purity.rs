@@ -59,6 +59,7 @@ const PURE: &[&str] = &[
     "crates/coordinator/src/leader_notes.rs",
     "crates/coordinator/src/offsets.rs",
     "crates/coordinator/src/sessions.rs",
+    "crates/coordinator/src/share/",
     "crates/coordinator/src/size.rs",
     "crates/coordinator/src/snapshot.rs",
     "crates/coordinator/src/state.rs",

@@ -66,8 +66,13 @@ fn catalog_of(image: &ClusterImage) -> Catalog {
     let owners = image
         .client_topics()
         .filter_map(|it| it.config.owner.clone());
+    let logs = image.client_topics().map(|topic| {
+        let groups = topic.partitions.iter().map(|partition| partition.group.0);
+        (topic.id, groups.collect())
+    });
     Catalog::new(image.version(), image.client_topics().map(topic))
         .with_owners(owners.collect())
+        .with_logs(logs.collect())
         .with_mixing(image.has_feature(highwater_controller::Feature::MixedGroups))
 }
 

@@ -25,7 +25,7 @@ impl<'a> Rebalance<'a> {
     pub(super) fn group(&self) -> &ClassicGroup {
         match &self.update.group().kind {
             Kind::Classic(group) => group,
-            Kind::Consumer(_) => &UNUSED,
+            Kind::Consumer(_) | Kind::Share(_) => &UNUSED,
         }
     }
 

@@ -26,6 +26,7 @@ pub(crate) fn decide(
             return mixed::requests::decide(update, action, catalog, limits, now_ms);
         }
         Kind::Consumer(_) | Kind::Classic(_) => {}
+        Kind::Share(_) => return Err(Error::ShareGroup),
     }
     let rebalance = &mut Rebalance::new(update, now_ms);
     match action {

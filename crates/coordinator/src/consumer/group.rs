@@ -68,7 +68,7 @@ pub(crate) fn consumers(group: &Group) -> &ConsumerGroup {
     };
     match &group.kind {
         Kind::Consumer(group) => group,
-        Kind::Classic(_) => &NONE,
+        Kind::Classic(_) | Kind::Share(_) => &NONE,
     }
 }
 

@@ -38,6 +38,7 @@ pub(crate) fn decide(
         }
         Kind::Classic(group) if group.members.is_empty() => {}
         Kind::Classic(_) => mixed::conversion::to_consumers(update, heartbeat, now_ms)?,
+        Kind::Share(_) => return Err(Error::ShareGroup),
     }
     dialect::complete(consumers(update.group()), heartbeat)?;
     restrict(consumers(update.group()), heartbeat);

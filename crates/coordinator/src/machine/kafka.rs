@@ -67,6 +67,6 @@ impl CoordinatorMachine {
 fn classic(group: &Group) -> Option<&ClassicGroup> {
     match &group.kind {
         Kind::Classic(group) => Some(group),
-        Kind::Consumer(_) => None,
+        Kind::Consumer(_) | Kind::Share(_) => None,
     }
 }

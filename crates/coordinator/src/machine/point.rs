@@ -8,7 +8,8 @@ use highwater_proto::transaction::Outcome;
 
 use super::CoordinatorMachine;
 use crate::command::Response;
-use crate::group::Group;
+use crate::group::{Group, Kind};
+use crate::share::group::as_share;
 use crate::snapshot;
 use crate::state::{Entry, State};
 use crate::transaction::Phase;
@@ -28,12 +29,17 @@ impl CoordinatorMachine {
     /// transaction.
     pub(crate) fn offsets_snapshot(&self, now: Timestamp) -> Bytes {
         let emptied = |(id, entry): (&Arc<str>, &Entry)| {
-            let group = Arc::new(Group {
+            let mut group = Group {
                 epoch: entry.group.epoch,
                 ..Group::new(entry.group.empty_since_ms.unwrap_or(now.0))
-            });
-            let offsets = entry.offsets.clone();
-            (!offsets.is_empty()).then(|| (Arc::clone(id), Entry { group, offsets }))
+            };
+            match as_share(&entry.group) {
+                Some(share) => group.kind = Kind::Share(share.without_members()),
+                None if entry.offsets.is_empty() => return None,
+                None => {}
+            }
+            let (group, offsets) = (Arc::new(group), entry.offsets.clone());
+            Some((Arc::clone(id), Entry { group, offsets }))
         };
         snapshot::encode(&State {
             groups: self.applied.groups.iter().filter_map(emptied).collect(),

@@ -164,7 +164,7 @@ impl CoordinatorMachine {
         match (decided, applied) {
             (Some(decided), Some(applied)) => {
                 let is_equal = match decided.kind {
-                    Kind::Consumer(_) => decided == *applied,
+                    Kind::Consumer(_) | Kind::Share(_) => decided == *applied,
                     // If it was deleted before these members joined, it has lost its epoch.
                     Kind::Classic(_) => decided.kind == applied.kind,
                 };

@@ -70,12 +70,13 @@ impl CoordinatorMachine {
         })
     }
 
-    /// Since when a group has had no members, unless one is about to join.
+    /// Since when a group has had no members, unless one is about to join or it never expires.
     fn unused_since_ms(&self, id: &str) -> Option<i64> {
         let group = self.view(id)?;
         let is_awaited = match &group.kind {
             Kind::Consumer(_) => false,
             Kind::Classic(group) => !group.pending.is_empty(),
+            Kind::Share(_) => return None,
         };
         group.empty_since_ms.filter(|_| !is_awaited)
     }
@@ -104,7 +105,7 @@ impl CoordinatorMachine {
                 let read = partitions.filter(consumer::commit::is_read_by(group));
                 read.map(|partition| partition.topic).collect()
             }
-            Kind::Classic(_) | Kind::Consumer(_) => return None,
+            Kind::Classic(_) | Kind::Consumer(_) | Kind::Share(_) => return None,
         };
         kept.extend(offsets.topics_committed_after(until_ms));
         // The catalog may be behind, so a topic that it lacks may be subscribed to.

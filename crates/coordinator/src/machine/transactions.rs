@@ -228,6 +228,7 @@ impl CoordinatorMachine {
         let record = match self.kind(group) {
             Some(Kind::Consumer(group)) => group.record(member),
             Some(Kind::Classic(_)) | None => None,
+            Some(Kind::Share(_)) => return Err(Error::ShareGroup),
         };
         let present = record.filter(|record| !record.held.is_away);
         present.map(drop).ok_or(Error::UnknownMember)

@@ -38,6 +38,14 @@ impl CoordinatorReplica {
                 let member = classic.members.get(id);
                 member.map(|member| removed_classic(&member.profile, expired.expiry, now))
             }
+            Some(Kind::Share(share)) => share.members.get(id).map(|member| RemovedMember {
+                id: Arc::clone(id),
+                instance: None,
+                client_id: member.client_id.clone(),
+                expiry: expired.expiry,
+                at_ms: now.0,
+                had: Vec::new(),
+            }),
             None => None,
         };
         let is_known = member.is_some();

@@ -3,6 +3,7 @@
 mod chance;
 mod classic;
 mod room;
+mod share;
 mod stage;
 mod stored;
 mod transactions;
@@ -21,6 +22,12 @@ fn every_script_ends_as_written() {
 fn every_script_of_classic_groups_ends_as_written() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/classic/testscripts");
     highwater_testscript::run_all::<classic::ClassicStage>(&folder);
+}
+
+#[test]
+fn every_script_of_share_groups_ends_as_written() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/share/testscripts");
+    highwater_testscript::run_all::<share::ShareStage>(&folder);
 }
 
 #[test]

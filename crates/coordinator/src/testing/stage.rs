@@ -14,7 +14,7 @@ use uuid::Uuid;
 use crate::{
     Catalog, CatalogTopic, Command, Commit, CommitItem, CoordinatorReplica, CoordinatorView,
     DeleteOffsets, Dialect, Epoch, Error, FetchOffsets, Heard, Heartbeat, HeartbeatKind, Limits,
-    Response, Subscription,
+    PointStep, Response, Subscription,
 };
 
 /// A member as its own process sees it.
@@ -31,7 +31,7 @@ struct Client {
 /// The stage of the scripts.
 pub(crate) struct Coordinator {
     replica: CoordinatorReplica,
-    view: Arc<CoordinatorView>,
+    pub(super) view: Arc<CoordinatorView>,
     log: Vec<Bytes>,
     /// Proposals that are not committed yet: the last so many of the log.
     pending: usize,
@@ -41,6 +41,8 @@ pub(crate) struct Coordinator {
     clock: Duration,
     topics: BTreeMap<String, (TopicId, u32)>,
     version: u64,
+    /// The Raft group of every partition.
+    partition_log: u64,
     clients: BTreeMap<(String, String), Client>,
     limits: Limits,
 }
@@ -145,6 +147,7 @@ impl Coordinator {
             clock: Duration::ZERO,
             topics: BTreeMap::new(),
             version: 0,
+            partition_log: 0,
             clients: BTreeMap::new(),
             limits,
         }
@@ -219,6 +222,18 @@ impl Coordinator {
         })
     }
 
+    /// Goes on as a cluster that is restored from a point: with younger metadata, and new logs.
+    pub(crate) fn restore_point(&mut self) {
+        let Ok(Response::Captured(point)) = self.decide(Command::Point(PointStep::Capture)) else {
+            panic!("nothing was captured");
+        };
+        let view = Arc::clone(&self.view);
+        self.replica = CoordinatorReplica::new(&point, self.limits, view).unwrap();
+        self.replica.role_changed(serving(1));
+        (self.log, self.snapshot, self.version) = (Vec::new(), (point, 0), 1);
+        self.partition_log += 1;
+    }
+
     /// Takes a snapshot, which asserts that it holds the whole state and was counted in full.
     pub(crate) fn check_snapshot(&self) {
         self.replica.snapshot();
@@ -259,7 +274,10 @@ impl Coordinator {
             };
             (*id, topic)
         };
-        Arc::new(Catalog::new(self.version, self.topics.iter().map(topic)))
+        let logs = self.topics.values();
+        let logs = logs.map(|(id, count)| (*id, vec![self.partition_log; *count as usize]));
+        let catalog = Catalog::new(self.version, self.topics.iter().map(topic));
+        Arc::new(catalog.with_logs(logs.collect()))
     }
 
     fn set_topics(&mut self, command: &script::Command<'_>) -> Result<Vec<String>, String> {
@@ -530,6 +548,7 @@ impl Coordinator {
         match response {
             Response::Done => Vec::new(),
             Response::Classic(answer) => vec![format!("{answer:?}")],
+            Response::Share(answer) => vec![format!("{answer:?}")],
             Response::Transaction(answer) => vec![format!("{answer:?}")],
             Response::Paused { .. } | Response::Captured(_) | Response::Resumed { .. } => {
                 vec![format!("{response:?}")]

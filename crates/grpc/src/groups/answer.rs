@@ -51,7 +51,7 @@ fn state(state: GroupState) -> i32 {
 fn classic_protocol_type(kind: GroupKind) -> Option<String> {
     match kind {
         GroupKind::Classic(generation) => Some(generation.protocol_type),
-        GroupKind::Simple | GroupKind::Consumer => None,
+        GroupKind::Simple | GroupKind::Consumer | GroupKind::Share { .. } => None,
     }
 }
 
@@ -62,6 +62,8 @@ pub(super) fn listed(group: GroupSummary) -> v1::ListedGroup {
         state: state(group.state),
         members: count(group.members),
         committed_partitions: count(group.committed_partitions),
+        is_share: matches!(group.kind, GroupKind::Share { .. }),
+        queues: count(group.queues),
         classic_protocol_type: classic_protocol_type(group.kind),
     }
 }
@@ -96,6 +98,8 @@ impl Groups {
             state: state(group.state),
             epoch: epoch(group.epoch.0),
             assignor: group.assignor,
+            is_share: matches!(group.kind, GroupKind::Share { .. }),
+            is_native: matches!(group.kind, GroupKind::Share { is_native: true }),
             classic_protocol_type: classic_protocol_type(group.kind),
             members: group
                 .members

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use highwater_consensus::machine::{Decision, Machine, Timestamp};
 use highwater_controller::{self as controller, ControllerMachine, Listener, Registration, Start};
 use highwater_coordinator::transaction::{self, Action, End, Init, Owner, Participants};
-use highwater_coordinator::{self as coordinator, Catalog, CoordinatorReplica, classic};
+use highwater_coordinator::{self as coordinator, Catalog, CoordinatorReplica, classic, share};
 use highwater_partition::PartitionMachine;
 use highwater_proto::batch::{self, BatchHeader, Compression};
 use highwater_proto::internal::v1::{self as wire, partition_event::Event};
@@ -136,6 +136,12 @@ pub(crate) fn controller_seeds() -> Vec<Vec<u8>> {
         }),
         Command::CancelMoves(controller::CancelMoves::default()),
         Command::BindBucket { identity: TOPIC.0 },
+        Command::AlterGroupConfigs(controller::AlterGroupConfigs {
+            group: name(),
+            set: BTreeMap::from([("queue.order".to_owned(), "key".to_owned())]),
+            unset: Vec::new(),
+            validate_only: false,
+        }),
         Command::SetMaintenance {
             broker,
             enabled: true,
@@ -214,6 +220,29 @@ fn classic_join(member: &str) -> coordinator::Command {
     }))
 }
 
+fn share_join(member: &str) -> coordinator::Command {
+    let heartbeat = share::Heartbeat {
+        member: share::Member {
+            id: member.into(),
+            client_id: "c".to_owned(),
+            client_host: "h".to_owned(),
+            rack: None,
+            session_timeout_ms: 30_000,
+            topics: ["t".to_owned()].into(),
+        },
+        presence: coordinator::HeartbeatKind::Join,
+        names_topics: true,
+        is_native: true,
+        config: Arc::default(),
+    };
+    coordinator::Command::from(share::Request {
+        group: "s".into(),
+        action: share::Action::Heartbeat(heartbeat),
+        catalog: catalog(),
+        at: Duration::ZERO,
+    })
+}
+
 pub(crate) fn coordinator_seeds() -> Vec<Vec<u8>> {
     use coordinator::{Command, HeartbeatKind};
     let act = |action| transaction::Command::Act(Owner::Id("x".into()), action).into();
@@ -243,6 +272,8 @@ pub(crate) fn coordinator_seeds() -> Vec<Vec<u8>> {
         heartbeat("a", HeartbeatKind::Leave),
         classic_join("c"),
         classic_join("d"),
+        share_join("e"),
+        share_join("f"),
         Command::Expire {
             members: Vec::new(),
             rebalances: vec!["k".into()],

@@ -1,0 +1,277 @@
+//! When the queues of a share group are opened, reset and dropped.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_proto::queue::{Action, Start};
+use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
+use highwater_topic::OffsetReset;
+
+use super::command::{Outcome, Receipt};
+use super::group::{Change, Queue, QueuedTopic, ShareGroup, as_share};
+use crate::catalog::Catalog;
+use crate::error::Error;
+use crate::event;
+use crate::group_update::GroupUpdate;
+
+type Actions = BTreeMap<TopicIdPartition, Action>;
+
+/// The changes that one command makes to a share group. They end with [`finish`](Self::finish), and
+/// must be discarded on error.
+pub(crate) struct ShareUpdate<'a> {
+    update: &'a mut GroupUpdate,
+    /// The version of the newest metadata that the group has followed.
+    catalog_version: u64,
+    now_ms: i64,
+}
+
+impl<'a> ShareUpdate<'a> {
+    /// For a share group, or a new group whose first change is [`Change::Founded`].
+    pub(crate) fn new(update: &'a mut GroupUpdate, now_ms: i64) -> Self {
+        let catalog_version = update.group().catalog_version;
+        Self {
+            update,
+            catalog_version,
+            now_ms,
+        }
+    }
+
+    pub(crate) fn group(&self) -> &ShareGroup {
+        as_share(self.update.group()).expect("other kinds are refused, and new groups founded")
+    }
+
+    pub(crate) fn record(&mut self, change: Change) {
+        let at_ms = self.now_ms;
+        self.update.record(event::Change::Share { at_ms, change });
+    }
+
+    /// Raises the epoch if anything has changed, or ends a deleted group that has no queue left.
+    pub(crate) fn finish(self) {
+        if !self.update.has_events() {
+            return;
+        }
+        let change = match self.group().is_being_deleted && self.group().queues.is_empty() {
+            true => event::Change::Removed,
+            false => event::Change::EpochSet {
+                epoch: self.update.group().epoch.next(),
+                catalog_version: self.catalog_version,
+                topics: BTreeMap::new(),
+            },
+        };
+        self.update.record(change);
+    }
+
+    /// Follows the topics, so that [`open`](Self::open) and [`reset`](Self::reset) may use them.
+    pub(super) fn catch_up(&mut self, catalog: &Catalog) -> Result<(), Error> {
+        if catalog.version() < self.catalog_version {
+            return Err(Error::MetadataBehind);
+        }
+        self.follow(catalog, true);
+        Ok(())
+    }
+
+    /// Follows topics that are no older than those it has seen. Without room, partitions that are
+    /// new get their queues only with the next join or reset.
+    pub(crate) fn follow(&mut self, catalog: &Catalog, has_room: bool) {
+        self.catalog_version = catalog.version();
+        let topics = self.group().topics.keys().copied();
+        for deleted in Vec::from_iter(topics.filter(|id| catalog.topic(*id).is_none())) {
+            self.record(Change::TopicRemoved(deleted));
+        }
+        let mut actions = self.on_replaced_logs(catalog);
+        if has_room {
+            // All their records came after the group had asked for the topic.
+            let mut new = self.added(catalog);
+            new.extend(self.unopened(catalog));
+            actions.extend(
+                new.into_iter()
+                    .map(|at| (at, Action::Open(Start::EARLIEST))),
+            );
+        }
+        self.issue(actions, catalog);
+    }
+
+    /// A recovered or restored log may be from before its queue was opened.
+    fn on_replaced_logs(&self, catalog: &Catalog) -> Actions {
+        let queues = self.group().queues.iter();
+        let replaced = queues.filter(|(at, queue)| queue.log != catalog.log_of(**at));
+        let actions = replaced.map(|(at, queue)| match queue.action {
+            Action::Reset(start) if queue.is_confirmed => (*at, Action::Open(start)),
+            action => (*at, action),
+        });
+        actions.collect()
+    }
+
+    /// The partitions that were added to topics whose queues the group keeps.
+    fn added(&self, catalog: &Catalog) -> Vec<TopicIdPartition> {
+        let (group, mut added) = (self.group(), Vec::new());
+        for (id, seen) in &group.topics {
+            let mut queues = group.queues_of(*id);
+            if queues.any(|(_, queue)| queue.action != Action::Drop) {
+                added.extend(partitions_from(seen.partitions, *id, catalog));
+            }
+        }
+        added
+    }
+
+    /// The partitions of subscribed topics that have no queue.
+    fn unopened(&self, catalog: &Catalog) -> Vec<TopicIdPartition> {
+        let group = self.group();
+        let topics = group.subscribers.keys().filter_map(|it| catalog.id_of(it));
+        let partitions = topics.flat_map(|id| partitions_from(0, id, catalog));
+        Vec::from_iter(partitions.filter(|at| !group.queues.contains_key(at)))
+    }
+
+    /// Opens the queues that the subscriptions lack.
+    pub(super) fn open(&mut self, reset: OffsetReset, catalog: &Catalog) {
+        let open = Action::Open(match reset {
+            OffsetReset::Earliest => Start::EARLIEST,
+            OffsetReset::Latest => Start::Latest,
+            OffsetReset::ByDuration(ms) => {
+                Start::Time(self.now_ms.saturating_sub_unsigned(ms).max(0))
+            }
+        });
+        let unopened = self.unopened(catalog).into_iter();
+        self.issue(unopened.map(|at| (at, open)).collect(), catalog);
+    }
+
+    pub(crate) fn reset(
+        &mut self,
+        starts: &[(TopicIdPartition, Start)],
+        catalog: &Catalog,
+    ) -> Result<(), Error> {
+        self.check_empty()?;
+        if self.group().is_being_deleted {
+            return Err(Error::QueuesChanging);
+        }
+        self.catch_up(catalog)?;
+        if !starts.iter().all(|(at, _)| catalog.has_partition(*at)) {
+            return Err(Error::MetadataBehind);
+        }
+        let actions = starts.iter().map(|(at, it)| (*at, Action::Reset(*it)));
+        self.issue(actions.collect(), catalog);
+        Ok(())
+    }
+
+    /// Drops the queues in these topics, and returns their partitions.
+    pub(crate) fn drop_queues(
+        &mut self,
+        topics: &BTreeSet<TopicId>,
+    ) -> Result<Vec<TopicIdPartition>, Error> {
+        self.check_empty()?;
+        let (generation, mut partitions) = (self.next_generation(), Vec::new());
+        let mut changed = Vec::new();
+        for (at, queue) in topics.iter().flat_map(|id| self.group().queues_of(*id)) {
+            partitions.push(*at);
+            if queue.action != Action::Drop {
+                changed.push((*at, Some(pending(generation, Action::Drop, queue.log))));
+            }
+        }
+        self.set_queues(changed);
+        Ok(partitions)
+    }
+
+    /// Drops all queues. The group ends when the last partition has confirmed that.
+    pub(crate) fn delete(&mut self) -> Result<(), Error> {
+        let topics = self.group().topics.keys().copied().collect();
+        self.drop_queues(&topics)?;
+        if !self.group().is_being_deleted {
+            self.record(Change::DeletionBegun);
+        }
+        Ok(())
+    }
+
+    /// Takes the answers to controls that are still pending, and ignores all others.
+    pub(crate) fn report(&mut self, receipts: &[Receipt]) {
+        let mut changed = BTreeMap::new();
+        for receipt in receipts {
+            let queue = self.group().queues.get(&receipt.partition).copied();
+            let is_awaited = |it: &Queue| !it.is_confirmed && it.generation == receipt.generation;
+            if let Some(before) = queue.filter(is_awaited) {
+                let after = self.answered(before, receipt.outcome);
+                if after != Some(before) {
+                    changed.insert(receipt.partition, after);
+                }
+            }
+        }
+        let topics = BTreeSet::from_iter(changed.keys().map(|at| at.topic));
+        self.set_queues(changed.into_iter().collect());
+        for topic in topics {
+            if self.group().queues_of(topic).next().is_none() {
+                self.record(Change::TopicRemoved(topic));
+            }
+        }
+    }
+
+    /// What an outcome makes of a queue; `None`: it is gone.
+    fn answered(&self, queue: Queue, outcome: Outcome) -> Option<Queue> {
+        match (outcome, queue.action) {
+            (Outcome::At(theirs), _) if theirs > queue.generation => Some(Queue {
+                generation: self.next_generation().max(theirs.saturating_add(1)),
+                ..queue
+            }),
+            (Outcome::At(_), Action::Drop) => None,
+            (Outcome::At(_), _) => Some(Queue {
+                is_confirmed: true,
+                ..queue
+            }),
+            // With no queue to replace, it does what an open does, for which no join has to wait.
+            (Outcome::NoRoom, Action::Reset(start)) => Some(Queue {
+                action: Action::Open(start),
+                ..queue
+            }),
+            (Outcome::NoRoom, _) => Some(queue),
+        }
+    }
+
+    fn check_empty(&self) -> Result<(), Error> {
+        match self.group().members.len() {
+            0 => Ok(()),
+            members => Err(Error::NotEmpty { members }),
+        }
+    }
+
+    /// Issues controls for partitions of the catalog, and notes their topics as they are now.
+    fn issue(&mut self, actions: Actions, catalog: &Catalog) {
+        for id in BTreeSet::from_iter(actions.keys().map(|at| at.topic)) {
+            let topic = catalog.topic(id).expect("deleted topics are forgotten");
+            let seen = QueuedTopic {
+                name: topic.name.clone(),
+                partitions: topic.partition_count(),
+            };
+            if self.group().topics.get(&id) != Some(&seen) {
+                self.record(Change::TopicSet(id, seen));
+            }
+        }
+        let generation = self.next_generation();
+        let queues = (actions.into_iter())
+            .map(|(at, action)| (at, Some(pending(generation, action, catalog.log_of(at)))));
+        self.set_queues(queues.collect());
+    }
+
+    fn set_queues(&mut self, queues: Vec<(TopicIdPartition, Option<Queue>)>) {
+        if !queues.is_empty() {
+            self.record(Change::QueuesSet(queues));
+        }
+    }
+
+    fn next_generation(&self) -> u64 {
+        let clock = u64::try_from(self.now_ms).unwrap_or(0);
+        self.group().generation.saturating_add(1).max(clock)
+    }
+}
+
+fn pending(generation: u64, action: Action, log: u64) -> Queue {
+    Queue {
+        generation,
+        action,
+        log,
+        is_confirmed: false,
+    }
+}
+
+/// The partitions of a topic from this number on.
+fn partitions_from(first: u32, topic: TopicId, catalog: &Catalog) -> Vec<TopicIdPartition> {
+    let count = catalog.topic(topic).map_or(0, |it| it.partition_count());
+    let indexes = (first..count).map(PartitionIndex);
+    Vec::from_iter(indexes.map(|index| TopicIdPartition { topic, index }))
+}
