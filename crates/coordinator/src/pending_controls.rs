@@ -53,6 +53,11 @@ impl PendingControls {
         all_of(&self.0.borrow())
     }
 
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.0.borrow().is_empty()
+    }
+
     /// A watch of all of them.
     pub fn watch(&self) -> ControlsWatch {
         let mut changes = self.0.subscribe();
@@ -192,6 +197,6 @@ mod tests {
         assert_eq!(outcome(), None, "that failure is of an earlier control");
         controls.publish(&group, Vec::new());
         assert_eq!(outcome(), Some(Ok(())));
-        assert!(controls.groups().is_empty());
+        assert!(controls.is_empty());
     }
 }

@@ -22,6 +22,7 @@ mod group_upkeep;
 mod joining;
 mod leadership;
 mod live_config;
+mod queue_controls;
 mod reassignment;
 mod reconciler;
 mod remote;
@@ -46,7 +47,9 @@ use engine::Engine;
 pub use error::Error;
 use futures::future::BoxFuture;
 use highwater_cluster::peer::Peers;
-use highwater_cluster::{ControllerClient, Coordination, DiskSurvey, Relay, TransactionSteps};
+use highwater_cluster::{
+    ControllerClient, Coordination, DiskSurvey, QueueLeaders, Relay, TransactionSteps,
+};
 use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
 use highwater_consensus::Shards;
@@ -79,6 +82,7 @@ pub struct Node {
     pub shards: Shards<GroupMachine>,
     pub peers: Peers,
     pub transaction_steps: TransactionSteps,
+    pub queue_leaders: QueueLeaders,
     pub disks: DiskSurvey,
     pub relay: Relay,
     /// `None` without a `remote.url`.

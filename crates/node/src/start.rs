@@ -12,7 +12,7 @@ use highwater_cluster::peer::{self, LocalBroker, Peers, PeersSpec, RUNNING_AT, T
 use highwater_cluster::trusted_clock::TrustedClock;
 use highwater_cluster::{
     ControllerClient, Coordination, DiskSurvey, Evictions, MAX_SCHEMA_LOG_MESSAGE_BYTES,
-    MemberOwners, Partitions, Ranges, Relay, SchemaLog, TransactionSteps, Watermarks,
+    MemberOwners, Partitions, QueueLeaders, Ranges, Relay, SchemaLog, TransactionSteps, Watermarks,
 };
 use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
@@ -308,6 +308,7 @@ impl Running {
         let coordination = Arc::new(Coordination::new(Arc::clone(&self.cluster)));
         self.look_after_replicas(&health, &coordination);
         self.look_after_transactions();
+        self.look_after_share_groups(&coordination);
         self.look_after_bucket(&health, &coordination);
         let compaction = Arc::new(Throttle::new(self.config.compaction.bytes_per_second));
         self.start_cleaner(Arc::clone(&compaction));
@@ -324,6 +325,7 @@ impl Running {
             .spawn(note_displacement(config, peers, Arc::clone(&health), told));
         Node {
             transaction_steps: self.transaction_steps(),
+            queue_leaders: self.queue_leaders(),
             disks: self.disk_survey(),
             relay: self.relay,
             bucket: self.bucket,
@@ -359,6 +361,14 @@ impl Running {
     fn partitions(&self) -> Partitions {
         let (cluster, hosted) = (Arc::clone(&self.cluster), Arc::clone(&self.hosted));
         Partitions::new(self.peers.me().broker, cluster, hosted, &self.peers)
+    }
+
+    fn queue_leaders(&self) -> QueueLeaders {
+        QueueLeaders {
+            partitions: self.partitions(),
+            peers: self.peers.clone(),
+            clock: Arc::clone(&self.clock),
+        }
     }
 
     fn transaction_steps(&self) -> TransactionSteps {

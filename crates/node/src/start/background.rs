@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::Running;
 use crate::cleaner::Cleaner;
 use crate::leadership::Handovers;
+use crate::queue_controls::QueueControls;
 use crate::reassignment::Reassigner;
 use crate::replica_repair::{RangeRepairs, ReplicaRepair};
 use crate::room::Room;
@@ -103,6 +104,11 @@ impl Running {
         self.tasks.spawn(Arc::clone(&upkeep).run());
         self.tasks
             .spawn(upkeep.clean_up(self.config.transactions.id_expiration_ms));
+    }
+
+    pub(super) fn look_after_share_groups(&self, coordination: &Arc<Coordination>) {
+        let controls = QueueControls::new(self.queue_leaders(), Arc::clone(coordination));
+        self.tasks.spawn(controls.run());
     }
 
     pub(super) fn start_cleaner(&self, throttle: Arc<Throttle>) {
