@@ -3231,7 +3231,8 @@ pub struct GroupConfig {
     /// Its name.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Its value.
+    /// Its value. Empty for `share.auto.offset.reset` and `share.isolation.level` unless they are set: their defaults
+    /// depend on `DescribedGroup.is_native`.
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
     /// Whether it was set, or has its default.

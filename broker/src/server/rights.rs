@@ -125,6 +125,39 @@ fn request(method: &str) -> Vec<u8> {
                 ..Default::default()
             })
         }),
+        // Their requests begin with the group.
+        "QueueAlterConfigs" | "QueueDescribe" | "QueueDescribeConfigs" => {
+            message!(DescribeQueuesRequest { group_id: group })
+        }
+        "QueueDelete" => message!(DeleteQueuesRequest {
+            group_id: group,
+            topics: vec![topic]
+        }),
+        "QueueHeartbeat" => message!(QueueHeartbeatRequest {
+            group_id: group,
+            member_id: "member".to_owned(),
+            topics: vec![topic]
+        }),
+        "QueueReset" => message!(ResetQueuesRequest {
+            group_id: group,
+            queues: vec![v1::QueueReset {
+                partition: partition(),
+                offset: 0
+            }]
+        }),
+        // Their requests begin with the same fields.
+        "QueueSettle" | "QueueTake" => message!(TakeRequest {
+            group_id: group,
+            member_id: "member".to_owned(),
+            partitions: vec![v1::QueuePartitionRequest {
+                partition: partition(),
+                acknowledgements: vec![v1::Acknowledgement {
+                    verdict: v1::Verdict::Accept.into(),
+                    ..Default::default()
+                }]
+            }],
+            max_records: 1
+        }),
         "TransferLeader" => message!(TransferLeaderRequest {
             partition: partition()
         }),
@@ -178,6 +211,14 @@ fn request(method: &str) -> Vec<u8> {
     }
 }
 
+/// The name of the method at a path. Those of queues get a prefix: alone they are ambiguous.
+fn name_of(path: &str) -> String {
+    match path.rsplit_once('/').unwrap() {
+        ("/highwater.v1.QueuesService", method) => format!("Queue{method}"),
+        (_, method) => method.to_owned(),
+    }
+}
+
 /// The rules that a row asks for.
 fn needs(method: &str, access: Access) -> Vec<Rule> {
     let (topic, group) = (Resource::Topic(TOPIC), Resource::Group(GROUP));
@@ -191,7 +232,8 @@ fn needs(method: &str, access: Access) -> Vec<Rule> {
         Access::Group(permission) => Some(allow(permission, group)),
     };
     let of_topic = match method {
-        "CommitOffsets" | "DeleteOffsets" | "Heartbeat" => Some(allow(Permission::Read, topic)),
+        "CommitOffsets" | "DeleteOffsets" | "Heartbeat" | "QueueDelete" | "QueueHeartbeat"
+        | "QueueReset" | "QueueSettle" | "QueueTake" => Some(allow(Permission::Read, topic)),
         "FetchOffsets" => Some(allow(Permission::Describe, topic)),
         _ => None,
     };
@@ -235,7 +277,7 @@ async fn each_method_needs_exactly_the_rights_of_its_row() {
         .await
         .unwrap();
     for (path, access) in METHODS.iter().filter(|(_, access)| *access != Access::Open) {
-        let (_, method) = path.rsplit_once('/').unwrap();
+        let method = &name_of(path);
         let answer_with = async |add: Vec<Rule>| {
             let remove = vec![RuleFilter::default()];
             let change = RulesChange { remove, add }.encode().encode_to_vec();

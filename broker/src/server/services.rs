@@ -78,6 +78,7 @@ impl Services<'_> {
             connections: Default::default(),
             coordinators: self.coordinators(),
             coordination: Arc::clone(&self.node.coordination),
+            queue_leaders: self.node.queue_leaders.clone(),
             stop: self.stop.clone(),
         }
     }

@@ -30,7 +30,7 @@ pub(crate) struct Groups {
 
 impl Groups {
     /// The error of one item, counted.
-    fn error(&self, method: &str, error: ApiError) -> v1::Error {
+    pub(crate) fn error(&self, method: &str, error: ApiError) -> v1::Error {
         item_error(&self.metrics, method, error)
     }
 

@@ -19,6 +19,7 @@ mod offsets;
 mod placement;
 mod produce;
 mod produce_stream;
+mod queues;
 mod recovery;
 mod remote;
 mod routes;

@@ -17,6 +17,7 @@ use v1::groups_service_server::GroupsService;
 use v1::offsets_service_server::OffsetsService;
 use v1::placement_service_server::PlacementService;
 use v1::produce_service_server::ProduceServiceServer;
+use v1::queues_service_server::QueuesService;
 use v1::recovery_service_server::RecoveryService;
 use v1::remote_service_server::RemoteService;
 use v1::schema_service_server::SchemaService;
@@ -36,6 +37,7 @@ use crate::groups::Groups;
 use crate::offsets::Offsets;
 use crate::placement::Placement;
 use crate::produce::Produce;
+use crate::queues::Queues;
 use crate::recovery::Recovery;
 use crate::remote::Remote;
 use crate::schemas::Schemas;
@@ -76,6 +78,10 @@ pub fn routes(operations: &Operations, stop: &CancellationToken) -> Routes {
     let groups = Groups {
         groups: operations.groups.clone(),
         metrics: Arc::clone(&operations.metrics),
+    };
+    let queues = Queues {
+        operations: operations.clone(),
+        groups: groups.clone(),
     };
     table! {
         services_with_streams(operations, stop);
@@ -119,6 +125,16 @@ pub fn routes(operations: &Operations, stop: &CancellationToken) -> Routes {
             DecommissionBroker: decommission_broker,
             CancelDecommission: cancel_decommission,
             ReplaceBroker: replace_broker,
+        }
+        QueuesService for queues => {
+            Heartbeat: heartbeat,
+            Take: take,
+            Settle: settle,
+            Describe: describe,
+            Reset: reset,
+            Delete: delete,
+            DescribeConfigs: describe_configs,
+            AlterConfigs: alter_configs,
         }
         RecoveryService for Recovery(operations.recovery.clone()) => {
             DescribeLeaderless: describe_leaderless,

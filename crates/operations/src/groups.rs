@@ -1,4 +1,4 @@
-//! Consumer groups: joining, leaving, committed offsets.
+//! Consumer groups and share groups: joining, leaving, committed offsets, the life of queues.
 //!
 //! Clients may ask any broker. The leader of the group's coordinator answers; other brokers
 //! redirect to it. A coordinator only returns decisions that it made as leader. Offsets are read
@@ -7,9 +7,12 @@
 mod administration;
 mod all_commits;
 mod classic;
+mod configs;
 mod connections;
 mod identity;
 mod intake;
+mod share_members;
+mod share_queues;
 mod stable_offsets;
 mod tasks;
 mod unchecked_commit;
@@ -21,19 +24,21 @@ use std::time::Duration;
 pub use all_commits::CommitSource;
 use connections::MemberConnections;
 use highwater_cluster::api_error;
-use highwater_cluster::{Coordination, MemberOwners};
+use highwater_cluster::{Coordination, MemberOwners, QueueLeaders};
 use highwater_config::GroupsConfig;
 use highwater_controller::Feature;
 pub use highwater_controller::OFFSETS_TOPIC;
 use highwater_coordinator::{
-    self as coordinator, Command, CommittedOffset, Dialect, FetchOffsets, GroupSummary,
-    HeartbeatKind, Subscription,
+    self as coordinator, Command, CommittedOffset, Dialect, FetchOffsets, HeartbeatKind,
+    Subscription,
 };
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::{Change, audited};
-use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId, TopicIdPartition};
+use highwater_proto::{ApiError, Reason, TopicId, TopicIdPartition};
 pub(crate) use intake::member_id;
 pub use intake::{client_host, is_about_regex};
+pub use share_members::{ShareDialect, ShareHeartbeat, ShareMembership};
+pub use share_queues::{DeletedQueues, DescribedQueue};
 pub use stable_offsets::Stability;
 pub use tasks::{Stage, TaskReport};
 use tokio::time::Instant;
@@ -59,6 +64,7 @@ pub struct Groups {
     pub coordination: Arc<Coordination>,
     pub owners: Arc<MemberOwners>,
     pub connections: MemberConnections,
+    pub queue_leaders: QueueLeaders,
     pub stop: CancellationToken,
 }
 
@@ -138,15 +144,6 @@ pub struct FetchedOffsets {
     pub unstable: BTreeSet<TopicIdPartition>,
 }
 
-/// The groups that this broker coordinates, and the coordinators of the others.
-#[derive(Debug, Default)]
-pub struct GroupList {
-    /// By id.
-    pub groups: Vec<GroupSummary>,
-    /// Coordinators that are led elsewhere, each with its broker if known.
-    pub elsewhere: Vec<(PartitionIndex, Option<u32>)>,
-}
-
 impl Groups {
     pub fn config(&self) -> &GroupsConfig {
         &self.coordinators.config.groups
@@ -215,10 +212,7 @@ impl Groups {
             beat.max_wait_ms.min(heartbeat_interval_ms),
             self.coordination.now(),
         );
-        let mut answer_by = Instant::now() + Duration::from_millis(u64::from(wait));
-        if let Some(deadline) = caller.deadline() {
-            answer_by = answer_by.min(deadline.checked_sub(ANSWER_TIME).unwrap_or(deadline));
-        }
+        let answer_by = end_of_wait(caller, Duration::from_millis(u64::from(wait)));
         let place = Box::pin(coordinators.place_of(&group)).await?;
         let watch = place.coordinator.view.watch(&group);
         let mut response = Box::pin(self.admit(caller, &place, &heartbeat, beat.bytes)).await?;
@@ -484,6 +478,14 @@ fn results_of(refusals: &[Option<coordinator::Error>]) -> Vec<Result<(), ApiErro
 /// The memory that offsets take in a command.
 pub(super) fn memory_of(items: &[coordinator::CommitItem]) -> usize {
     size_of_val(items) + items.iter().map(|item| item.metadata.len()).sum::<usize>()
+}
+
+/// When a wait that begins now ends: in time for the caller to get its answer.
+fn end_of_wait(caller: &Caller, wait: Duration) -> Instant {
+    let end = Instant::now() + wait;
+    caller.deadline().map_or(end, |deadline| {
+        end.min(deadline.checked_sub(ANSWER_TIME).unwrap_or(deadline))
+    })
 }
 
 /// Shortens a wait from `now` on by 1 % at most, so that it ends on the grid.

@@ -57,8 +57,9 @@ pub use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
 pub use findings::partition_findings;
 pub(crate) use findings::{crash_loop, disk_stalled};
 pub use groups::{
-    Asker, CommitSource, FetchedOffsets, Groups, Heartbeat, OFFSETS_TOPIC, OffsetChange,
-    OffsetToCommit, Stability, Stage, TaskReport, client_host, is_about_regex,
+    Asker, CommitSource, DeletedQueues, DescribedQueue, FetchedOffsets, Groups, Heartbeat,
+    OFFSETS_TOPIC, OffsetChange, OffsetToCommit, ShareDialect, ShareHeartbeat, ShareMembership,
+    Stability, Stage, TaskReport, client_host, is_about_regex,
 };
 pub use highwater_backup::{Position, Root};
 pub use highwater_controller::backup::{HoldCause, KeptPoint};

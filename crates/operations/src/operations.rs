@@ -14,6 +14,7 @@ use crate::{
 };
 
 /// What the handlers of requests work with.
+#[derive(Clone)]
 pub struct Operations {
     pub config: Arc<Config>,
     pub authenticator: Arc<Authenticator>,

@@ -25,7 +25,8 @@ use highwater_net::access::{Caller, Permission, QuotaKind, Resource};
 use highwater_net::audit::{Event, audited};
 use highwater_net::health::Health;
 use highwater_proto::{ApiError, BrokerId, TopicId};
-use highwater_topic::config_keys::{self, Overrides};
+use highwater_topic::TopicConfig;
+use highwater_topic::config_keys::{Configuration, Overrides};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -110,7 +111,7 @@ impl Topics {
         let audit = (!topic.validate_only).then(|| {
             caller.change("topic_created", |event| {
                 let event = event.with("topic", &topic.name);
-                with_configs(
+                with_configs::<TopicConfig>(
                     event.with_some("partitions", topic.partitions),
                     &topic.configs,
                     &[],
@@ -171,7 +172,7 @@ impl Topics {
         let needed = Feature::higher(needed, Feature::needed_by_topic(&change.name, &change.set));
         let audit = (!change.validate_only).then(|| {
             caller.change("topic_altered", |event| {
-                with_configs(
+                with_configs::<TopicConfig>(
                     event.with("topic", &change.name),
                     &change.set,
                     &change.unset,
@@ -374,14 +375,18 @@ fn created_in(response: &controller::Response) -> Result<CreatedTopic, ApiError>
 }
 
 /// Adds each config as a field of its own, so that a long value cannot hide another config.
-fn with_configs(mut event: Event, set: &Overrides, unset: &[String]) -> Event {
+pub(crate) fn with_configs<C: Configuration>(
+    mut event: Event,
+    set: &Overrides,
+    unset: &[String],
+) -> Event {
     let unset = unset.iter().map(|name| (name, "default"));
     for (name, value) in set
         .iter()
         .map(|(name, value)| (name, &**value))
         .chain(unset)
     {
-        if let Ok(key) = config_keys::key(name) {
+        if let Ok(key) = C::key(name) {
             event = event.with(key.name, value);
         }
     }

@@ -2,8 +2,9 @@
 //!
 //! The progress in a partition, its *queue*, is in that partition's own log. The coordinator knows
 //! the members, and which partitions have queues. It logs a *control* to open, reset or drop one. A
-//! task of the broker delivers that, and reports the answer as a [`Receipt`]. Until then the control
-//! is *pending*. A partition is assigned once it has confirmed, and nothing is ever revoked.
+//! task of the broker delivers that, and reports the answer as a [`Receipt`]. Until then the
+//! control is *pending*. A partition is assigned once it has confirmed. No member ever waits for
+//! another to give one up.
 //!
 //! Each control has a *generation* above the group's last one and not below the wall clock, so
 //! generations also rise across deletions and restores. Where they do not, the partition says so,

@@ -69,7 +69,7 @@ pub(super) fn listed(group: GroupSummary) -> v1::ListedGroup {
 }
 
 impl Groups {
-    pub(super) fn name_partition(&self, partition: TopicIdPartition) -> v1::TopicPartition {
+    pub(crate) fn name_partition(&self, partition: TopicIdPartition) -> v1::TopicPartition {
         v1::TopicPartition {
             topic: self.groups.topic_name(partition.topic),
             topic_id: topic_id(partition.topic),
@@ -78,7 +78,7 @@ impl Groups {
     }
 
     /// Partitions by topic; they come sorted.
-    pub(super) fn name_partitions(
+    pub(crate) fn name_partitions(
         &self,
         partitions: &[TopicIdPartition],
     ) -> Vec<v1::TopicPartitions> {

@@ -133,6 +133,20 @@ pub const METHODS: &[(&str, Access)] = &[
     ("/highwater.v1.ProduceService/Produce", Topic(Write)),
     ("/highwater.v1.ProduceService/ProduceStream", Topic(Write)),
     (
+        "/highwater.v1.QueuesService/AlterConfigs",
+        Group(AlterConfigs),
+    ),
+    ("/highwater.v1.QueuesService/Delete", Group(Delete)),
+    ("/highwater.v1.QueuesService/Describe", Group(Describe)),
+    (
+        "/highwater.v1.QueuesService/DescribeConfigs",
+        Group(DescribeConfigs),
+    ),
+    ("/highwater.v1.QueuesService/Heartbeat", Group(Read)),
+    ("/highwater.v1.QueuesService/Reset", Group(Read)),
+    ("/highwater.v1.QueuesService/Settle", Group(Read)),
+    ("/highwater.v1.QueuesService/Take", Group(Read)),
+    (
         "/highwater.v1.RecoveryService/DescribeLeaderless",
         Cluster(Describe),
     ),

@@ -1,16 +1,26 @@
-//! Describes, lists and deletes consumer groups, and deletes their offsets.
+//! Describes, lists and deletes groups, and deletes their offsets.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use highwater_coordinator::{self as coordinator, Command, DeleteOffsets, GroupSummary, GroupView};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::{Change, audited};
-use highwater_proto::{ApiError, TopicIdPartition};
+use highwater_proto::{ApiError, PartitionIndex, TopicIdPartition};
 
-use super::{Asker, GroupList, Groups, allowed, intake, results_of};
+use super::{Asker, Groups, allowed, intake, results_of};
 use crate::confirmation::confirm_by;
 use crate::coordinators::{LocalCoordinator, hint_of, unexpected};
 use crate::named::Named;
+
+/// The groups that this broker coordinates, and the coordinators of the others.
+#[derive(Debug, Default)]
+pub struct GroupList {
+    /// By id.
+    pub groups: Vec<GroupSummary>,
+    /// Coordinators that are led elsewhere, each with its broker if known.
+    pub elsewhere: Vec<(PartitionIndex, Option<u32>)>,
+}
 
 impl Groups {
     /// A group with all of its members.
@@ -31,7 +41,10 @@ impl Groups {
 
     /// A group's coordinator, once a majority has confirmed it. One that has been replaced would
     /// miss the newest groups and members.
-    async fn confirmed_place_of(&self, group: &str) -> Result<LocalCoordinator, ApiError> {
+    pub(super) async fn confirmed_place_of(
+        &self,
+        group: &str,
+    ) -> Result<LocalCoordinator, ApiError> {
         let place = self.coordinators.place_of(group).await?;
         self.coordinators.confirm_leadership(&place).await?;
         Ok(place)
@@ -70,19 +83,21 @@ impl Groups {
         }
     }
 
-    /// Deletes a group without members, and its offsets.
+    /// Deletes a group without members, and its offsets or queues.
     ///
     /// # Errors
-    /// What the coordinator refuses.
+    /// What the coordinator refuses; `REQUEST_TIMED_OUT` if a queue is not dropped in time.
     pub async fn delete(&self, caller: &Caller, group: &str) -> Result<(), ApiError> {
         let may = || allowed(caller, group, Permission::Delete);
         let group = confirm_by(&self.coordinators.controller, caller, may).await?;
         let place = self.confirmed_place_of(&group).await?;
         let bytes = group.len();
         let audit = caller.change("group_deleted", |event| event.with("group", &group));
-        let command = Command::DeleteGroup { group };
+        let command = Command::DeleteGroup {
+            group: Arc::clone(&group),
+        };
         match audited([audit], self.coordinators.ask(&place, command, bytes)).await? {
-            coordinator::Response::Done => Ok(()),
+            coordinator::Response::Done => self.await_drops(caller, &place, &group, None).await,
             _ => Err(unexpected()),
         }
     }

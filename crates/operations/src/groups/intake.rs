@@ -105,11 +105,7 @@ pub(super) fn heartbeat(
             )));
         }
     };
-    if beat.client_id.len() > MAX_LABEL_BYTES || beat.rack.len() > MAX_LABEL_BYTES {
-        return Err(invalid(format!(
-            "`client_id` and `rack` must have at most {MAX_LABEL_BYTES} bytes"
-        )));
-    }
+    check_labels(beat.client_id, beat.rack)?;
     let assignor = match beat.assignor {
         "" => None,
         name => Some(name.parse::<Assignor>().map_err(|()| {
@@ -146,6 +142,15 @@ pub(super) fn heartbeat(
         catalog: Arc::<Catalog>::default(),
         at: Duration::ZERO,
     })
+}
+
+pub(super) fn check_labels(client_id: &str, rack: &str) -> Result<(), ApiError> {
+    if client_id.len() > MAX_LABEL_BYTES || rack.len() > MAX_LABEL_BYTES {
+        return Err(invalid(format!(
+            "`client_id` and `rack` must have at most {MAX_LABEL_BYTES} bytes"
+        )));
+    }
+    Ok(())
 }
 
 /// Checks the properties of a classic member.
@@ -197,12 +202,25 @@ fn rebalance_timeout_ms(asked: u32, config: &GroupsConfig) -> Result<u32, ApiErr
     }
 }
 
-fn check_subscription(wanted: &Subscription, config: &GroupsConfig) -> Result<(), ApiError> {
-    let most = config.max_topics;
-    within(wanted.names.len(), "topics", "groups.max_topics", most)?;
-    if wanted.names.iter().any(|name| !is_name(name)) {
-        return Err(invalid("`subscription` contains an invalid topic name"));
+/// Checks the names of the topics that a member asks for.
+pub(super) fn check_topics(
+    names: &BTreeSet<String>,
+    config: &GroupsConfig,
+) -> Result<(), ApiError> {
+    within(
+        names.len(),
+        "topics",
+        "groups.max_topics",
+        config.max_topics,
+    )?;
+    if names.iter().any(|name| !is_name(name)) {
+        return Err(invalid("the subscription contains an invalid topic name"));
     }
+    Ok(())
+}
+
+fn check_subscription(wanted: &Subscription, config: &GroupsConfig) -> Result<(), ApiError> {
+    check_topics(&wanted.names, config)?;
     let unusable = |problem: String| {
         let (key, value) = ABOUT_REGEX;
         invalid(format!("`topic_regex` cannot be used: {problem}")).with(key, value)

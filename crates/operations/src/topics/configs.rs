@@ -1,4 +1,4 @@
-//! Changes of a topic's configs that depend on what is set now.
+//! Changes of a topic's or group's configs that depend on what is set now.
 //!
 //! The current configs are read before the controller is asked. If two clients edit one list at
 //! the same moment, the later edit wins.
@@ -9,13 +9,14 @@ use highwater_cluster::api_error;
 use highwater_controller::AlterTopic;
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_proto::{ApiError, Reason};
-use highwater_topic::config_keys::{self, Key, Overrides, ValueType, list_items};
+use highwater_topic::TopicConfig;
+use highwater_topic::config_keys::{Configuration, Key, Overrides, ValueType, list_items};
 
 use super::Topics;
 use crate::Ownership;
 use crate::confirmation::confirm_with_newest_image;
 
-/// Changes of the configs of one topic.
+/// Changes of the configs of one topic or group.
 #[derive(Clone, Debug)]
 pub struct ConfigEdits {
     /// Each with the name of its config.
@@ -34,6 +35,33 @@ pub enum ConfigEdit {
     Append(String),
     /// Removes these items from a list.
     Subtract(String),
+}
+
+impl ConfigEdits {
+    /// The configs to set and those to unset, where these `overrides` are set now.
+    pub(crate) fn applied_to<C: Configuration>(
+        &self,
+        overrides: &Overrides,
+    ) -> Result<(Overrides, Vec<String>), ApiError> {
+        let (mut set, mut unset) = (Overrides::new(), Vec::new());
+        for (name, edit) in self.edits.iter().cloned() {
+            let key = C::key(&name).map_err(|error| api_error::of_controller(&error.into()))?;
+            if set.contains_key(&name) || unset.contains(&name) {
+                let subject = C::SUBJECT;
+                let problem = format!("the request names {subject} config `{name}` more than once");
+                return Err(ApiError::new(Reason::InvalidRequest, problem));
+            }
+            match edited_value(key, overrides, edit)? {
+                Some(value) => drop(set.insert(name, value)),
+                None => unset.push(name),
+            }
+        }
+        if self.reset_others {
+            let others = overrides.keys().filter(|name| !set.contains_key(*name));
+            unset.extend(others.cloned());
+        }
+        Ok((set, unset))
+    }
 }
 
 impl Topics {
@@ -55,28 +83,7 @@ impl Topics {
         };
         confirm_with_newest_image(&self.controller, caller, check).await?;
         let topic = self.find(caller, Permission::AlterConfigs, name)?;
-        let (mut set, mut unset) = (Overrides::new(), Vec::new());
-        for (name, edit) in change.edits {
-            let key =
-                config_keys::key(&name).map_err(|error| api_error::of_controller(&error.into()))?;
-            if set.contains_key(&name) || unset.contains(&name) {
-                let problem = format!("the request names topic config `{name}` more than once");
-                return Err(ApiError::new(Reason::InvalidRequest, problem));
-            }
-            match edited_value(key, &topic.overrides, edit)? {
-                Some(value) => drop(set.insert(name, value)),
-                None => unset.push(name),
-            }
-        }
-        if change.reset_others {
-            unset.extend(
-                topic
-                    .overrides
-                    .keys()
-                    .filter(|name| !set.contains_key(*name))
-                    .cloned(),
-            );
-        }
+        let (set, unset) = change.applied_to::<TopicConfig>(&topic.overrides)?;
         let change = AlterTopic {
             name: topic.name.clone(),
             topic_id: Some(topic.id),
@@ -116,8 +123,8 @@ impl Topics {
 }
 
 /// The value of a config after an edit; `None` for its default.
-fn edited_value(
-    key: &Key,
+fn edited_value<C: Configuration>(
+    key: &Key<C>,
     overrides: &Overrides,
     edit: ConfigEdit,
 ) -> Result<Option<String>, ApiError> {
@@ -128,7 +135,8 @@ fn edited_value(
         ConfigEdit::Subtract(items) => (String::new(), items),
     };
     if key.value_type() != ValueType::List {
-        let problem = format!("topic config `{}` is not a list: set it instead", key.name);
+        let (subject, name) = (C::SUBJECT, key.name);
+        let problem = format!("{subject} config `{name}` is not a list: set it instead");
         return Err(ApiError::new(Reason::InvalidConfig, problem));
     }
     let current = overrides
