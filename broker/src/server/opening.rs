@@ -171,8 +171,9 @@ impl Opening<'_> {
         let rules = operations.access.clone().confirm_rules(self.stop.clone());
         let sessions = Arc::clone(&operations.authenticator).run(Arc::clone(&self.node.health));
         let sessions = unless_aborted(self.abort.clone(), sessions);
+        let queues = Arc::clone(&operations.queues).keep();
         tokio::spawn(async move {
-            tokio::join!(stalls, audit, rules, sessions, secrets);
+            tokio::join!(stalls, audit, rules, sessions, secrets, queues);
         })
     }
 }

@@ -72,6 +72,16 @@ impl Services<'_> {
         )
     }
 
+    fn queues(&self, reader: &Arc<Reader>) -> ops::Queues {
+        let (controller, broker) = (self.node.controller.clone(), self.partitions.me());
+        let leaders = self.node.queue_leaders.clone();
+        ops::Queues::new(
+            Arc::clone(reader),
+            leaders,
+            ProducerIds::new(controller, broker),
+        )
+    }
+
     fn groups(&self) -> ops::Groups {
         ops::Groups {
             owners: Arc::clone(&self.node.transaction_steps.owners),
@@ -170,6 +180,7 @@ impl Services<'_> {
         let groups = self.groups();
         let schemas = self.schemas();
         let appender = Arc::new(self.appender(&schemas));
+        let reader = Arc::new(self.reader());
         Operations {
             authenticator: Arc::new(self.authenticator()),
             authorizer: Arc::clone(&access.authorizer),
@@ -183,7 +194,8 @@ impl Services<'_> {
                 steps: self.node.transaction_steps.clone(),
             },
             appender,
-            reader: Arc::new(self.reader()),
+            queues: Arc::new(self.queues(&reader)),
+            reader,
             groups,
             topics: self.topics(),
             schemas,

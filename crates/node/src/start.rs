@@ -11,8 +11,9 @@ use highwater_cluster::api_error::REMOVED_BROKER;
 use highwater_cluster::peer::{self, LocalBroker, Peers, PeersSpec, RUNNING_AT, Throttle};
 use highwater_cluster::trusted_clock::TrustedClock;
 use highwater_cluster::{
-    ControllerClient, Coordination, DiskSurvey, Evictions, MAX_SCHEMA_LOG_MESSAGE_BYTES,
-    MemberOwners, Partitions, QueueLeaders, Ranges, Relay, SchemaLog, TransactionSteps, Watermarks,
+    ControllerClient, Coordination, DiskSurvey, Evictions, MAX_QUEUE_MESSAGE_BYTES,
+    MAX_SCHEMA_LOG_MESSAGE_BYTES, MemberOwners, Partitions, QueueLeaders, Ranges, Relay, SchemaLog,
+    TransactionSteps, Watermarks,
 };
 use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
@@ -28,6 +29,7 @@ use highwater_proto::internal::v1::bucket_service_server::BucketServiceServer;
 use highwater_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use highwater_proto::internal::v1::disk_service_server::DiskServiceServer;
 use highwater_proto::internal::v1::point_service_server::PointServiceServer;
+use highwater_proto::internal::v1::queue_leader_service_server::QueueLeaderServiceServer;
 use highwater_proto::internal::v1::range_service_server::RangeServiceServer;
 use highwater_proto::internal::v1::relay_service_server::RelayServiceServer;
 use highwater_proto::internal::v1::schema_log_service_server::SchemaLogServiceServer;
@@ -172,6 +174,8 @@ impl Running {
         );
         let schemas = SchemaLogServiceServer::new(log)
             .max_decoding_message_size(MAX_SCHEMA_LOG_MESSAGE_BYTES);
+        let queues = QueueLeaderServiceServer::new(self.queue_leaders())
+            .max_decoding_message_size(MAX_QUEUE_MESSAGE_BYTES);
         let services = self
             .peers
             .services(Arc::new(self.shards.clone()))
@@ -182,6 +186,7 @@ impl Running {
             .add_service(PointServiceServer::new(self.point_steps.clone()))
             .add_service(transactions)
             .add_service(schemas)
+            .add_service(queues)
             .add_service(DiskServiceServer::new(self.disk_survey()))
             .add_service(BucketServiceServer::new(Evictions {
                 hosted: Arc::clone(&self.hosted),

@@ -10,7 +10,7 @@ mod classic;
 mod configs;
 mod connections;
 mod identity;
-mod intake;
+pub(crate) mod intake;
 mod share_members;
 mod share_queues;
 mod stable_offsets;

@@ -30,8 +30,18 @@ pub(super) async fn take(
             "`max_records` is 0: say how many records to take, or call Settle",
         ));
     }
-    check_at_most("max_bytes", request.max_bytes, "fetch.max_bytes", fetch.max_bytes)?;
-    check_at_most("max_wait_ms", request.max_wait_ms, "fetch.max_wait_ms", fetch.max_wait_ms)?;
+    check_at_most(
+        "max_bytes",
+        request.max_bytes,
+        "fetch.max_bytes",
+        fetch.max_bytes,
+    )?;
+    check_at_most(
+        "max_wait_ms",
+        request.max_wait_ms,
+        "fetch.max_wait_ms",
+        fetch.max_wait_ms,
+    )?;
     let limits = TakeLimits {
         max_records: request.max_records,
         max_bytes: request.max_bytes,
@@ -40,7 +50,11 @@ pub(super) async fn take(
     };
     let asked = &request.partitions;
     let exchange = decode(&request.group_id, &request.member_id, asked, Some(limits))?;
-    let Exchanged { parts, lock_ms, charge } = operations.queues.exchange(caller, exchange).await?;
+    let Exchanged {
+        parts,
+        lock_ms,
+        charge,
+    } = operations.queues.exchange(caller, exchange).await?;
     let response = v1::TakeResponse {
         partitions: encode(operations, "Take", asked, parts),
         lock_duration_ms: lock_ms,
@@ -129,14 +143,19 @@ fn encode(
         let mut answer = v1::QueuePartitionResponse::default();
         match outcome.settled {
             Ok(some) => answer.failed = some.into_iter().enumerate().map(failed).collect(),
-            Err(all) if !asked.acknowledgements.is_empty() => answer.settle_error = Some(error(all)),
+            Err(all) if !asked.acknowledgements.is_empty() => {
+                answer.settle_error = Some(error(all))
+            }
             Err(_) => {}
         }
         match outcome.taken {
             Ok(taken) => answer.deliveries = deliveries(taken),
             Err(why) => answer.error = Some(error(why)),
         }
-        if answer.error.is_none() && answer.deliveries.is_empty() && asked.acknowledgements.is_empty() {
+        if answer.error.is_none()
+            && answer.deliveries.is_empty()
+            && asked.acknowledgements.is_empty()
+        {
             return None;
         }
         answer.partition = asked.partition.clone();
@@ -157,5 +176,10 @@ fn deliveries(taken: Taken) -> Vec<v1::Delivery> {
         delivery_count,
         grant: taken.grant,
     };
-    taken.records.into_iter().zip(counts).map(delivery).collect()
+    taken
+        .records
+        .into_iter()
+        .zip(counts)
+        .map(delivery)
+        .collect()
 }

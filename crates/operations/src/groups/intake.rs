@@ -37,7 +37,7 @@ pub(super) fn is_name(text: &str) -> bool {
 }
 
 /// The id of a group.
-pub(super) fn group_id(text: &str) -> Result<Arc<str>, ApiError> {
+pub(crate) fn group_id(text: &str) -> Result<Arc<str>, ApiError> {
     if (1..=MAX_GROUP_BYTES).contains(&text.len()) && !text.contains(char::is_control) {
         return Ok(text.into());
     }

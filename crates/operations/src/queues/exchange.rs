@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::feeder::{Asked, Call, Served};
 use super::taken::Taken;
 use super::{Queues, no_queue};
+use crate::groups::intake::group_id;
 use crate::named::{self, Named};
 use crate::position::{leader_term, still_opening};
 
@@ -150,7 +151,7 @@ impl<'a> Exchanging<'a> {
         request: Exchange<'_>,
     ) -> Result<Self, ApiError> {
         let (reader, take) = (&queues.reader, request.take);
-        let group = crate::groups::group_id(request.group)?;
+        let group = group_id(request.group)?;
         caller.may(Permission::Read, Resource::Group(&group))?;
         reader.check_count(request.parts.len())?;
         let open = |part: QueuePart<'_>| {
