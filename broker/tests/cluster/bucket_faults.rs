@@ -7,7 +7,7 @@ use v1::admin_service_client::AdminServiceClient;
 use v1::fetch_service_client::FetchServiceClient;
 
 use crate::cluster::brokers::{Client, Clients as _, named};
-use crate::cluster::object_storage::{filled, start, until_remote, use_bucket};
+use crate::cluster::object_storage::{filled, start, until_remote};
 use crate::kafka::object_storage::chunk_in;
 
 /// Sets a config of the topic `t`, or only checks that.

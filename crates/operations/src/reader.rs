@@ -254,9 +254,7 @@ impl Reader {
         room: Room,
         form: Form,
     ) -> Result<Read, ApiError> {
-        let PartitionReader {
-            partition, place, ..
-        } = from;
+        let (partition, place) = (&from.partition, &from.place);
         let view = View::of(&partition.shared);
         let position = position::position(&self.partitions, partition, &view, place).await?;
         let nothing = |found| Read {
@@ -280,15 +278,9 @@ impl Reader {
         from.caller
             .may(Permission::Read, Resource::Topic(from.topic()))?;
         let max_bytes = from.max_bytes.min(room.bytes);
-        let Some((mut stored, aborted)) = self
-            .read_isolated(
-                partition,
-                place.offset..end,
-                max_bytes,
-                (from.isolation, from.filtered_by),
-            )
-            .await?
-        else {
+        let seen = (from.isolation, from.filtered_by);
+        let reading = self.read_isolated(partition, place.offset..end, max_bytes, seen);
+        let Some((mut stored, aborted)) = reading.await? else {
             return Ok(nothing(Found::Loading));
         };
         if form == Form::DenseBatches {

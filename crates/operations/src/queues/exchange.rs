@@ -105,6 +105,9 @@ struct Part {
     outcome: PartOutcome,
 }
 
+/// The place of a part that was called, whether it sent acknowledgements, and its answer.
+type Called = (usize, bool, oneshot::Receiver<Result<Served, ApiError>>);
+
 /// A request that is under way.
 struct Exchanging<'a> {
     queues: &'a Arc<Queues>,
@@ -270,7 +273,7 @@ impl<'a> Exchanging<'a> {
     }
 
     /// Calls the queues with acknowledgements, and as many others as may meet the demand.
-    fn call_some(&mut self) -> Vec<(usize, bool, oneshot::Receiver<Result<Served, ApiError>>)> {
+    fn call_some(&mut self) -> Vec<Called> {
         let (config, mut wanted) = (self.config(), lock(&self.demand).records);
         let mut calls = Vec::new();
         for at in (self.first..self.parts.len()).chain(0..self.first) {

@@ -97,7 +97,7 @@ impl Topics {
 
     /// Refuses to turn compaction on while a replica needs the bucket, which is not compacted.
     pub(super) async fn check_compaction(&self, change: &AlterTopic) -> Result<(), ApiError> {
-        if !config_keys::resolve(&change.set).cleanup.compact {
+        if !TopicConfig::resolve(&change.set).cleanup.compact {
             return Ok(());
         }
         self.controller.catch_up().await;

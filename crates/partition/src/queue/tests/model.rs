@@ -126,7 +126,7 @@ impl Model {
         let renewed = Fate::Held(holder, self.bench.now_ms + LOCK_MS);
         let (fate, deliveries) = match verdict {
             _ if !is_held => return,
-            Verdict::Accept | Verdict::Gap => return drop(self.records.remove(&offset)),
+            Verdict::Accept | Verdict::Gap => return self.records.retain(|at, _| *at != offset),
             Verdict::Release(_) => return self.fail(offset),
             Verdict::Reject(_) => (Fate::Dead, deliveries),
             Verdict::Renew => (renewed, deliveries),
