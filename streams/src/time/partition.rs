@@ -431,6 +431,15 @@ mod tests {
     }
 
     #[test]
+    fn a_live_partition_whose_last_event_was_old_waits_for_the_next() {
+        let (mut partition, _) = live();
+        partition.observe(second(10).wall, true, second(100));
+        partition.confirm_end(second(1000), TopicTime::UNKNOWN);
+        assert_eq!(partition.bounds(second(1000)).watermark(), second(10).wall);
+        assert_eq!(partition.wait(second(1000)), Some(Wait::MoreHistory));
+    }
+
+    #[test]
     fn events_that_are_all_ahead_of_the_clock_are_named() {
         let mut partition = partition(TimeSettings::default());
         partition.observe(second(1800).wall, true, second(0));
