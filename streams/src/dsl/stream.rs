@@ -172,7 +172,9 @@ impl<K: Key, V: Value> Stream<K, V> {
     /// Lets the step that made this stream read what an earlier program stored as another type:
     /// its state, or the values that it receives.
     ///
-    /// Entries are converted when they are used, so the call must stay in the program.
+    /// Entries are converted when they are used, so the call must stay in the program. It converts
+    /// exactly `Old`: each other type that the step has stored needs a call of its own, also one
+    /// that only lacks an optional field of `Old`.
     pub fn state_from<Old: Stored, New: Stored>(
         &self,
         convert: impl Fn(Old) -> New + Send + Sync + 'static,

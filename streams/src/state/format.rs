@@ -227,6 +227,26 @@ mod tests {
     }
 
     #[test]
+    fn each_earlier_type_needs_its_own_conversion() {
+        #[derive(Serialize, Deserialize)]
+        struct First {
+            cents: u64,
+        }
+        #[derive(Serialize, Deserialize)]
+        struct Second {
+            cents: u64,
+            note: Option<String>,
+        }
+        let mut bytes = Vec::new();
+        format().write(&First { cents: 250 }, &mut bytes).unwrap();
+        let mut upgrades = Vec::from(Upgrade::all(|old: Second| old.cents.to_string()));
+        assert!(Format::<String>::new(&upgrades).read(&bytes).is_err());
+        upgrades.extend(Upgrade::all(|old: First| old.cents.to_string()));
+        let read = Format::<String>::new(&upgrades).read(&bytes);
+        assert_eq!(read.unwrap(), "250");
+    }
+
+    #[test]
     fn the_bytes_are_stable() {
         let mut bytes = Vec::new();
         format()

@@ -273,7 +273,8 @@ fn conflict(
             old.stage
         ))
     } else if !stores.all(|(known, own)| known.iter().all(|old| reads(&**own, *old))) {
-        Some("has stored another type. Convert it with `.state_from(|old: Old| ..)`".to_owned())
+        let remedy = "Convert each that it has ever stored with a `.state_from(|old: Old| ..)`";
+        Some(format!("has stored another type. {remedy}"))
     } else {
         None
     }
