@@ -13,7 +13,8 @@ use crate::cluster::{Cluster, Settings, current_runtime};
 use crate::connector::Custom;
 use crate::credentials::Credentials;
 use crate::{
-    Admin, ConsumerBuilder, Error, Event, Health, ProducerBuilder, Statistics, Tls, address,
+    Admin, ConsumerBuilder, Error, Event, Health, ProducerBuilder, QueueBuilder, Statistics, Tls,
+    address,
 };
 
 /// A connection to a cluster, from which producers, consumers and admins are made. Clones share the
@@ -63,6 +64,11 @@ impl Client {
     /// a consumer group.
     pub fn consumer(&self) -> ConsumerBuilder {
         ConsumerBuilder::new(Arc::clone(&self.cluster))
+    }
+
+    /// Makes a worker of the share group `group`, which takes single records and acknowledges each.
+    pub fn queue(&self, group: &str) -> QueueBuilder {
+        QueueBuilder::new(Arc::clone(&self.cluster), group)
     }
 
     /// Manages topics, consumer groups and brokers.

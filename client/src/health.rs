@@ -30,6 +30,9 @@ pub enum ProblemKind {
     /// A consumer's position is outside the log, usually because records were deleted before it
     /// read them. It continues at the nearer end. Only an event.
     OffsetReset,
+    /// A worker has lost the locks of [jobs](crate::Job), or their verdicts did not reach the
+    /// broker. The records may be delivered again. Only an event.
+    LockLost,
 }
 
 /// Something that keeps a client from making progress, although no call has failed.

@@ -32,6 +32,8 @@
 //!   committed, and when.
 //! - To run a worker with retries and a dead-letter topic, use [`GroupConsumerBuilder::run`]. See
 //!   there how it stops.
+//! - To share single records among any number of workers, and acknowledge each, use [`Jobs`] or
+//!   [`QueueBuilder::run`].
 //! - To process records concurrently, in order by key, use [`Consumer::process_by_key`],
 //!   [`GroupConsumer::process_by_key`]. See there what happens to failed records.
 //! - To react when partitions come and go, use [`GroupConsumerBuilder::on_rebalance`],
@@ -74,6 +76,7 @@ mod named_producer;
 mod offset_commit;
 mod offsets;
 mod producer;
+mod queue;
 mod random;
 mod raw;
 mod recovery;
@@ -126,6 +129,7 @@ pub use offsets::{FoundOffset, StartOffset};
 pub use producer::{
     Acks, Delivery, Producer, ProducerBuilder, Record, RecordMetadata, partition_of_key,
 };
+pub use queue::{Confirmation, Job, Jobs, QueueBuilder, QueueWorker};
 #[doc(hidden)]
 pub use raw::RawClient;
 pub use recovery::{

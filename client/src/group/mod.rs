@@ -10,7 +10,7 @@ mod member;
 mod membership;
 mod processed;
 mod rebalance;
-mod stalls;
+pub(crate) mod stalls;
 mod start_lookup;
 mod starts;
 mod task;

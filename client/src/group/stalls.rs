@@ -17,7 +17,8 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) async fn watch(shared: &Shared, cluster: &Cluster) -> Infallible {
     let subject = format!("group {}", shared.membership().group());
     let heartbeats = watch_heartbeats(shared, cluster, &subject);
-    let topics = watch_topics(shared, cluster, &subject);
+    let names = Vec::from_iter(shared.membership().settings().topics.clone());
+    let topics = watch_topics(&names, cluster, &subject);
     let expression = check_expression(shared, cluster, &subject);
     futures::future::join3(heartbeats, topics, expression)
         .map(|(never, ..)| never)
@@ -45,8 +46,12 @@ async fn watch_heartbeats(shared: &Shared, cluster: &Cluster, subject: &str) -> 
     }
 }
 
-async fn watch_topics(shared: &Shared, cluster: &Cluster, subject: &str) -> Infallible {
-    let topics = shared.membership().settings().topics.clone();
+/// Reports those of `topics` that do not exist, until it is dropped.
+pub(crate) async fn watch_topics(
+    topics: &[String],
+    cluster: &Cluster,
+    subject: &str,
+) -> Infallible {
     let missing = || {
         let metadata = cluster.metadata();
         let missing = topics.iter().filter(|name| metadata.topic(name).is_none());

@@ -1,6 +1,6 @@
 //! Taking batches apart.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use super::compression::decompress;
 use super::record::{self, Header, Layout};
@@ -112,6 +112,20 @@ impl Iterator for Headers {
 }
 
 impl ExactSizeIterator for Headers {}
+
+impl FromIterator<Header> for Headers {
+    fn from_iter<T: IntoIterator<Item = Header>>(headers: T) -> Self {
+        let (mut bytes, mut count) = (BytesMut::new(), 0);
+        for header in headers {
+            record::put_header(&mut bytes, &header);
+            count += 1;
+        }
+        Self {
+            bytes: bytes.freeze(),
+            count,
+        }
+    }
+}
 
 impl IntoIterator for &Headers {
     type Item = Header;

@@ -295,9 +295,14 @@ pub(super) fn put(
     put_nullable(out, record.value);
     put_varint(out, length(record.headers.len()));
     for header in record.headers {
-        put_nullable(out, Some(header.key.as_bytes()));
-        put_nullable(out, header.value.as_deref());
+        put_header(out, header);
     }
+}
+
+#[inline]
+pub(super) fn put_header(out: &mut BytesMut, header: &Header) {
+    put_nullable(out, Some(header.key.as_bytes()));
+    put_nullable(out, header.value.as_deref());
 }
 
 fn put_nullable(out: &mut BytesMut, bytes: Option<&[u8]>) {
