@@ -6,7 +6,7 @@ use clap::parser::ValueSource;
 use clap::{ArgAction, ArgMatches, Args, Parser, Subcommand};
 use highwater_formats::Format;
 
-use crate::command::{bench, completion, consume, dev, man, produce};
+use crate::command::{bench, completion, consume, dev, man, produce, queue};
 use highwater_commands::broker_address::{self, Addresses};
 use highwater_commands::failure::Failure;
 use highwater_commands::login_options::LoginOptions;
@@ -125,6 +125,9 @@ pub(crate) enum Command {
     Produce(produce::Options),
     /// Print records
     Consume(consume::Options),
+    /// Run a command for each record of a queue; show and replay dead letters
+    #[command(subcommand)]
+    Queue(queue::Command),
     /// The commands that administer a cluster.
     #[command(flatten)]
     Administer(Box<highwater_commands::Command>),
@@ -155,7 +158,7 @@ impl Command {
     /// Whether the command connects to running brokers.
     pub(crate) fn needs_brokers(&self) -> bool {
         match self {
-            Self::Produce(_) | Self::Consume(_) | Self::Bench(_) => true,
+            Self::Produce(_) | Self::Consume(_) | Self::Queue(_) | Self::Bench(_) => true,
             Self::Administer(command) => command.needs_brokers(),
             Self::Dev(_) | Self::Completion(_) | Self::Man(_) => false,
         }

@@ -29,6 +29,7 @@ pub(crate) fn read() -> ArgMatches {
 fn host_after_help(command: &Command, words: &[OsString]) -> Option<String> {
     let next = words
         .iter()
+        .take_while(|word| *word != "--")
         .skip_while(|word| *word != "-h")
         .nth(1)?
         .to_str()?;

@@ -12,6 +12,7 @@ mod early_timestamps;
 mod input;
 mod key_table;
 mod last_records;
+mod queue_backlog;
 
 use std::process::ExitCode;
 
@@ -23,7 +24,7 @@ use highwater_commands::profile::{Given, file};
 use tracing_subscriber::EnvFilter;
 
 use arguments::{Arguments, Command};
-use command::{bench, completion, consume, dev, man, produce};
+use command::{bench, completion, consume, dev, man, produce, queue};
 
 /// Runs the command that the arguments of the process name.
 pub fn main() -> ExitCode {
@@ -66,6 +67,7 @@ async fn run(command: Command, given: Given, context: &CommandContext) -> Result
         Command::Dev(options) => dev::run(options, context).await,
         Command::Produce(options) => produce::run(options, context).await,
         Command::Consume(options) => consume::run(options, context).await,
+        Command::Queue(command) => queue::run(command, context).await,
         Command::Administer(command) => command.run(given, context).await,
         Command::Completion(options) => completion::run(&options),
         Command::Man(options) => man::run(&options),

@@ -14,6 +14,7 @@ use highwater_terminal::{Progress, counted, parse_count, parse_partition};
 use jiff::Timestamp;
 
 use super::consume_group::{self, Job};
+use super::consume_queue;
 use super::printing::{check_printable, decode, explain_reading, print_record, tell_of_skipped};
 use crate::broker_watch::{self, Activity};
 use crate::consume_limits::ConsumeLimits;
@@ -42,7 +43,9 @@ Examples:
   highwater consume flights -o @-1h -f '%T %k %v\\n'      the last hour, with time and key
   highwater consume flights -e --format json             one JSON object per record
   highwater consume flights -g billing                   \
-        as a member of the group billing")]
+        as a member of the group billing
+  highwater consume emails --queue mail -n 1             \
+        take one record from a queue")]
 pub(crate) struct Options {
     /// Name of the topic
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
@@ -71,6 +74,19 @@ pub(crate) struct Options {
         conflicts_with_all = ["partitions"]
     )]
     group: Option<String>,
+
+    /// Take records from the queues of this share group: each goes to one of its members, and
+    /// printed records are accepted. Where it begins and which records it sees are configs of the
+    /// group
+    #[arg(
+        long,
+        value_name = "GROUP",
+        add = group_names::completer(),
+        conflicts_with_all = [
+            "group", "offset", "partitions", "table", "skip_unreadable", "isolation", "rack"
+        ]
+    )]
+    queue: Option<String>,
 
     /// The name by which `group describe` and `cluster clients` list it, and quotas find it
     #[arg(long, value_name = "NAME")]
@@ -129,13 +145,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let named = (options.client_id.iter()).fold(context.client(), |it, id| it.client_id(id));
     let client = context.connect_by(named, &what).await?;
     let decoding = (options.decode).then(|| Decoding::new(client.schemas().decoder()));
-    if let Some(group) = &options.group {
+    if let Some(group) = options.group.as_ref().or(options.queue.as_ref()) {
         let job = options.job(group, form, decoding);
-        return tokio::select! {
-            biased;
-            never = broker_watch::relay_problems(context, &client) => match never {},
-            ended = consume_group::run(job, &what, &client, context) => ended,
-        };
+        return options.read_as_member(job, &what, &client, context).await;
     }
     if let Some(remark) = options.offset.remark(Timestamp::now()) {
         context.note(&remark);
@@ -262,6 +274,26 @@ impl Options {
             skips_unreadable: self.skip_unreadable,
             form,
             decoding,
+        }
+    }
+
+    async fn read_as_member(
+        &self,
+        job: Job<'_>,
+        what: &str,
+        client: &Client,
+        context: &CommandContext,
+    ) -> Result<(), Failure> {
+        let reading = async move {
+            match self.queue.is_some() {
+                true => consume_queue::run(job, what, client, context).await,
+                false => consume_group::run(job, what, client, context).await,
+            }
+        };
+        tokio::select! {
+            biased;
+            never = broker_watch::relay_problems(context, client) => match never {},
+            ended = reading => ended,
         }
     }
 

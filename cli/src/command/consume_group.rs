@@ -1,5 +1,5 @@
 //! `highwater consume -g`: records of this process's share of a topic, as a member of a consumer
-//! group.
+//! group. `consume --queue` prints in the same way, from another [`Source`].
 //!
 //! A record is committed once the reader of stdout is done with it, as far as one can know:
 //! [`reader`] has the rule.
@@ -17,7 +17,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use highwater_client::{
-    Client, ConsumedRecord, GroupConsumer, Header, Isolation, OffsetReset, Rebalance,
+    Client, ConsumedRecord, Error as ClientError, GroupConsumer, Header, Isolation, OffsetReset,
+    Rebalance,
 };
 use highwater_formats::printer::{Form, Printer};
 use highwater_formats::schemas::Decoding;
@@ -75,18 +76,77 @@ enum End {
 
 /// Why printing failed.
 enum Error {
-    Read(Box<highwater_client::Error>),
+    Read(Box<ClientError>),
     Write(io::Error),
     Unprintable(Failure),
 }
 
-impl From<highwater_client::Error> for Error {
-    fn from(error: highwater_client::Error) -> Self {
+impl From<ClientError> for Error {
+    fn from(error: ClientError) -> Self {
         Self::Read(Box::new(error))
     }
 }
 
-/// Prints records until a limit is reached or stdout is closed, then leaves the group.
+/// Where records come from, and who hears that they are done.
+pub(super) trait Source {
+    /// Waits for the next record. Dropping the future loses nothing.
+    async fn recv(&mut self) -> Result<ConsumedRecord, ClientError>;
+
+    /// The next record, if it is ready.
+    fn try_recv(&mut self) -> Result<Option<ConsumedRecord>, ClientError>;
+
+    /// Records are done in the order in which they came.
+    fn done(&mut self, record: &ConsumedRecord);
+
+    /// Whether [`Source::is_at_end`] is worth asking while no record comes.
+    fn has_end(&self) -> bool;
+
+    async fn is_at_end(&mut self) -> Result<bool, ClientError>;
+
+    /// Leaves the group. The records that are not done come again.
+    async fn close(self) -> Result<(), ClientError>;
+}
+
+/// A member of a consumer group.
+struct Member<'a> {
+    consumer: GroupConsumer,
+    backlog: Option<Backlog<'a>>,
+    is_leaving: Arc<AtomicBool>,
+}
+
+impl Source for Member<'_> {
+    async fn recv(&mut self) -> Result<ConsumedRecord, ClientError> {
+        self.consumer.recv().await
+    }
+
+    fn try_recv(&mut self) -> Result<Option<ConsumedRecord>, ClientError> {
+        self.consumer.try_recv()
+    }
+
+    fn done(&mut self, record: &ConsumedRecord) {
+        self.consumer.done(record);
+    }
+
+    fn has_end(&self) -> bool {
+        self.backlog.is_some()
+    }
+
+    async fn is_at_end(&mut self) -> Result<bool, ClientError> {
+        match &mut self.backlog {
+            Some(backlog) => backlog.is_read(&self.consumer).await,
+            None => Ok(false),
+        }
+    }
+
+    async fn close(self) -> Result<(), ClientError> {
+        // Do not report the revocations caused by the command's own exit.
+        self.is_leaving.store(true, Ordering::Relaxed);
+        // Closing commits the processed records, and spares other members the session timeout.
+        self.consumer.close().await
+    }
+}
+
+/// Joins the group, and prints its records.
 pub(super) async fn run(
     job: Job<'_>,
     what: &str,
@@ -98,12 +158,26 @@ pub(super) async fn run(
         false => None,
     };
     let is_leaving = Arc::new(AtomicBool::new(false));
-    let mut consumer = join(&job, what, client, Arc::clone(&is_leaving)).await?;
+    let member = Member {
+        consumer: join(&job, what, client, Arc::clone(&is_leaving)).await?,
+        backlog,
+        is_leaving,
+    };
+    drain(member, job, what, context).await
+}
+
+/// Prints records until a limit is reached or stdout is closed, then closes their source.
+pub(super) async fn drain(
+    mut source: impl Source,
+    job: Job<'_>,
+    what: &str,
+    context: &CommandContext,
+) -> Result<(), Failure> {
     let mut interrupts = Interrupts::listen()?;
     let cannot_write = |error| Failure::new("cannot write to stdout", error);
     let mut output = Output::start(job.form).map_err(cannot_write)?;
     let mut ended = tokio::select! {
-        ended = print(&mut consumer, job.count, backlog, job.decoding, &mut output) => ended,
+        ended = print(&mut source, job.count, job.decoding, &mut output) => ended,
         status = interrupts.next() => {
             context.end_with(status);
             Ok(End::Interrupted)
@@ -113,7 +187,7 @@ pub(super) async fn run(
     if let Ok(Err(error)) = timeout(FINISH_TIME, output.writer.finish()).await {
         ended = ended.and_then(|_| end_of_writing(error));
     }
-    output.settle(&mut consumer, matches!(ended, Ok(End::Complete)));
+    output.settle(&mut source, matches!(ended, Ok(End::Complete)));
     let owed = output.reader.owes();
     if matches!(ended, Ok(End::ReaderGone)) && owed > 0 {
         context.note(&format!(
@@ -121,10 +195,7 @@ pub(super) async fn run(
              not committed and will be delivered again; to read an exact number: -n COUNT"
         ));
     }
-    // Do not report the revocations caused by the command's own exit.
-    is_leaving.store(true, Ordering::Relaxed);
-    // Closing commits the processed records, and spares other members the session timeout.
-    let closed = consumer.close().await.map_err(Error::from);
+    let closed = source.close().await.map_err(Error::from);
     match ended.and(closed) {
         Ok(()) => Ok(()),
         Err(Error::Read(error)) => Err(explain_reading(what.to_owned(), &error)),
@@ -274,10 +345,10 @@ impl Output {
 
     /// Marks the records that the reader has processed as done: all written ones if it
     /// `has_taken_all`.
-    fn settle(&mut self, consumer: &mut GroupConsumer, has_taken_all: bool) {
+    fn settle(&mut self, source: &mut impl Source, has_taken_all: bool) {
         self.activity(has_taken_all);
         for record in self.reader.take_done() {
-            consumer.done(&record);
+            source.done(&record);
         }
     }
 
@@ -296,25 +367,20 @@ impl Output {
 
 /// Prints records as they arrive, batching those that are ready.
 async fn print(
-    consumer: &mut GroupConsumer,
+    source: &mut impl Source,
     count: Option<u64>,
-    mut backlog: Option<Backlog<'_>>,
     decoding: Option<Decoding>,
     output: &mut Output,
 ) -> Result<End, Error> {
     let mut reader_gone = pin!(reader_gone());
     let mut remaining = count.unwrap_or(u64::MAX);
-    while remaining > 0 {
-        if let Some(backlog) = &mut backlog
-            && backlog.is_read(consumer).await?
-        {
-            break;
-        }
+    while remaining > 0 && !source.is_at_end().await? {
+        let must_look = output.reader.owes() > 0 || source.has_end();
         let received = tokio::select! {
-            received = consumer.recv() => received.map_err(Error::from)?,
+            received = source.recv() => received.map_err(Error::from)?,
             () = &mut reader_gone => return Ok(End::ReaderGone),
-            () = sleep(LOOK_INTERVAL), if output.reader.owes() > 0 || backlog.is_some() => {
-                output.settle(consumer, false);
+            () = sleep(LOOK_INTERVAL), if must_look => {
+                output.settle(source, false);
                 continue;
             }
         };
@@ -333,14 +399,14 @@ async fn print(
             output.print(received).map_err(Error::Write)?;
             remaining -= 1;
             next = match remaining > 0 && output.gathered.len() < BATCH_BYTES {
-                true => consumer.try_recv().map_err(Error::from),
+                true => source.try_recv().map_err(Error::from),
                 false => Ok(None),
             };
         }
         if let Err(error) = output.write().await {
             return end_of_writing(error);
         }
-        output.settle(consumer, false);
+        output.settle(source, false);
         next?;
     }
     let give_up_at = Instant::now() + FETCH_TIME;

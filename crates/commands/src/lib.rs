@@ -16,6 +16,7 @@ mod completer;
 mod config_value;
 mod confirm;
 pub mod context;
+mod dead_record;
 pub mod embedded;
 pub mod exit_status;
 pub mod explain;
@@ -40,5 +41,5 @@ mod verdict_table;
 mod view;
 mod wrong_port;
 
-pub use command::Command;
 pub use command::profile::completer as profile_completer;
+pub use command::{Command, dead_letters};

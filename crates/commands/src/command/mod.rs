@@ -3,6 +3,7 @@
 mod access;
 mod app;
 mod cluster;
+pub mod dead_letters;
 mod declared;
 mod group;
 mod mirror;

@@ -15,6 +15,9 @@ use crate::event::{Change, Event};
 use crate::group::Kind;
 use crate::offsets::Offsets;
 
+/// What `highwater queue dead --replay` appends to the id of a share group for its own group.
+const QUEUE_REPLAY_SUFFIX: &str = "-queue-replay";
+
 impl CoordinatorMachine {
     pub(super) fn expire_offsets(
         &self,
@@ -26,10 +29,10 @@ impl CoordinatorMachine {
         let until_ms = now.0.saturating_sub(retention_ms);
         let is_crowded = self.applied.groups.len() * 4 > self.limits.max_groups * 3;
         // The state in a group's own topics is worthless without the offsets that it was made at.
-        // Without those of its replay, its dead records would be sent again.
+        // Without those of a replay, dead records would be sent again.
         let groups = self.applied.groups.iter();
         let expired = groups
-            .filter(|(id, _)| !catalog.is_of_owner(id))
+            .filter(|(id, _)| !catalog.is_of_owner(id) && !id.ends_with(QUEUE_REPLAY_SUFFIX))
             .filter_map(|(id, entry)| {
                 let change = self
                     .expire_unused_group(id, &entry.offsets, until_ms)

@@ -10,7 +10,7 @@ use highwater_client::{Client, ConsumedRecord, Error, Isolation, StartOffset};
 use highwater_streams_plan::headers;
 
 use super::rows::{self, Place};
-use super::set_aside::{Origin, header};
+use crate::dead_record::{Origin, header};
 
 /// The value of [`headers::REPLAYED`] in a copy. The timestamp tells the original from one at the
 /// same offset of an input that was created anew.

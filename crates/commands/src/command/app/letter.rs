@@ -9,9 +9,9 @@ use highwater_streams_plan::{Plan, Way, headers};
 
 use super::copies;
 use super::rows::Row;
-use super::set_aside::{Origin, header};
 use super::skip::{Obstacle, Skip};
 use super::target::{Kind, Target};
+use crate::dead_record::{Origin, header};
 
 /// A dead record that is to go back.
 pub(super) struct Letter {

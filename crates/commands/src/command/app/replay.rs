@@ -22,11 +22,11 @@ use super::progress::Progress;
 use super::reach::is_behind_deduplicate;
 use super::rereading::Rereading;
 use super::rows::{self, Rows};
-use super::set_aside::{Origin, header};
 use super::skip::{Skip, Skipped};
 use super::stored::StoredApp;
 use super::target::{self, Kind, Target};
 use crate::context::CommandContext;
+use crate::dead_record::{Origin, header};
 use crate::explain::explain;
 use crate::failure::Failure;
 

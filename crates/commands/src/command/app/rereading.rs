@@ -7,8 +7,8 @@ use highwater_client::{Admin, ConsumedRecord, Error, TopicDescription};
 use highwater_streams_plan::{PLAN_KEY, Plan};
 use serde::{Deserialize, Serialize};
 
-use super::set_aside::Origin;
 use super::stored::StoredApp;
+use crate::dead_record::Origin;
 
 /// The key of the list of [`Rereading`]s in the plan topic. Apps do not read it.
 pub(super) const REREADINGS_KEY: &str = "rereadings";

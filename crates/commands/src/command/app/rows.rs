@@ -14,8 +14,8 @@ use highwater_client::{
     Client, ConsumedRecord, Consumer, Error, Isolation, Offset, OffsetReset, StartOffset,
 };
 
-use super::set_aside::Origin;
 use super::skip::Skip;
+use crate::dead_record::Origin;
 
 type Key = Option<Bytes>;
 

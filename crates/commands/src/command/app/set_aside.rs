@@ -1,10 +1,7 @@
 //! `highwater app late` and `highwater app dead`
 
 use std::collections::VecDeque;
-use std::fmt;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use clap::Args;
 use highwater_client::{Client, ConsumedRecord, Error, StartOffset};
 use highwater_streams_plan::headers;
@@ -13,11 +10,10 @@ use serde::Serialize;
 
 use super::stored::StoredApp;
 use crate::context::CommandContext;
+use crate::dead_record::{Origin, base64_unless_text, header, lossy, short};
 use crate::explain::explain;
 use crate::failure::Failure;
 
-/// Characters of a key or value in the table.
-const SHOWN_CHARS: usize = 60;
 /// Bytes of each field that are kept inside a broker. Base64 can be cut at a multiple of four.
 const EMBEDDED_FIELD_BYTES: usize = 8 << 10;
 
@@ -32,28 +28,13 @@ pub(crate) struct Options {
     count: usize,
 }
 
-/// Where a record was read.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(super) struct Origin {
-    pub(super) topic: String,
-    pub(super) partition: u32,
-    pub(super) offset: u64,
-}
-
 impl Origin {
     /// `None` for an event that the app computed.
     pub(super) fn of(record: &ConsumedRecord) -> Option<Self> {
-        Some(Self {
-            topic: header(record, headers::TOPIC)?,
-            partition: header(record, headers::PARTITION)?.parse().ok()?,
-            offset: header(record, headers::OFFSET)?.parse().ok()?,
-        })
-    }
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}@{}", self.topic, self.partition, self.offset)
+        Self::in_headers(
+            record,
+            [headers::TOPIC, headers::PARTITION, headers::OFFSET],
+        )
     }
 }
 
@@ -154,29 +135,7 @@ async fn read_last(
     Ok((last, total))
 }
 
-/// The last header of a name: the app's headers follow the record's own.
-pub(super) fn header(record: &ConsumedRecord, name: &str) -> Option<String> {
-    let named = record.headers.clone().filter(|header| header.key == name);
-    named.last()?.value.as_deref().map(lossy)
-}
-
-fn lossy(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
-fn base64_unless_text(bytes: &[u8]) -> Option<String> {
-    let is_text = str::from_utf8(bytes).is_ok();
-    (!is_text).then(|| BASE64_STANDARD.encode(bytes))
-}
-
 fn text(records: &VecDeque<SetAside>) -> String {
-    let short = |text: Option<&str>| {
-        let text = text.unwrap_or("-");
-        match text.char_indices().nth(SHOWN_CHARS) {
-            Some((end, _)) => format!("{}...", &text[..end]),
-            None => text.to_owned(),
-        }
-    };
     let mut table = Table::new(["FROM", "STEP", "KEY", "VALUE", "REASON"]);
     for record in records {
         let from = record

@@ -1,0 +1,125 @@
+//! `highwater queue work`: a worker that needs no program of its own.
+
+use std::ffi::OsString;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::{Args, value_parser};
+use highwater_client::{Client, Job};
+use highwater_terminal::Time;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+use super::program::Program;
+use crate::broker_watch;
+use crate::queue_backlog::QueueBacklog;
+use highwater_commands::context::CommandContext;
+use highwater_commands::explain::explain;
+use highwater_commands::failure::Failure;
+use highwater_commands::interrupts::Interrupts;
+use highwater_commands::{group_names, topic_names};
+
+/// How long the records of killed commands may take to be released.
+const RELEASE_TIME: Duration = Duration::from_secs(3);
+
+/// Options of `highwater queue work`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The command gets the record's value on stdin, and the variables HIGHWATER_TOPIC,
+HIGHWATER_PARTITION, HIGHWATER_OFFSET, HIGHWATER_KEY and HIGHWATER_DELIVERY_COUNT.
+Its status 0 accepts the record, 65 rejects it, and any other releases it for a retry.
+
+Examples:
+  highwater queue work mail emails -- sendmail -t
+  highwater queue work thumbs images -j 8 -e -- sh -c 'convert - \"$HIGHWATER_OFFSET.png\"'")]
+pub(crate) struct Options {
+    /// Id of the share group
+    #[arg(value_name = "GROUP", add = group_names::completer())]
+    group: String,
+
+    /// The topics to take records from
+    #[arg(value_name = "TOPIC", required = true, add = topic_names::completer())]
+    topics: Vec<String>,
+
+    /// The program and its arguments; no shell reads them
+    #[arg(value_name = "COMMAND", required = true, last = true)]
+    command: Vec<OsString>,
+
+    /// Run up to this many commands at a time
+    #[arg(short, long, value_name = "N", default_value_t = 1)]
+    #[arg(value_parser = value_parser!(u16).range(1..=256))]
+    jobs: u16,
+
+    /// Exit when the group has finished all records, their retries included
+    #[arg(short, long)]
+    exit: bool,
+
+    /// After this time, the record of a command that still runs goes to another worker
+    #[arg(long, value_name = "TIME", default_value = "15m")]
+    max_processing: Time,
+
+    /// The name by which `group describe` and `cluster clients` list it, and quotas find it
+    #[arg(long, value_name = "NAME")]
+    client_id: Option<String>,
+}
+
+/// Runs a command for each record, until a signal comes or the queues are empty.
+pub(super) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
+    let what = format!("cannot work for group \"{}\"", options.group);
+    let named = (options.client_id.iter()).fold(context.client(), |it, id| it.client_id(id));
+    let client = context.connect_by(named, &what).await?;
+    tokio::select! {
+        biased;
+        never = broker_watch::relay_problems(context, &client) => match never {},
+        ended = work(&options, &what, &client, context) => ended,
+    }
+}
+
+async fn work(
+    options: &Options,
+    what: &str,
+    client: &Client,
+    context: &CommandContext,
+) -> Result<(), Failure> {
+    let backlog = QueueBacklog::all(client.admin(), &options.group, &options.topics, what).await?;
+    let (report, mut failures) = mpsc::channel(1);
+    let program = Arc::new(Program::new(options.command.clone(), report));
+    let handler = {
+        let program = Arc::clone(&program);
+        move |job: Job| Arc::clone(&program).handle(job)
+    };
+    let worker = client
+        .queue(&options.group)
+        .topics(&options.topics)
+        .client_id(options.client_id.as_deref().unwrap_or("highwater"))
+        .max_processing(options.max_processing.0)
+        .run(options.jobs.into(), handler);
+    let mut interrupts = Interrupts::listen()?;
+    let (stop, stopped) = oneshot::channel::<()>();
+    let mut working = pin!(worker.until(stopped));
+    let ended = tokio::select! {
+        worked = &mut working => return worked.map_err(|error| explain(what, &error)),
+        Some(failure) = failures.recv() => Err(failure),
+        emptied = backlog.finished(), if options.exit => {
+            emptied.map_err(|error| explain(what, &error))
+        }
+        status = interrupts.next() => {
+            context.end_with(status);
+            if program.is_running() {
+                context.note("waiting for the commands that run; a second signal kills them");
+            }
+            Ok(())
+        }
+    };
+    drop(stop);
+    let worked = tokio::select! {
+        worked = &mut working => worked,
+        status = interrupts.next() => {
+            context.end_with(status);
+            program.kill();
+            timeout(RELEASE_TIME, &mut working).await.unwrap_or(Ok(()))
+        }
+    };
+    ended.and(worked.map_err(|error| explain(what, &error)))
+}

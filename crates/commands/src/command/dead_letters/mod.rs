@@ -1,0 +1,65 @@
+//! `highwater queue dead`: the records that a share group has given up.
+
+mod letter;
+mod list;
+mod replay;
+
+use clap::Args;
+use futures::future::LocalBoxFuture;
+use highwater_client::Admin;
+
+use crate::context::CommandContext;
+use crate::explain::explain;
+use crate::failure::Failure;
+use crate::group_names;
+
+/// The group config that names the dead-letter topic.
+const TOPIC_CONFIG: &str = "errors.deadletterqueue.topic.name";
+
+/// Options of `highwater queue dead`.
+#[derive(Debug, Args)]
+pub struct Options {
+    /// Id of the share group
+    #[arg(value_name = "GROUP", add = group_names::completer())]
+    group: String,
+
+    /// Show only this many, the most recent
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 100)]
+    count: usize,
+
+    /// Append each record to the partition that it came from, once. Other groups that read that
+    /// topic see it again too
+    #[arg(long, conflicts_with = "count")]
+    replay: bool,
+}
+
+/// Runs the command. Boxed, so that it is compiled in this crate.
+pub fn run(options: Options, context: &CommandContext) -> LocalBoxFuture<'_, Result<(), Failure>> {
+    Box::pin(async move {
+        let group = &options.group;
+        let verb = if options.replay { "replay" } else { "read" };
+        let what = format!("cannot {verb} the dead letters of group \"{group}\"");
+        let client = context.connect(&what).await?;
+        let topic = topic_of(&client.admin(), group, &what).await?;
+        match options.replay {
+            true => replay::run(&client, group, &topic, &what, context).await,
+            false => list::run(&client, &options, &topic, &what, context).await,
+        }
+    })
+}
+
+async fn topic_of(admin: &Admin, group: &str, what: &str) -> Result<String, Failure> {
+    let configs = admin.group_configs(group).await;
+    let mut configs = configs.map_err(|error| explain(what, &error))?.into_iter();
+    let named = configs.find(|config| config.name == TOPIC_CONFIG && !config.value.is_empty());
+    named.map(|config| config.value).ok_or_else(|| {
+        Failure::new(what, "it has no dead-letter topic, so it keeps none")
+            .remedy(format!(
+                "create one: highwater topic create {group}-dead -c \
+                 errors.deadletterqueue.group.enable=true"
+            ))
+            .remedy(format!(
+                "and name it: highwater group alter {group} -c {TOPIC_CONFIG}={group}-dead"
+            ))
+    })
+}

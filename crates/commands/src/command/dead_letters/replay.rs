@@ -1,0 +1,202 @@
+//! `highwater queue dead --replay`
+//!
+//! Each transaction sends records back and commits how far the dead-letter topic has been replayed.
+//! So an interrupted or repeated replay sends no record twice.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_client::{
+    Client, Compression, Error, Offset, OffsetReset, Reason, Record, StartOffset, TopicPartition,
+    TransactionalProducer,
+};
+use highwater_terminal::counted;
+use serde::Serialize;
+
+use super::letter::Letter;
+use crate::context::CommandContext;
+use crate::dead_record::Origin;
+use crate::explain::explain;
+use crate::failure::Failure;
+use crate::offset_spec::OffsetSpec;
+use crate::positions::{self, Position};
+
+/// Brokers never let the offsets of a group expire whose id ends so.
+const PROGRESS_SUFFIX: &str = "-queue-replay";
+const RECORDS_PER_TRANSACTION: usize = 1_000;
+const BYTES_PER_TRANSACTION: usize = 64 << 20;
+
+const EMPTY: &str = "they have neither key nor value, as when the record was gone or not copied";
+const NO_QUEUE: &str = "the group has no queue in the partition that they name";
+
+/// The result, as JSON.
+#[derive(Debug, Serialize)]
+struct Counts {
+    replayed: u64,
+    skipped: u64,
+}
+
+struct Replay<'a> {
+    client: &'a Client,
+    group: &'a str,
+    /// The dead-letter topic.
+    topic: &'a str,
+    /// The transactional id, and the group whose offsets say how far replays have come.
+    progress: String,
+    /// Whoever may write the dead-letter topic can name any origin, so only these get records.
+    queues: BTreeSet<(String, u32)>,
+    /// The number of records that went back to each topic.
+    replayed: BTreeMap<String, u64>,
+    /// For each cause, the number of letters that did not, and the first of them.
+    skipped: BTreeMap<&'static str, (u64, Origin)>,
+}
+
+pub(super) async fn run(
+    client: &Client,
+    group: &str,
+    topic: &str,
+    what: &str,
+    context: &CommandContext,
+) -> Result<(), Failure> {
+    // Workers may give the copies up again, behind these ends.
+    let ends = positions::find(&client.admin(), what, topic, &[], OffsetSpec::End).await?;
+    let queues = client.admin().describe_queues(group).await;
+    let queues = queues.map_err(|error| explain(what, &error))?.into_iter();
+    let mut replay = Replay {
+        client,
+        group,
+        topic,
+        progress: format!("{group}{PROGRESS_SUFFIX}"),
+        queues: queues.map(|it| (it.topic, it.partition)).collect(),
+        replayed: BTreeMap::new(),
+        skipped: BTreeMap::new(),
+    };
+    let ended = replay.all(&ends).await;
+    // What was committed before a failure is not reported by the next replay.
+    replay.report(context);
+    ended.map_err(|error| match error {
+        Error::Fenced(_) => Failure::new(what, "another replay of this group has taken over")
+            .remedy("let that one finish: it goes on where this one stopped"),
+        error => explain(what, &error)
+            .remedy("once that is mended, run the command again: it goes on where it stopped")
+            .remedy(format!(
+                "or pass over letters: highwater group seek {} --topics {topic} --to OFFSET",
+                replay.progress
+            )),
+    })?;
+    let counts = Counts {
+        replayed: replay.replayed.values().sum(),
+        skipped: replay.skipped.values().map(|(count, _)| count).sum(),
+    };
+    context.answer(
+        || format!("replayed {}\n", counted(counts.replayed, "record")),
+        || &counts,
+    )
+}
+
+impl Replay<'_> {
+    async fn all(&mut self, ends: &[Position]) -> Result<(), Error> {
+        // A record may have fitted its topic only compressed. Every reader knows gzip.
+        let producer = self.client.producer().compression(Compression::Gzip);
+        // This fences an earlier replay, so the progress cannot change after it is read.
+        let producer = producer.transactional(&self.progress).await?;
+        let done = match self.client.admin().committed_offsets(&self.progress).await {
+            Err(error) if error.reason() == Reason::GroupIdNotFound => BTreeMap::new(),
+            done => done?,
+        };
+        for end in ends {
+            let of = TopicPartition {
+                topic: self.topic.into(),
+                partition: end.partition,
+            };
+            let from = done.get(&of).map_or(0, |offset| offset.0);
+            let pending = from.max(end.held.start)..end.held.end;
+            if !pending.is_empty() {
+                self.partition(&producer, &of, pending).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn partition(
+        &mut self,
+        producer: &TransactionalProducer,
+        of: &TopicPartition,
+        pending: std::ops::Range<u64>,
+    ) -> Result<(), Error> {
+        let reader = self.client.consumer().offset_reset(OffsetReset::Earliest);
+        let reader = reader.assign(self.topic, of.partition, StartOffset::at(pending.start));
+        let mut reader = reader.build().await?;
+        let (mut letters, mut bytes) = (Vec::new(), 0);
+        while let Some(record) = reader.next_until_end().await?
+            && record.offset < pending.end
+        {
+            let next = record.offset + 1;
+            bytes += record.value.as_ref().map_or(0, |value| value.len());
+            letters.extend(Letter::of(record, self.group));
+            if letters.len() == RECORDS_PER_TRANSACTION || bytes >= BYTES_PER_TRANSACTION {
+                self.commit(producer, &letters, of, next).await?;
+                (letters, bytes) = (Vec::new(), 0);
+            }
+        }
+        self.commit(producer, &letters, of, pending.end).await
+    }
+
+    /// Sends letters back, and notes that their partition is replayed up to `next`.
+    async fn commit(
+        &mut self,
+        producer: &TransactionalProducer,
+        letters: &[Letter],
+        of: &TopicPartition,
+        next: u64,
+    ) -> Result<(), Error> {
+        let mut transaction = producer.transaction().await?;
+        for letter in letters.iter().filter(|it| self.objection(it).is_none()) {
+            let (origin, headers) = (&letter.origin, letter.own_headers());
+            let mut copy = Record::to(&origin.topic)
+                .partition(origin.partition)
+                .headers(&headers);
+            if let Some(key) = &letter.record.key {
+                copy = copy.key(key);
+            }
+            if let Some(value) = &letter.record.value {
+                copy = copy.value(value);
+            }
+            drop(transaction.send(copy).await?);
+        }
+        transaction.commit_offsets(&self.progress, [(of.clone(), Offset(next))]);
+        transaction.commit().await?;
+        for letter in letters {
+            let origin = letter.origin.clone();
+            match self.objection(letter) {
+                Some(cause) => self.skipped.entry(cause).or_insert((0, origin)).0 += 1,
+                None => *self.replayed.entry(origin.topic).or_default() += 1,
+            }
+        }
+        Ok(())
+    }
+
+    /// Why a letter does not go back.
+    fn objection(&self, Letter { record, origin }: &Letter) -> Option<&'static str> {
+        let source = (origin.topic.clone(), origin.partition);
+        if !self.queues.contains(&source) {
+            return Some(NO_QUEUE);
+        }
+        (record.key.is_none() && record.value.is_none()).then_some(EMPTY)
+    }
+
+    fn report(&self, context: &CommandContext) {
+        for (cause, (count, first)) in &self.skipped {
+            let letters = counted(*count, "letter");
+            context.note(&format!(
+                "skipped {letters}, the first from {first}: {cause}"
+            ));
+        }
+        for (topic, count) in &self.replayed {
+            context.note(&format!(
+                "warning: {} went back to topic \"{topic}\", whose other groups and readers get \
+                 the copies too",
+                counted(*count, "record")
+            ));
+        }
+    }
+}
