@@ -7,5 +7,6 @@ mod embedded;
 mod examples;
 mod faults;
 mod groups;
+mod queues;
 mod schemas;
 mod security;

@@ -9,14 +9,14 @@ use std::process::{Child, Command, Output, Stdio};
 use crate::support::{DevBroker, highwater};
 
 /// A broker whose topic `t` has the lines from 1 to `last`, in one partition.
-fn broker_with(last: usize) -> DevBroker {
+pub(crate) fn broker_with(last: usize) -> DevBroker {
     let broker = DevBroker::ephemeral();
     run(client(&broker, &["topic", "create", "t", "-p", "1"]));
     produce(&broker, 1..last + 1, &[]);
     broker
 }
 
-fn client(broker: &DevBroker, arguments: &[&str]) -> Command {
+pub(crate) fn client(broker: &DevBroker, arguments: &[&str]) -> Command {
     let mut command = highwater();
     command
         .args(["--brokers", broker.address()])
@@ -24,7 +24,7 @@ fn client(broker: &DevBroker, arguments: &[&str]) -> Command {
     command
 }
 
-fn run(mut command: Command) -> Output {
+pub(crate) fn run(mut command: Command) -> Output {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{command:?}: {output:?}");
     output
@@ -52,7 +52,7 @@ fn next(broker: &DevBroker) -> usize {
     line.trim_end().parse().unwrap()
 }
 
-fn interrupt(process: &Child) {
+pub(crate) fn interrupt(process: &Child) {
     let id = i32::try_from(process.id()).unwrap();
     let id = rustix::process::Pid::from_raw(id).unwrap();
     rustix::process::kill_process(id, rustix::process::Signal::INT).unwrap();

@@ -9,6 +9,7 @@ mod explain;
 mod lost_tail;
 mod mirror;
 mod processes;
+mod queue_work;
 mod released;
 mod support;
 mod tls;

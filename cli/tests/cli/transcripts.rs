@@ -55,6 +55,11 @@ fn groups_share_topics_and_remember_where_they_are() {
 }
 
 #[test]
+fn queues_give_each_record_to_one_worker() {
+    run("queues");
+}
+
+#[test]
 fn users_rules_and_quotas_are_managed() {
     run("access");
 }
@@ -258,7 +263,7 @@ fn every_json_field_is_documented() {
         .split(|character: char| !character.is_ascii_alphanumeric() && character != '_')
         .collect();
     let mut fields = 0;
-    for name in ["json", "cluster", "declared", "profiles"] {
+    for name in ["json", "cluster", "declared", "profiles", "queues"] {
         for line in read(&format!("tests/transcripts/{name}.txt")).lines() {
             // Documents have a field on a line.
             let Some((field, _)) = line

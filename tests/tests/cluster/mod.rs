@@ -22,6 +22,7 @@ mod kill;
 mod moves;
 mod object_storage;
 mod partition;
+mod queues;
 mod range_repair;
 mod recover;
 mod removal;
