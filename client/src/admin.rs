@@ -38,6 +38,10 @@ use crate::{Error, Isolation};
 ///   [`committed_offsets`](Self::committed_offsets),
 ///   [`set_group_offsets`](Self::set_group_offsets),
 ///   [`delete_group_offsets`](Self::delete_group_offsets), [`delete_group`](Self::delete_group).
+/// - Share groups: [`describe_queues`](Self::describe_queues),
+///   [`reset_queues`](Self::reset_queues), [`delete_queues`](Self::delete_queues),
+///   [`group_configs`](Self::group_configs), [`alter_group_configs`](Self::alter_group_configs).
+///   They are listed, described and deleted as consumer groups are.
 /// - Replicas: [`topology`](Self::topology), [`reassign`](Self::reassign),
 ///   [`reassignments`](Self::reassignments), [`cancel_reassignments`](Self::cancel_reassignments),
 ///   [`transfer_leader`](Self::transfer_leader).
@@ -97,6 +101,7 @@ mod health;
 mod leadership;
 mod moves;
 pub mod question;
+mod queue;
 mod raw;
 mod reassignment;
 mod records;
@@ -118,12 +123,13 @@ pub use cluster::{
 };
 pub use connections::ClientConnection;
 pub use group::{
-    CommittedOffset, CoordinatedGroups, FencedMember, GroupCommits, GroupDescription, GroupState,
-    GroupSummary, MemberDescription, MemberState,
+    CommittedOffset, CoordinatedGroups, FencedMember, GroupCommits, GroupDescription, GroupKind,
+    GroupState, GroupSummary, MemberDescription, MemberState,
 };
 pub use health::{BrokerReport, ClusterHealth, GROUPS_TOPIC};
 use leadership::prevailing_view;
 pub use moves::Moves;
+pub use queue::{GroupConfig, QueueDescription, QueueObstacle, QueueState};
 pub use raw::RawAdmin;
 pub use reassignment::{CopyProgress, OngoingMove, PlannedMove, Reassignment};
 pub use remote::{

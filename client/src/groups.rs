@@ -112,7 +112,7 @@ impl Admin {
         results.try_for_each(|result| of_partition(result.partition.as_ref(), result.error))
     }
 
-    /// Deletes a group without members, and all its committed offsets.
+    /// Deletes a group without members, and all its committed offsets or queues.
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`.

@@ -107,6 +107,7 @@ pub use admin::{
 };
 #[doc(hidden)] // For our own tools.
 pub use admin::{GROUPS_TOPIC, question};
+pub use admin::{GroupConfig, GroupKind, QueueDescription, QueueObstacle, QueueState};
 pub use client::{Client, ClientBuilder};
 pub use consumer::{
     Assignment, BatchConsumer, BatchEvent, ByKey, ConsumedRecord, Consumer, ConsumerBuilder,

@@ -1,4 +1,4 @@
-//! Descriptions of consumer groups, independent of the protocol's messages.
+//! Descriptions of groups, independent of the protocol's messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,18 +10,22 @@ use super::{Admin, BrokerDescription};
 use crate::groups::{client, of_partition};
 use crate::{Error, GroupPartition};
 
-/// A consumer group in a list, from [`Admin::groups`].
+/// A group in a list, from [`Admin::groups`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupSummary {
     /// Id of the group.
     pub id: String,
+    /// Whether it has offsets or queues.
+    pub kind: GroupKind,
     /// Whether its members have their partitions.
     pub state: GroupState,
     /// Number of members.
     pub members: u32,
     /// Number of partitions with a committed offset.
     pub committed_partitions: u32,
+    /// Number of partitions with a queue.
+    pub queues: u32,
     /// As [`GroupDescription::classic_protocol_type`].
     pub classic_protocol_type: Option<String>,
 }
@@ -36,12 +40,18 @@ pub struct CoordinatedGroups {
     pub other_coordinators: BTreeSet<u32>,
 }
 
-/// A consumer group in detail, from [`Admin::group`].
+/// A group in detail, from [`Admin::group`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupDescription {
     /// Id of the group.
     pub id: String,
+    /// Whether it has offsets or queues.
+    pub kind: GroupKind,
+    /// Whether it is a share group that was founded over gRPC. Unless its configs say otherwise,
+    /// the queues of such a group begin at the first record and leave out uncommitted ones; those
+    /// of others begin at the end and deliver all.
+    pub is_native: bool,
     /// Whether its members have their partitions.
     pub state: GroupState,
     /// How the group distributes partitions: `uniform` or `range`.
@@ -61,7 +71,18 @@ pub struct GroupDescription {
     pub fenced: Vec<FencedMember>,
 }
 
-/// A member of a consumer group.
+/// How a group shares records among its members. An id names a group of one kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum GroupKind {
+    /// Each partition has one member and a committed offset.
+    Consumer,
+    /// Members take single records from the queue of each partition; see
+    /// [`Admin::describe_queues`].
+    Share,
+}
+
+/// A member of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberDescription {
@@ -187,7 +208,7 @@ pub enum GroupState {
 }
 
 impl Admin {
-    /// Lists all consumer groups by id.
+    /// Lists all groups by id.
     ///
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE` if the list is still incomplete when the request timeout has
@@ -212,7 +233,7 @@ impl Admin {
         })
     }
 
-    /// Describes a consumer group: its state, its members and their partitions.
+    /// Describes a group: its state, its members and their partitions.
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`.
@@ -221,7 +242,7 @@ impl Admin {
     }
 
     /// The offset at which a group continues in each partition, for all partitions with a commit.
-    /// Empty for a group that does not exist.
+    /// Empty for a share group, and for a group that does not exist.
     ///
     /// # Errors
     /// The group's coordinator cannot be reached.
@@ -279,8 +300,10 @@ impl From<v1::ListedGroup> for GroupSummary {
         Self {
             state: group.state().into(),
             id: group.group_id,
+            kind: kind(group.is_share),
             members: group.members,
             committed_partitions: group.committed_partitions,
+            queues: group.queues,
             classic_protocol_type: group.classic_protocol_type,
         }
     }
@@ -291,6 +314,8 @@ impl From<v1::DescribedGroup> for GroupDescription {
         Self {
             state: group.state().into(),
             id: group.group_id,
+            kind: kind(group.is_share),
+            is_native: group.is_native,
             assignor: group.assignor,
             coordinator: group.coordinator_broker_id,
             members: group.members.into_iter().map(Into::into).collect(),
@@ -340,6 +365,13 @@ impl From<v1::GroupMember> for MemberDescription {
             session_ends_in: clock.map(|clock| time(clock.session_ends_in_ms)),
             revoke_ends_in: clock.and_then(|clock| clock.revoke_ends_in_ms).map(time),
         }
+    }
+}
+
+fn kind(is_share: bool) -> GroupKind {
+    match is_share {
+        true => GroupKind::Share,
+        false => GroupKind::Consumer,
     }
 }
 
