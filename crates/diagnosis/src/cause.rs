@@ -149,6 +149,21 @@ causes! {
     CaughtUp = "caught_up", Moving;
     /// The member has nothing to read, as there are more members than partitions.
     SpareMember = "spare_member", Waiting;
+
+    /// The partition has not confirmed its queue yet.
+    QueueOpening = "queue_opening", Waiting;
+    /// The partition has a leader, which refuses the queue or does not describe it.
+    QueueUnavailable = "queue_unavailable", Stuck;
+    /// Members hold as many records as they may.
+    LocksFull = "locks_full", Waiting;
+    /// The queue has too many unfinished records to look at further ones.
+    QueueFull = "queue_full", Waiting;
+    /// Records wait for an earlier one of their key.
+    KeyBlocked = "key_blocked", Waiting;
+    /// Records wait for their back-off or due time.
+    BackingOff = "backing_off", Waiting;
+    /// Dead letters cannot be written.
+    DeadLetterBlocked = "dead_letter_blocked", Stuck;
 }
 
 impl Cause {
@@ -162,6 +177,19 @@ impl Cause {
                 | Self::LeaderUnreachable
                 | Self::RestoreStuck
         )
+    }
+
+    /// Whether its queues deliver nothing. A record leaves only after its lock is in the log.
+    pub(crate) fn stops_queues(self) -> bool {
+        let takes_no_entry = matches!(
+            self,
+            Self::JournalFull
+                | Self::DiskStalled
+                | Self::DirectoryFailed
+                | Self::LogFailed
+                | Self::Quarantined
+        );
+        takes_no_entry || self.stops_readers()
     }
 
     /// Whether the partition takes no records, although they can be read.

@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use highwater_client::{Admin, Error, Reason};
+use highwater_client::{Admin, Error, GroupKind, Reason, TopicPartition};
 use regex::Regex;
 
 use crate::age::millis;
 use crate::cause::{Cause, Verdict};
-use crate::facts::GroupFacts;
+use crate::facts::{GroupFacts, PartitionFacts};
 use crate::gather::{Brokers, now_ms};
 use crate::group::{
     explain_deleted, explain_idle, explain_member, explain_partition, explain_unknown_topic,
 };
 use crate::line::Line;
-use crate::{classic, partition};
+use crate::{classic, partition, queue};
 
 /// A coordinator that is elected in this time is not missing.
 const COORDINATOR_PATIENCE: Duration = Duration::from_secs(8);
@@ -57,8 +57,14 @@ pub async fn explain_group(
             return Ok(vec![Line::of_group(no_coordinator(&silence))]);
         }
     };
-    let deleted = offsets.of_deleted_topics;
+    let (kind, deleted) = (described.kind, offsets.of_deleted_topics);
     let mut facts = GroupFacts::new(described, offsets, now_ms(), millis(commit_within));
+    if kind == GroupKind::Share {
+        match admin.describe_queues(group).await {
+            Ok(queues) => facts.set_queues(queues),
+            Err(error) => return without_group(group, &error).ok_or(error),
+        }
+    }
     let existing = admin.topology(&[]).await?.topics;
     let existing: BTreeSet<String> = existing.into_iter().map(|topic| topic.name).collect();
     let mut topics = facts.topics();
@@ -75,10 +81,7 @@ pub async fn explain_group(
             continue;
         };
         facts.look_at_next_records(admin, &partitions).await;
-        lines.extend(partitions.iter().map(|partition| {
-            let verdict = explain_partition(&facts, partition);
-            Line::of_partition(&topic, partition.partition, verdict)
-        }));
+        lines.extend(partitions.iter().map(|one| about_partition(&facts, one)));
     }
     if wanted.is_none() {
         lines.extend(about_group(&facts, deleted, &existing));
@@ -86,9 +89,29 @@ pub async fn explain_group(
     Ok(lines)
 }
 
+fn about_partition(group: &GroupFacts, partition: &PartitionFacts) -> Line {
+    let (topic, number) = (partition.topic.as_str(), partition.partition);
+    let Some(queues) = &group.queues else {
+        return Line::of_partition(topic, number, explain_partition(group, partition));
+    };
+    let place = TopicPartition {
+        topic: topic.into(),
+        partition: number,
+    };
+    let verdict = queue::explain(group, partition, queues.get(&place));
+    Line::of_queue(topic, number, verdict)
+}
+
 /// Findings about the group itself.
 fn about_group(facts: &GroupFacts, deleted: usize, existing: &BTreeSet<String>) -> Vec<Line> {
     let mut lines = Vec::new();
+    // A share group has no spare members, and keeps nothing of deleted topics.
+    if facts.queues.is_some() {
+        if facts.members.is_empty() && facts.topics().is_empty() {
+            lines.push(Line::of_group(queue::explain_idle(&facts.group)));
+        }
+        return lines;
+    }
     if deleted > 0 {
         lines.push(Line::of_group(explain_deleted(deleted)));
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_client::election::Election;
-use highwater_client::{FencedMember, Finding, MemberDescription, TopicPartition};
+use highwater_client::{FencedMember, Finding, MemberDescription, QueueState, TopicPartition};
 
 use crate::count::Held;
 
@@ -120,6 +120,16 @@ pub(crate) struct CommittedFacts {
     pub(crate) next_record_ms: Option<i64>,
 }
 
+/// A queue, as the leader of its partition sees it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum QueueFacts {
+    /// The leader does not have it yet.
+    Opening,
+    Open(QueueState),
+    /// Why the leader has not answered, or refuses to open it.
+    Unavailable(String),
+}
+
 /// A group, as its coordinator sees it. Times are in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct GroupFacts {
@@ -138,4 +148,6 @@ pub(crate) struct GroupFacts {
     pub(crate) committed: BTreeMap<TopicPartition, CommittedFacts>,
     /// Partitions for which a transaction has staged an offset and does not end at once.
     pub(crate) unstable: BTreeSet<TopicPartition>,
+    /// Present if it is a share group.
+    pub(crate) queues: Option<BTreeMap<TopicPartition, QueueFacts>>,
 }

@@ -9,14 +9,14 @@ use highwater_client::question::{self, ANSWER_LIMIT};
 use highwater_client::{
     Admin, BrokerReport, BrokerStatus, CommittedOffset, Error, Finding, FindingReason,
     GroupCommits, GroupDescription, GroupState, Offset, OngoingMove, PartitionDescription,
-    PartitionPlacement, Reason, ReplicaState, Silence, TopicDescription, TopicPartition, Topology,
-    TransactionDescription,
+    PartitionPlacement, QueueDescription, Reason, ReplicaState, Silence, TopicDescription,
+    TopicPartition, Topology, TransactionDescription,
 };
 
 use crate::age::millis;
 use crate::facts::{
-    CommittedFacts, GroupFacts, Leaderless, Moving, PartitionFacts, ReplicaFacts, ReplicaHealth,
-    RequestMemory,
+    CommittedFacts, GroupFacts, Leaderless, Moving, PartitionFacts, QueueFacts, ReplicaFacts,
+    ReplicaHealth, RequestMemory,
 };
 
 /// The brokers of the cluster, and the current activity among them.
@@ -311,7 +311,25 @@ impl GroupFacts {
             fenced: described.fenced,
             committed: committed.map(|(at, commit)| (at, facts(commit))).collect(),
             unstable: commits.unstable,
+            queues: None,
         }
+    }
+
+    /// Adds the queues of a share group.
+    pub(crate) fn set_queues(&mut self, queues: Vec<QueueDescription>) {
+        let facts = |queue: QueueDescription| {
+            let place = TopicPartition {
+                topic: queue.topic.into(),
+                partition: queue.partition,
+            };
+            let facts = match queue.state {
+                Ok(Some(state)) => QueueFacts::Open(state),
+                Ok(None) => QueueFacts::Opening,
+                Err(error) => QueueFacts::Unavailable(error.to_string()),
+            };
+            (place, facts)
+        };
+        self.queues = Some(queues.into_iter().map(facts).collect());
     }
 
     /// Topics that the group has to do with, by name.
@@ -321,7 +339,9 @@ impl GroupFacts {
             places.chain(&member.revoking)
         });
         let of_fenced = self.fenced.iter().flat_map(|fenced| &fenced.partitions);
-        let places = self.committed.keys().chain(of_members).chain(of_fenced);
+        let of_queues = self.queues.iter().flat_map(BTreeMap::keys);
+        let places = self.committed.keys().chain(of_queues);
+        let places = places.chain(of_members).chain(of_fenced);
         let mut topics: BTreeSet<_> = places.map(|place| place.topic.to_string()).collect();
         let subscribed = self.members.iter().flat_map(|member| &member.topics);
         topics.extend(subscribed.cloned());

@@ -116,6 +116,52 @@ pub(crate) fn explain_member(
     Some(Verdict::new(Cause::RegexMatchesNothing, why))
 }
 
+/// The verdict for a partition of an empty group. `lag` says how much there is to read, and `start`
+/// how to start a member.
+pub(crate) fn without_members(
+    group: &GroupFacts,
+    place: &TopicPartition,
+    lag: &str,
+    start: &str,
+) -> Verdict {
+    let since_when = group.empty_since_ms.map_or(String::new(), |then_ms| {
+        format!(" since {} ago", span(since(then_ms, group.now_ms)))
+    });
+    // Ignore a member that was removed earlier: others took over its partitions, and have left
+    // voluntarily since.
+    let emptied = |fenced: &&FencedMember| {
+        group
+            .empty_since_ms
+            .is_none_or(|then_ms| fenced.fenced_at_ms >= then_ms)
+    };
+    let had = |fenced: &&FencedMember| fenced.partitions.contains(place);
+    let mut last = group.fenced.iter().filter(emptied);
+    match last.clone().find(had).or(last.next()) {
+        Some(fenced) => {
+            let why = format!(
+                "the group has no members{since_when}: {}; {lag}; find out why that process \
+                 stopped or stalled, and start it again",
+                removal(fenced, group.now_ms)
+            );
+            Verdict::new(Cause::MemberFenced, why)
+        }
+        None => {
+            let why = format!("the group has no members{since_when}; {lag}; {start}");
+            Verdict::new(Cause::NoMember, why)
+        }
+    }
+}
+
+/// Everything is `read`: what matters is whether more can come.
+pub(crate) fn at_end(read: String, of_partition: Verdict) -> Verdict {
+    let Verdict { cause, explanation } = of_partition;
+    if cause.stops_writers_only() {
+        let why = format!("{read}, and nothing more comes: {explanation}");
+        return Verdict::new(cause, why);
+    }
+    Verdict::new(Cause::CaughtUp, read)
+}
+
 /// How a member is called in sentences.
 pub(crate) fn name(member: &MemberDescription) -> String {
     named(&member.id, member.instance_id.as_deref(), &member.client_id)
@@ -191,40 +237,13 @@ impl<'a> Case<'a> {
     }
 
     fn explain_empty(&self) -> Verdict {
-        let group = self.group;
-        let lag = self.lag_text();
-        let since_when = group.empty_since_ms.map_or(String::new(), |then_ms| {
-            format!(" since {} ago", span(since(then_ms, group.now_ms)))
-        });
-        // Ignore a member that was removed earlier: others took over its partitions, and have left
-        // voluntarily since.
-        let emptied = |fenced: &&FencedMember| {
-            group
-                .empty_since_ms
-                .is_none_or(|then_ms| fenced.fenced_at_ms >= then_ms)
-        };
-        let had = |fenced: &&FencedMember| fenced.partitions.contains(&self.place);
-        let mut last = group.fenced.iter().filter(emptied);
-        match last.clone().find(had).or(last.next()) {
-            Some(fenced) => {
-                let why = format!(
-                    "the group has no members{since_when}: {}; {lag}; find out why that process \
-                     stopped or stalled, and start it again",
-                    removal(fenced, group.now_ms)
-                );
-                Verdict::new(Cause::MemberFenced, why)
-            }
-            None => {
-                let why = format!(
-                    "the group has no members{since_when}; {lag}; {}start one: highwater consume \
-                     {} -g {}",
-                    self.outside_commit_text().unwrap_or_default(),
-                    self.place.topic,
-                    quoted(&group.group)
-                );
-                Verdict::new(Cause::NoMember, why)
-            }
-        }
+        let start = format!(
+            "{}start one: highwater consume {} -g {}",
+            self.outside_commit_text().unwrap_or_default(),
+            self.place.topic,
+            quoted(&self.group.group)
+        );
+        without_members(self.group, &self.place, &self.lag_text(), &start)
     }
 
     /// A warning if the empty group was just committed to: a member would fence that program.
@@ -434,18 +453,10 @@ impl<'a> Case<'a> {
         Verdict::new(Cause::Consuming, why)
     }
 
-    /// Everything is read: what matters is whether more can come.
     fn explain_end(&self, owner: &MemberDescription, of_partition: Verdict) -> Verdict {
         let end = self.partition.end;
         let read = format!("{} has read everything up to offset {end}", name(owner));
-        if of_partition.cause.stops_writers_only() {
-            let why = format!(
-                "{read}, and nothing more comes: {}",
-                of_partition.explanation
-            );
-            return Verdict::new(of_partition.cause, why);
-        }
-        Verdict::new(Cause::CaughtUp, read)
+        at_end(read, of_partition)
     }
 
     fn unread(&self, committed: Option<u64>) -> String {

@@ -3,8 +3,9 @@
 //! [`view`] and [`top`] make the documents of `docs/reference/json.md` from the client's answers.
 //!
 //! [`Brokers::explain_topic`] and [`explain_group`] say why. `gather` queries brokers and the
-//! coordinator for `facts`; `partition` and `group` are pure rules that derive a verdict.
-//! Facts gathered at different times may conflict; the first rule that applies then decides.
+//! coordinator for `facts`; `partition`, `group` and `queue` are pure rules that derive a
+//! verdict. Facts gathered at different times may conflict; the first rule that applies then
+//! decides.
 
 mod bucket;
 mod cause;
@@ -16,6 +17,7 @@ mod gather;
 mod group;
 mod line;
 mod partition;
+mod queue;
 mod shell;
 pub mod top;
 mod transaction;

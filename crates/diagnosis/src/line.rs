@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::cause::{Progress, Verdict};
+use crate::cause::{Cause, Progress, Verdict};
 
 /// One verdict, as JSON.
 #[derive(Debug, Serialize)]
@@ -36,6 +36,18 @@ impl Line {
     /// About a partition.
     pub(crate) fn of_partition(topic: &str, partition: u32, verdict: Verdict) -> Self {
         Self::new(Some(topic), Some(partition), verdict)
+    }
+
+    /// About a share group in a partition. A queue passes over lost records by itself.
+    pub(crate) fn of_queue(topic: &str, partition: u32, verdict: Verdict) -> Self {
+        let progress = match verdict.cause {
+            Cause::RecordsLost => Progress::Moving,
+            cause => cause.progress(),
+        };
+        Self {
+            progress,
+            ..Self::of_partition(topic, partition, verdict)
+        }
     }
 
     /// About a topic.

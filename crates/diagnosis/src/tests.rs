@@ -14,7 +14,7 @@ use crate::facts::{
 use crate::group::explain_partition;
 use crate::partition;
 
-const NOW_MS: i64 = 1_000_000;
+pub(crate) const NOW_MS: i64 = 1_000_000;
 
 fn place() -> TopicPartition {
     TopicPartition {
@@ -24,7 +24,7 @@ fn place() -> TopicPartition {
 }
 
 /// A partition on brokers 1 to 3 that 1 leads, with the offsets 10 to 20.
-fn replicated() -> PartitionFacts {
+pub(crate) fn replicated() -> PartitionFacts {
     let replica = |broker| ReplicaFacts {
         broker,
         health: if broker == 1 {
@@ -48,7 +48,7 @@ fn replicated() -> PartitionFacts {
 }
 
 /// The same on broker 1 only.
-fn sole(health: ReplicaHealth) -> PartitionFacts {
+pub(crate) fn sole(health: ReplicaHealth) -> PartitionFacts {
     PartitionFacts {
         replicas: vec![ReplicaFacts { broker: 1, health }],
         in_sync: vec![1],
@@ -70,7 +70,7 @@ fn old_finding(reason: FindingReason, message: &str) -> Finding {
     finding
 }
 
-fn member(id: &str) -> MemberDescription {
+pub(crate) fn member(id: &str) -> MemberDescription {
     let mut member = MemberDescription::default();
     (member.id, member.client_id) = (id.to_owned(), "program".to_owned());
     member.topics.insert("t".to_owned());

@@ -134,6 +134,7 @@ const PURE: &[&str] = &[
     "crates/diagnosis/src/group.rs",
     "crates/diagnosis/src/line.rs",
     "crates/diagnosis/src/partition.rs",
+    "crates/diagnosis/src/queue.rs",
     "crates/diagnosis/src/top/view.rs",
     "crates/diagnosis/src/top/sample.rs",
     "crates/terminal/src/amount.rs",

@@ -50,7 +50,7 @@ pub(super) struct Log {
     pub(super) dirty_bytes: Option<u64>,
 }
 
-/// A consumer group.
+/// A group. A share group has only queues, and another has none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Group {
     pub(super) id: String,
@@ -60,6 +60,24 @@ pub(super) struct Group {
     pub(super) assigned: BTreeSet<(String, u32)>,
     /// Committed offsets by topic and partition.
     pub(super) committed: BTreeMap<(String, u32), u64>,
+    pub(super) queues: Queues,
+}
+
+/// The queues of a share group.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Queues {
+    /// Those whose leaders have answered, by topic and partition.
+    pub(super) known: BTreeMap<(String, u32), Queue>,
+    /// Whether it has others.
+    pub(super) is_incomplete: bool,
+}
+
+/// A queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Queue {
+    pub(super) lag: u64,
+    /// Records that were accepted, rejected or exhausted.
+    pub(super) finished: u64,
 }
 
 impl Sample {

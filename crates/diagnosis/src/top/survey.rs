@@ -1,16 +1,16 @@
 //! Samples the cluster's state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use highwater_client::{
-    Admin, ApiError, BrokerDescription, Error, GroupSummary, PartitionDescription, Reason,
-    TopicDescription, TopicPlacement,
+    Admin, ApiError, BrokerDescription, Error, GroupKind, GroupSummary, PartitionDescription,
+    Reason, TopicDescription, TopicPlacement,
 };
 use tokio::time::timeout;
 
-use super::sample::{Broker, Group, Log, Partition, Sample, Topic};
+use super::sample::{Broker, Group, Log, Partition, Queue, Queues, Sample, Topic};
 use crate::count::Held;
 use crate::view::group::state_name;
 
@@ -64,20 +64,50 @@ async fn groups(admin: &Admin) -> Result<Vec<Group>, Error> {
         let why = format!("groups have no coordinator that answers within {seconds} s");
         return Err(ApiError::new(Reason::CoordinatorNotAvailable, why).into());
     };
-    let asked = groups?.into_iter().map(|group| async move {
-        let committed = admin.committed_offsets(&group.id).await?.into_iter();
-        let committed =
-            committed.map(|(at, offset)| ((at.topic.to_string(), at.partition), offset.0));
-        Ok(Group {
-            committed: committed.collect(),
-            assigned: assigned(admin, &group).await,
-            state: state_name(group.state),
-            members: group.members,
-            id: group.id,
-        })
-    });
+    let asked = groups?.into_iter().map(|listed| group(admin, listed));
     let asked = stream::iter(asked).buffered(ASKED_AT_ONCE);
     asked.try_collect().await
+}
+
+async fn group(admin: &Admin, listed: GroupSummary) -> Result<Group, Error> {
+    let mut group = Group {
+        id: listed.id.clone(),
+        state: state_name(listed.state),
+        members: listed.members,
+        assigned: BTreeSet::new(),
+        committed: BTreeMap::new(),
+        queues: Queues::default(),
+    };
+    if listed.kind == GroupKind::Share {
+        group.queues = queues(admin, &listed.id).await;
+        return Ok(group);
+    }
+    let committed = admin.committed_offsets(&listed.id).await?.into_iter();
+    let committed = committed.map(|(at, offset)| ((at.topic.to_string(), at.partition), offset.0));
+    group.committed = committed.collect();
+    group.assigned = assigned(admin, &listed).await;
+    Ok(group)
+}
+
+async fn queues(admin: &Admin, group: &str) -> Queues {
+    let described = timeout(PATIENCE, admin.describe_queues(group)).await;
+    let described = described.ok().and_then(Result::ok);
+    let mut queues = Queues {
+        known: BTreeMap::new(),
+        is_incomplete: described.is_none(),
+    };
+    for queue in described.into_iter().flatten() {
+        let Ok(Some(state)) = queue.state else {
+            queues.is_incomplete = true;
+            continue;
+        };
+        let known = Queue {
+            lag: state.lag(),
+            finished: state.accepted + state.rejected + state.exhausted,
+        };
+        queues.known.insert((queue.topic, queue.partition), known);
+    }
+    queues
 }
 
 /// The partitions that members have. None if the group has gone meanwhile.

@@ -1,8 +1,8 @@
 //! The view of a cluster: its state, and rates computed from two samples.
 //!
 //! Record rates come from high watermarks, byte rates from log sizes, and group progress from
-//! committed offsets. A value that shrank or is missing from a sample counts as no movement. A
-//! topic created between the samples starts at zero.
+//! committed offsets or the totals of queues. A value that shrank or is missing from a sample
+//! counts as no movement. A topic created between the samples starts at zero.
 #![expect(missing_docs, reason = "docs/reference/json.md describes each field")]
 
 use std::collections::BTreeMap;
@@ -156,10 +156,17 @@ fn groups(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<GroupView> 
         let places = places.map(|at| (after.held(&at.0, at.1), group.committed.get(at).copied()));
         let accuracies = places.clone().map(|(held, at)| Held::accuracy(held, at));
         let lags = places.filter_map(|(held, committed)| Some(held?.lag(committed)));
+        let lags = lags.chain(group.queues.known.values().map(|queue| queue.lag));
+        let unknown = group.queues.is_incomplete.then_some(Accuracy::AtLeast);
         let (lag, mut records) = (lags.reduce(u64::saturating_add), 0);
         for (place, &committed) in &group.committed {
             if let Some(was) = earlier.and_then(|group| group.committed.get(place)) {
                 records += committed.saturating_sub(*was);
+            }
+        }
+        for (place, queue) in &group.queues.known {
+            if let Some(was) = earlier.and_then(|group| group.queues.known.get(place)) {
+                records += queue.finished.saturating_sub(was.finished);
             }
         }
         GroupView {
@@ -167,7 +174,7 @@ fn groups(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<GroupView> 
             state: group.state,
             members: group.members,
             lag,
-            lag_accuracy: Accuracy::of_sum(accuracies),
+            lag_accuracy: Accuracy::of_sum(accuracies.chain(unknown)),
             records_per_second: per_second(records, elapsed),
         }
     };
@@ -186,7 +193,7 @@ fn per_second(count: u64, elapsed: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{Broker, Log};
+    use super::super::sample::{Broker, Log, Queue, Queues};
     use super::*;
 
     const SECONDS: Duration = Duration::from_secs(2);
@@ -228,6 +235,7 @@ mod tests {
             members: 2,
             assigned: [].into(),
             committed: committed.map(place).collect(),
+            queues: Queues::default(),
         }
     }
 
@@ -324,6 +332,25 @@ mod tests {
         assert_eq!(seen(&[], &[("t", 2, 5)]), (None, 0));
         // Set back.
         assert_eq!(seen(&after, &before), (Some(8), 0));
+    }
+
+    #[test]
+    fn a_share_group_has_the_lag_and_the_rate_of_its_queues() {
+        let with_queue = |lag, finished, is_incomplete| {
+            let queues = Queues {
+                known: [(("t".to_owned(), 0), Queue { lag, finished })].into(),
+                is_incomplete,
+            };
+            let group = Group {
+                queues,
+                ..group(&[])
+            };
+            sample(Vec::new(), vec![group])
+        };
+        let view = compare(&with_queue(9, 1, false), &with_queue(3, 7, true), SECONDS);
+        let seen = &view.groups[0];
+        assert_eq!((seen.lag, seen.records_per_second), (Some(3), 3));
+        assert_eq!(seen.lag_accuracy, Accuracy::AtLeast);
     }
 
     #[test]

@@ -1,14 +1,15 @@
-//! A consumer group with its members and its lag.
+//! A group with its members and its lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use highwater_client::{
-    Admin, Error, GroupCommits, GroupDescription, GroupState, GroupSummary, Isolation,
+    Admin, Error, GroupCommits, GroupDescription, GroupKind, GroupState, GroupSummary, Isolation,
     MemberDescription, MemberState, Offset, TopicPartition, lag,
 };
 use serde::Serialize;
 
+use super::queue::{Config, Queue};
 use crate::age::since;
 use crate::count::{Accuracy, Held};
 use crate::now_ms;
@@ -20,18 +21,23 @@ const LEADER_PATIENCE: std::time::Duration = std::time::Duration::from_secs(8);
 #[derive(Debug, Serialize)]
 pub struct Listed {
     pub group: String,
+    pub kind: &'static str,
     pub state: &'static str,
     /// Only for a group of Kafka's classic protocol.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub classic_protocol_type: Option<String>,
     pub members: u32,
     pub committed_partitions: u32,
+    /// Only for a share group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queues: Option<u32>,
 }
 
 /// A group.
 #[derive(Debug, Serialize)]
 pub struct Group {
     pub group: String,
+    pub kind: &'static str,
     pub state: &'static str,
     /// Only for a group of Kafka's classic protocol.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -48,6 +54,20 @@ pub struct Group {
     pub topics: Vec<Topic>,
     pub members: Vec<Member>,
     pub partitions: Vec<Partition>,
+    /// Only for a share group.
+    #[serde(flatten)]
+    pub share: Option<Share>,
+}
+
+/// What only a share group has.
+#[derive(Debug, Serialize)]
+pub struct Share {
+    /// Whether it was founded over gRPC.
+    pub native: bool,
+    pub queues: Vec<Queue>,
+    /// Those that it sets. They take another right than the rest, so [`Group::ask`] leaves them
+    /// out.
+    pub configs: Option<Vec<Config>>,
 }
 
 /// A member.
@@ -87,14 +107,24 @@ pub struct Partition {
     pub member: Option<String>,
 }
 
+/// The lag in one partition, as far as it is known.
+pub(super) struct Lag<'a> {
+    pub(super) topic: &'a str,
+    pub(super) records: u64,
+    pub(super) accuracy: Accuracy,
+    pub(super) seconds: Option<f64>,
+}
+
 impl From<GroupSummary> for Listed {
     fn from(group: GroupSummary) -> Self {
         Self {
             group: group.id,
+            kind: kind_name(group.kind),
             state: state_name(group.state),
             classic_protocol_type: group.classic_protocol_type,
             members: group.members,
             committed_partitions: group.committed_partitions,
+            queues: (group.kind == GroupKind::Share).then_some(group.queues),
         }
     }
 }
@@ -106,22 +136,57 @@ impl Group {
     /// As [`Admin::group`].
     pub async fn ask(admin: &Admin, id: &str) -> Result<Self, Error> {
         let group = admin.group(id).await?;
-        let partitions = partitions(admin, &group, &admin.commits(id).await?).await;
-        let (lag, lag_seconds) = together(&partitions);
+        let (partitions, share) = if group.kind == GroupKind::Share {
+            (Vec::new(), Some(Share::ask(admin, &group).await?))
+        } else {
+            let commits = admin.commits(id).await?;
+            (partitions(admin, &group, &commits).await, None)
+        };
+        let lags = match &share {
+            Some(share) => Vec::from_iter(share.queues.iter().map(Queue::lag)),
+            None => Vec::from_iter(partitions.iter().map(Partition::lag)),
+        };
+        let ((lag, lag_seconds), lag_accuracy) = (together(&lags), accuracy(&lags));
+        let topics = topics(&lags);
         Ok(Self {
             group: group.id,
+            kind: kind_name(group.kind),
             state: state_name(group.state),
             classic_protocol_type: group.classic_protocol_type,
             epoch: group.epoch,
             assignor: group.assignor,
             coordinator: group.coordinator,
             lag,
-            lag_accuracy: accuracy(&partitions),
+            lag_accuracy,
             lag_seconds,
-            topics: topics(&partitions),
+            topics,
             members: group.members.into_iter().map(Member::from).collect(),
             partitions,
+            share,
         })
+    }
+}
+
+impl Share {
+    async fn ask(admin: &Admin, group: &GroupDescription) -> Result<Self, Error> {
+        let queues = admin.describe_queues(&group.id).await?.into_iter();
+        let queues = queues.map(|queue| Queue::new(&group.id, queue, now_ms()));
+        Ok(Self {
+            native: group.is_native,
+            queues: queues.collect(),
+            configs: None,
+        })
+    }
+}
+
+impl Partition {
+    fn lag(&self) -> Lag<'_> {
+        Lag {
+            topic: &self.topic,
+            records: self.lag.unwrap_or(0),
+            accuracy: self.lag_accuracy,
+            seconds: self.lag_seconds,
+        }
     }
 }
 
@@ -142,6 +207,14 @@ impl From<MemberDescription> for Member {
             epoch: member.epoch,
             partitions: member.partitions.len(),
         }
+    }
+}
+
+fn kind_name(kind: GroupKind) -> &'static str {
+    match kind {
+        GroupKind::Consumer => "consumer",
+        GroupKind::Share => "share",
+        _ => "unknown",
     }
 }
 
@@ -215,37 +288,27 @@ async fn waiting(admin: &Admin, topic: &str, partition: u32, offset: u64) -> Opt
     clippy::cast_precision_loss,
     reason = "a millisecond in 285,000 years does not matter"
 )]
-fn seconds(ms: u64) -> f64 {
+pub(super) fn seconds(ms: u64) -> f64 {
     ms as f64 / 1_000.0
 }
 
 /// The sum of the lags of partitions, and the longest in time.
-fn together<'a>(partitions: impl IntoIterator<Item = &'a Partition>) -> (u64, Option<f64>) {
-    let longest = |one: Option<f64>, other: Option<f64>| match (one, other) {
-        (Some(one), Some(other)) => Some(one.max(other)),
-        (one, other) => one.or(other),
-    };
-    let add = |(lag, seconds), partition: &Partition| {
-        (
-            lag + partition.lag.unwrap_or(0),
-            longest(seconds, partition.lag_seconds),
-        )
-    };
-    partitions.into_iter().fold((0, None), add)
+fn together(lags: &[Lag<'_>]) -> (u64, Option<f64>) {
+    let seconds = lags.iter().filter_map(|lag| lag.seconds).reduce(f64::max);
+    (lags.iter().map(|lag| lag.records).sum(), seconds)
 }
 
-fn accuracy(partitions: &[Partition]) -> Accuracy {
-    Accuracy::of_sum(partitions.iter().map(|partition| partition.lag_accuracy))
+fn accuracy(lags: &[Lag<'_>]) -> Accuracy {
+    Accuracy::of_sum(lags.iter().map(|lag| lag.accuracy))
 }
 
-/// Partitions by topic; they come sorted.
-fn topics(partitions: &[Partition]) -> Vec<Topic> {
-    let of_topics = partitions.chunk_by(|a, b| a.topic == b.topic);
+/// Lags by topic; they come sorted.
+fn topics(lags: &[Lag<'_>]) -> Vec<Topic> {
+    let of_topics = lags.chunk_by(|a, b| a.topic == b.topic);
     let topics = of_topics.map(|of_topic| {
         let (lag, lag_seconds) = together(of_topic);
-        let topic = of_topic[0].topic.clone();
         Topic {
-            topic,
+            topic: of_topic[0].topic.to_owned(),
             lag,
             lag_accuracy: accuracy(of_topic),
             lag_seconds,
