@@ -60,6 +60,11 @@ fn queues_give_each_record_to_one_worker() {
 }
 
 #[test]
+fn share_groups_have_queues_and_configs() {
+    run("share_groups");
+}
+
+#[test]
 fn users_rules_and_quotas_are_managed() {
     run("access");
 }

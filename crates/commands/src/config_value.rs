@@ -4,7 +4,8 @@
 use clap_complete::ArgValueCandidates;
 use highwater_client::age::span;
 use highwater_terminal::{Size, human_bytes};
-use highwater_topic::config_keys;
+use highwater_topic::config_keys::Configuration;
+use highwater_topic::{ShareConfig, TopicConfig};
 use jiff::SpanRelativeTo;
 
 /// What a config counts, by its name.
@@ -56,8 +57,17 @@ pub(crate) fn with_meaning(name: &str, value: &str) -> String {
 
 /// Completes the names of topic configs, with `suffix` after each.
 pub(crate) fn completer(suffix: &'static str) -> ArgValueCandidates {
+    completer_of::<TopicConfig>(suffix)
+}
+
+/// The same for the configs of groups.
+pub(crate) fn group_completer(suffix: &'static str) -> ArgValueCandidates {
+    completer_of::<ShareConfig>(suffix)
+}
+
+fn completer_of<C: Configuration>(suffix: &'static str) -> ArgValueCandidates {
     ArgValueCandidates::new(move || {
-        let keys = config_keys::all().filter(|key| key.is_honoured());
+        let keys = C::keys().filter(|key| key.is_honoured());
         keys.map(|key| format!("{}{suffix}", key.name).into())
             .collect()
     })

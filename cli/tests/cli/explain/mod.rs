@@ -7,6 +7,7 @@ mod faults;
 mod group;
 mod moves;
 mod producers;
+mod queue;
 mod scrub;
 mod silence;
 pub(crate) mod stage;

@@ -39,7 +39,7 @@ pub enum Command {
     Import(mirror::ImportOptions),
     /// Copy topics and their groups' offsets to a Kafka cluster
     Export(mirror::ExportOptions),
-    /// List, describe, seek and delete consumer groups
+    /// List, describe, alter, seek and delete consumer groups and share groups
     #[command(subcommand)]
     Group(group::Command),
     /// List, describe and abort transactions

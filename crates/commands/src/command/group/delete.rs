@@ -1,7 +1,7 @@
 //! `highwater group delete`
 
 use clap::Args;
-use highwater_client::Admin;
+use highwater_client::{Admin, GroupKind};
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
@@ -33,6 +33,9 @@ pub(crate) struct Options {
 struct Deleted {
     group: String,
     committed_partitions: usize,
+    /// Only of a share group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    queues: Option<usize>,
 }
 
 /// Deletes the groups, each independently.
@@ -52,12 +55,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         return context.answer(|| text(&doomed), || &doomed);
     }
     if !doomed.is_empty() {
-        let offsets: usize = doomed.iter().map(|group| group.committed_partitions).sum();
-        let (groups, offsets) = (
-            counted(doomed.len() as u64, "group"),
-            counted(offsets as u64, "committed offset"),
-        );
-        let deed = format!("delete {groups} with {offsets}");
+        let deed = deed(&doomed);
         options.consent.ask_of_cluster(context, WHAT, &deed)?;
     }
     let mut deleted = Vec::new();
@@ -76,20 +74,40 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 }
 
 async fn look_up(admin: &Admin, group: &str) -> Result<Deleted, highwater_client::Error> {
-    admin.group(group).await?;
+    let (committed_partitions, queues) = match admin.group(group).await?.kind {
+        GroupKind::Share => (0, Some(admin.describe_queues(group).await?.len())),
+        _ => (admin.commits(group).await?.count(), None),
+    };
     Ok(Deleted {
-        committed_partitions: admin.commits(group).await?.count(),
         group: group.to_owned(),
+        committed_partitions,
+        queues,
     })
+}
+
+/// What is lost with these groups.
+fn deed(doomed: &[Deleted]) -> String {
+    let offsets: usize = doomed.iter().map(|group| group.committed_partitions).sum();
+    let queues: usize = doomed.iter().filter_map(|group| group.queues).sum();
+    let mut lost = Vec::new();
+    if doomed.iter().any(|group| group.queues.is_none()) {
+        lost.push(counted(offsets as u64, "committed offset"));
+    }
+    if doomed.iter().any(|group| group.queues.is_some()) {
+        lost.push(counted(queues as u64, "queue"));
+    }
+    let groups = counted(doomed.len() as u64, "group");
+    format!("delete {groups} with {}", lost.join(" and "))
 }
 
 fn text(deleted: &[Deleted]) -> String {
     if deleted.is_empty() {
         return String::new();
     }
-    let mut table = Table::new(["GROUP", "COMMITTED"]);
+    let mut table = Table::new(["GROUP", "COMMITTED", "QUEUES"]);
     for group in deleted {
-        table.row([&group.group, &group.committed_partitions]);
+        let queues = (group.queues).map_or("-".to_owned(), |count| count.to_string());
+        table.row([&group.group, &group.committed_partitions, &queues]);
     }
     table.to_string()
 }

@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
+use highwater_client::Admin;
 use highwater_client::age::span;
-use highwater_diagnosis::view::group::Group;
+use highwater_diagnosis::view::group::{Group, Share};
+use highwater_diagnosis::view::queue::{Config, Queue};
 use highwater_terminal::{Summary, Table, section};
 
+use super::configs::shown;
 use super::selection::Selection;
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -17,6 +20,10 @@ use crate::failure::Failure;
 pub(crate) struct Options {
     #[command(flatten)]
     selection: Selection,
+
+    /// Do not ask for the configs of share groups, which takes the right describe-configs
+    #[arg(long)]
+    no_configs: bool,
 }
 
 /// Describes each group.
@@ -25,7 +32,12 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let mut described = Vec::new();
     for group in options.selection.names(&admin).await? {
         match Group::ask(&admin, &group).await {
-            Ok(found) => described.push(found),
+            Ok(mut found) => {
+                if let Some(share) = found.share.as_mut().filter(|_| !options.no_configs) {
+                    share.configs = set_configs(&admin, &group, context).await;
+                }
+                described.push(found);
+            }
             Err(error) => {
                 context.report(&explain(
                     format!("cannot describe group \"{group}\""),
@@ -35,6 +47,21 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         }
     }
     context.answer(|| text(&described), || &described)
+}
+
+/// The configs that a group sets. If they cannot be read, a note says why.
+async fn set_configs(admin: &Admin, group: &str, context: &CommandContext) -> Option<Vec<Config>> {
+    match admin.group_configs(group).await {
+        Ok(configs) => {
+            let set = configs.into_iter().filter(|config| config.is_set);
+            Some(set.map(Config::from).collect())
+        }
+        Err(error) => {
+            let what = format!("the configs of group \"{group}\" are left out");
+            context.note(&explain(what, &error).message());
+            None
+        }
+    }
 }
 
 fn text(described: &[Group]) -> String {
@@ -72,6 +99,13 @@ fn text_of(group: &Group) -> String {
     if let Some(protocol_type) = &group.classic_protocol_type {
         summary.line("PROTOCOL", format!("classic ({protocol_type})"));
     }
+    if let Some(share) = &group.share {
+        let origin = match share.native {
+            true => "gRPC",
+            false => "Kafka's protocol",
+        };
+        summary.line("KIND", format!("share (founded over {origin})"));
+    }
     let mut text = format!("{}{summary}", section("SUMMARY"));
     if !group.members.is_empty() {
         text.push_str(&format!("\n{}{}", section("MEMBERS"), members_table(group)));
@@ -86,7 +120,28 @@ fn text_of(group: &Group) -> String {
             partitions_table(group)
         ));
     }
+    if let Some(share) = &group.share {
+        text.push_str(&share_text(share));
+    }
     text
+}
+
+/// The sections that only a share group has.
+fn share_text(share: &Share) -> String {
+    let mut tables = Vec::new();
+    if !share.queues.is_empty() {
+        tables.push(("QUEUES", queues_table(&share.queues)));
+        tables.push(("SINCE THE LAST RESET", totals_table(&share.queues)));
+    }
+    if share.queues.iter().any(|queue| obstacle(queue).is_some()) {
+        tables.push(("OBSTACLES", obstacles_table(&share.queues)));
+    }
+    if let Some(configs) = share.configs.as_deref().filter(|set| !set.is_empty()) {
+        tables.push(("CONFIGS", configs_table(configs)));
+    }
+    let sections = tables.into_iter();
+    let sections = sections.map(|(heading, table)| format!("\n{}{table}", section(heading)));
+    Vec::from_iter(sections).concat()
 }
 
 fn members_table(group: &Group) -> Table {
@@ -123,7 +178,6 @@ fn topics_table(group: &Group) -> Table {
 }
 
 fn partitions_table(group: &Group) -> Table {
-    let number = |number: Option<u64>| number.map_or("-".to_owned(), |number| number.to_string());
     let mut table = Table::new([
         "TOPIC",
         "PARTITION",
@@ -145,4 +199,86 @@ fn partitions_table(group: &Group) -> Table {
         ]);
     }
     table
+}
+
+fn queues_table(queues: &[Queue]) -> Table {
+    let mut table = Table::new([
+        "TOPIC",
+        "PARTITION",
+        "START",
+        "AVAILABLE",
+        "LOCKED",
+        "WAITING",
+        "BLOCKED",
+        "DEAD",
+        "LAG TIME",
+    ]);
+    for queue in queues {
+        let state = queue.state.as_ref();
+        table.row([
+            &queue.topic,
+            &queue.partition,
+            &number(state.map(|state| state.start_offset)),
+            &number(state.map(|state| state.available)),
+            &number(state.map(|state| state.locked)),
+            &number(state.map(|state| state.waiting)),
+            &number(state.map(|state| state.blocked)),
+            &number(state.map(|state| state.dead)),
+            &age(state.and_then(|state| state.lag_seconds)),
+        ]);
+    }
+    table
+}
+
+fn totals_table(queues: &[Queue]) -> Table {
+    let mut table = Table::new([
+        "TOPIC",
+        "PARTITION",
+        "ACCEPTED",
+        "REJECTED",
+        "EXHAUSTED",
+        "LOST",
+    ]);
+    for queue in queues {
+        let state = queue.state.as_ref();
+        table.row([
+            &queue.topic,
+            &queue.partition,
+            &number(state.map(|state| state.accepted)),
+            &number(state.map(|state| state.rejected)),
+            &number(state.map(|state| state.exhausted)),
+            &number(state.map(|state| state.lost)),
+        ]);
+    }
+    table
+}
+
+fn obstacles_table(queues: &[Queue]) -> Table {
+    let mut table = Table::new(["TOPIC", "PARTITION", "WHAT"]);
+    for queue in queues {
+        if let Some(what) = obstacle(queue) {
+            table.row([&queue.topic, &queue.partition, &what]);
+        }
+    }
+    table
+}
+
+/// What holds a queue up, or why nothing is known of it.
+fn obstacle(queue: &Queue) -> Option<&str> {
+    match &queue.state {
+        Some(state) => Some(state.obstacle.as_ref()?.explanation.as_str()),
+        None => Some(queue.error.as_deref().unwrap_or("it is being opened")),
+    }
+}
+
+fn configs_table(configs: &[Config]) -> Table {
+    let mut table = Table::new(["CONFIG", "VALUE"]);
+    for config in configs {
+        table.row([&config.name, &shown(&config.name, &config.value)]);
+    }
+    table
+}
+
+fn number(number: Option<u64>) -> String {
+    number.map_or("-".to_owned(), |number| number.to_string())
 }

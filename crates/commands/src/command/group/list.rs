@@ -112,13 +112,15 @@ fn unknown_group(id: &str, known: &[&str]) -> Failure {
 }
 
 fn text(listed: &[Listed]) -> String {
-    let mut table = Table::new(["GROUP", "STATE", "MEMBERS", "COMMITTED"]);
+    let mut table = Table::new(["GROUP", "STATE", "MEMBERS", "COMMITTED", "KIND", "QUEUES"]);
     for group in listed {
         table.row([
             &group.group,
             &group.state,
             &group.members,
             &group.committed_partitions,
+            &group.kind,
+            &(group.queues).map_or("-".to_owned(), |count| count.to_string()),
         ]);
     }
     table.to_string()

@@ -1,8 +1,11 @@
-//! `highwater group`: list, describe, explain, seek, offset-delete, delete.
+//! `highwater group`: list, describe, explain, configs, alter, seek, offset-delete, delete.
 
+mod alter;
+mod configs;
 mod delete;
 mod describe;
 mod explain;
+mod kind;
 mod list;
 mod offset_delete;
 mod offsets_file;
@@ -14,21 +17,25 @@ use clap::Subcommand;
 use crate::context::CommandContext;
 use crate::failure::Failure;
 
-/// The commands about consumer groups.
+/// The commands about consumer groups and share groups.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// List consumer groups
+    /// List consumer groups and share groups
     List(list::Options),
-    /// Show groups with their members, committed offsets and lag
+    /// Show groups with their members, committed offsets or queues, and lag
     Describe(describe::Options),
     /// Explain for each partition why a group does or does not make progress
     Explain(explain::Options),
+    /// Show the configs of a share group, and what they mean
+    Configs(configs::Options),
+    /// Change the configs of share groups
+    Alter(alter::Options),
     /// Set the offsets at which a group without members resumes
     #[command(visible_alias = "reset")]
     Seek(seek::Options),
-    /// Forget committed offsets of a topic
+    /// Forget committed offsets of a topic, or delete a share group's queues in it
     OffsetDelete(offset_delete::Options),
-    /// Delete groups without members, with their committed offsets
+    /// Delete groups without members, with their committed offsets or queues
     Delete(delete::Options),
 }
 
@@ -38,6 +45,8 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
         Command::List(options) => list::run(options, context).await,
         Command::Describe(options) => describe::run(options, context).await,
         Command::Explain(options) => explain::run(options, context).await,
+        Command::Configs(options) => configs::run(options, context).await,
+        Command::Alter(options) => alter::run(options, context).await,
         Command::Seek(options) => seek::run(options, context).await,
         Command::OffsetDelete(options) => offset_delete::run(options, context).await,
         Command::Delete(options) => delete::run(options, context).await,

@@ -1,9 +1,11 @@
 //! `highwater group offset-delete`
 
 use clap::Args;
+use highwater_client::{Admin, Error, GroupKind};
 use highwater_terminal::{Table, counted, parse_partition};
 use serde::Serialize;
 
+use super::kind::kind_of;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -22,7 +24,7 @@ pub(crate) struct Options {
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
     topic: String,
 
-    /// Only these partitions, separated by commas [default: all]
+    /// Only these partitions of a consumer group, separated by commas [default: all]
     #[arg(short, long, value_name = "LIST", value_delimiter = ',', value_parser = parse_partition)]
     partitions: Vec<u32>,
 
@@ -34,61 +36,91 @@ pub(crate) struct Options {
     consent: Consent,
 }
 
-/// A committed offset that is forgotten, as JSON.
+/// A committed offset that is forgotten, or the start of a queue, as JSON.
 #[derive(Debug, Serialize)]
 struct Forgotten {
     topic: String,
     partition: u32,
-    offset: u64,
+    /// None for a queue whose state is not known.
+    offset: Option<u64>,
 }
 
-/// Forgets the committed offsets of a topic.
+/// Forgets the committed offsets of a topic, or deletes the queues in it.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
-    let what = format!("cannot forget offsets of group \"{}\"", options.group);
+    let (group, topic) = (options.group.as_str(), options.topic.as_str());
+    let what = format!("cannot forget offsets of group \"{group}\"");
     let admin = context.connect(&what).await?.admin();
-    let committed = admin.committed_offsets(&options.group).await;
-    let committed = committed.map_err(|error| explain(&what, &error))?;
-    let is_meant =
-        |partition: u32| options.partitions.is_empty() || options.partitions.contains(&partition);
-    let forgotten: Vec<Forgotten> = committed
-        .into_iter()
-        .filter(|(at, _)| *at.topic == options.topic && is_meant(at.partition))
-        .map(|(at, offset)| Forgotten {
-            topic: options.topic.clone(),
-            partition: at.partition,
-            offset: offset.0,
-        })
-        .collect();
+    let failed = |error: Error| explain(&what, &error);
+    let is_share = kind_of(&admin, group).await.map_err(failed)? == Some(GroupKind::Share);
+    if is_share && !options.partitions.is_empty() {
+        let why = "it is a share group, whose queues are deleted for a whole topic";
+        return Err(Failure::new(&what, why).remedy("leave out --partitions"));
+    }
+    let (forgotten, noun, things) = match is_share {
+        true => (queues(&admin, &options).await, "queue", "queues"),
+        false => (
+            offsets(&admin, &options).await,
+            "committed offset",
+            "offsets",
+        ),
+    };
+    let forgotten = forgotten.map_err(failed)?;
     if forgotten.is_empty() {
-        let why = format!("it has no offsets for topic \"{}\"", options.topic);
-        let remedy = format!(
-            "to see its offsets: highwater group describe {}",
-            options.group
-        );
-        return Err(Failure::new(what, why).remedy(remedy));
+        let why = format!("it has no {things} for topic \"{topic}\"");
+        let remedy = format!("to see its {things}: highwater group describe {group}");
+        return Err(Failure::new(&what, why).remedy(remedy));
     }
     if options.dry_run {
         context.note("dry run: nothing was deleted");
         return context.answer(|| text(&forgotten), || &forgotten);
     }
-    let offsets = counted(forgotten.len() as u64, "committed offset");
-    let deed = format!("forget {offsets} of group \"{}\"", options.group);
+    let lost = counted(forgotten.len() as u64, noun);
+    let deed = format!("forget {lost} of group \"{group}\"");
     options.consent.ask_of_cluster(context, &what, &deed)?;
-    let partitions: Vec<_> = forgotten
-        .iter()
-        .map(|each| (each.topic.clone(), each.partition))
-        .collect();
-    let deleted = admin
-        .delete_group_offsets(&options.group, &partitions)
-        .await;
-    deleted.map_err(|error| explain(&what, &error))?;
+    let deleted = if is_share {
+        admin.delete_queues(group, &[topic]).await
+    } else {
+        let places = forgotten.iter();
+        let places = Vec::from_iter(places.map(|each| (each.topic.clone(), each.partition)));
+        admin.delete_group_offsets(group, &places).await
+    };
+    deleted.map_err(failed)?;
     context.answer(|| text(&forgotten), || &forgotten)
+}
+
+async fn offsets(admin: &Admin, options: &Options) -> Result<Vec<Forgotten>, Error> {
+    let committed = admin.committed_offsets(&options.group).await?;
+    let is_meant =
+        |partition: u32| options.partitions.is_empty() || options.partitions.contains(&partition);
+    let forgotten = committed
+        .into_iter()
+        .filter(|(at, _)| *at.topic == options.topic && is_meant(at.partition))
+        .map(|(at, offset)| Forgotten {
+            topic: options.topic.clone(),
+            partition: at.partition,
+            offset: Some(offset.0),
+        });
+    Ok(forgotten.collect())
+}
+
+async fn queues(admin: &Admin, options: &Options) -> Result<Vec<Forgotten>, Error> {
+    let queues = admin.describe_queues(&options.group).await?;
+    let forgotten = queues
+        .into_iter()
+        .filter(|queue| queue.topic == options.topic)
+        .map(|queue| Forgotten {
+            topic: queue.topic,
+            partition: queue.partition,
+            offset: queue.state.ok().flatten().map(|state| state.start_offset),
+        });
+    Ok(forgotten.collect())
 }
 
 fn text(forgotten: &[Forgotten]) -> String {
     let mut table = Table::new(["TOPIC", "PARTITION", "OFFSET"]);
     for each in forgotten {
-        table.row([&each.topic, &each.partition, &each.offset]);
+        let offset = (each.offset).map_or("-".to_owned(), |offset| offset.to_string());
+        table.row([&each.topic, &each.partition, &offset]);
     }
     table.to_string()
 }

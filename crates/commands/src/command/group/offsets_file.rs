@@ -12,7 +12,7 @@ use crate::json_object::Object;
 /// Offsets by topic and partition.
 pub(super) type Offsets = BTreeMap<String, BTreeMap<u32, u64>>;
 
-/// An object of the JSON: a partition, or a group with its partitions.
+/// An object of the JSON: a partition or a queue, or a group with those.
 #[derive(Deserialize)]
 struct Item {
     topic: Option<String>,
@@ -20,7 +20,10 @@ struct Item {
     to: Option<u64>,
     offset: Option<u64>,
     committed: Option<u64>,
+    /// That of a queue has its start. That of a group is a word.
+    state: Option<serde_json::Value>,
     partitions: Option<serde_json::Value>,
+    queues: Option<serde_json::Value>,
 }
 
 /// Parses `text`, the content of `file`.
@@ -66,8 +69,8 @@ fn parse_json(text: &str) -> Result<Offsets, String> {
     let items: Vec<Object<Item>> = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let mut offsets = Offsets::new();
     let mut groups = 0;
-    for (Object(item), number) in items.into_iter().zip(1..) {
-        match item.partitions {
+    for (Object(mut item), number) in items.into_iter().zip(1..) {
+        match item.queues.take().or(item.partitions.take()) {
             None => take(&mut offsets, item, &format!("object {number}"))?,
             // Those that `group delete` prints have a number there.
             Some(partitions) => {
@@ -98,7 +101,8 @@ fn take(offsets: &mut Offsets, item: Item, place: &str) -> Result<(), String> {
     let partition = item
         .partition
         .ok_or_else(|| format!("{place} has no `partition`"))?;
-    match item.to.or(item.offset).or(item.committed) {
+    let start = (item.state).and_then(|state| state["start_offset"].as_u64());
+    match item.to.or(item.offset).or(item.committed).or(start) {
         Some(offset) => insert(offsets, &topic, partition, offset),
         None => Ok(()),
     }
@@ -148,6 +152,9 @@ mod tests {
             r#"[{"group":"g","lag":1,"partitions":[
                 {"topic":"a","partition":1,"committed":7,"end":9},
                 {"topic":"a","partition":2,"committed":null,"end":9}]}]"#,
+            r#"[{"group":"g","state":"empty","partitions":[],"queues":[
+                {"topic":"a","partition":1,"state":{"start_offset":7}},
+                {"topic":"a","partition":2,"state":null}]}]"#,
         ] {
             assert_eq!(offsets(json), expected, "{json}");
         }

@@ -1,15 +1,16 @@
 //! `highwater group seek`
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use highwater_client::{Admin, Isolation, Offset, OffsetCommit, TopicPartition};
+use highwater_client::{Admin, Error, GroupKind, Isolation, Offset, OffsetCommit, TopicPartition};
 use highwater_streams_plan::progress;
-use highwater_terminal::Table;
+use highwater_terminal::{Table, counted};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::kind::kind_of;
 use super::offsets_file;
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -30,13 +31,15 @@ Examples:
   highwater group seek billing --to start                    read all again
   highwater group seek billing --to @-1h --dry-run           where the last hour begins
   highwater group seek billing --to=-100 --topics orders     the last 100 records of each partition
+  highwater group seek mail --queue --to end --topics mails  a new share group, for new records
   highwater group describe billing --format json > then.json
   highwater group seek billing --to-file then.json           where it was then
 
 A file has a line TOPIC PARTITION OFFSET for each partition, or is the JSON of group describe or \
         seek.
 
-The members of the group must be stopped first.")]
+The members of the group must be stopped first. The queues of a share group begin again: their \
+        locks, delivery counts and totals are forgotten.")]
 pub(crate) struct Options {
     /// Id of the group
     #[arg(value_name = "GROUP", add = group_names::completer())]
@@ -54,17 +57,21 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE")]
     to_file: Option<PathBuf>,
 
-    /// Topics, separated by commas [default: those with committed offsets, or those in the
-    /// file]
+    /// Topics, separated by commas [default: those with committed offsets or queues, or those in
+    /// the file]
     #[arg(long, value_name = "LIST", value_delimiter = ',', add = topic_names::completer())]
     topics: Vec<String>,
+
+    /// Found a share group if the group does not exist
+    #[arg(long)]
+    queue: bool,
 
     /// Show what would be set, and set nothing
     #[arg(long)]
     dry_run: bool,
 }
 
-/// A committed offset that is set, as JSON.
+/// A committed offset or the start of a queue that is set, as JSON.
 #[derive(Debug, Serialize)]
 struct Sought {
     topic: String,
@@ -73,24 +80,40 @@ struct Sought {
     to: u64,
 }
 
-/// Sets committed offsets of the group.
+/// Sets committed offsets of a consumer group, or resets queues of a share group.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = format!("cannot seek group \"{}\"", options.group);
     let admin = context.connect(&what).await?.admin();
-    let committed = admin.commits(&options.group).await;
-    let committed = committed.map_err(|error| explain(&what, &error))?.offsets;
-    let mut plan = match (options.to, &options.to_file) {
-        (Some(to), _) => plan(&admin, &what, &options, to, committed.keys().collect()).await?,
-        (None, Some(file)) => plan_by_file(&admin, &what, &options, file, context).await?,
-        (None, None) => Vec::new(),
+    let kind = kind_of(&admin, &options.group).await;
+    let kind = kind.map_err(|error| explain(&what, &error))?;
+    let plan = match (kind, options.queue) {
+        (Some(GroupKind::Share), _) | (None, true) => {
+            reset_queues(&admin, &what, &options, kind.is_some(), context).await?
+        }
+        (_, false) => set_offsets(&admin, &what, &options, context).await?,
+        (Some(_), true) => {
+            let why = "it is a consumer group, which has offsets instead of queues";
+            let remedy = "leave out --queue, or use another id for the share group";
+            return Err(Failure::new(what, why).remedy(remedy));
+        }
     };
-    if plan.is_empty() {
-        return Err(match &options.to_file {
-            Some(_) => Failure::new(what, "none of the topics is in the file"),
-            None => Failure::new(what, "the group has no committed offsets")
-                .remedy("name the topics: --topics LIST"),
-        });
+    note_target(&options, context);
+    if options.dry_run {
+        context.note("dry run: nothing was changed");
     }
+    context.answer(|| text(&plan), || &plan)
+}
+
+async fn set_offsets(
+    admin: &Admin,
+    what: &str,
+    options: &Options,
+    context: &CommandContext,
+) -> Result<Vec<Sought>, Failure> {
+    let failed = |error: Error| explain(what, &error);
+    let committed = admin.commits(&options.group).await.map_err(failed)?.offsets;
+    let known = committed.keys().map(|place| &*place.topic).collect();
+    let mut plan = plan(admin, what, options, (known, "committed offsets"), context).await?;
     let mut commits = Vec::new();
     for sought in &mut plan {
         let place = TopicPartition {
@@ -105,15 +128,49 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             metadata: progress::after_seek(before.map_or("", |commit| commit.metadata.as_str())),
         });
     }
-    if options.dry_run {
-        note_target(&options, context);
-        context.note("dry run: nothing was changed");
-        return context.answer(|| text(&plan), || &plan);
+    if !options.dry_run {
+        let set = admin.set_group_commits(&options.group, &commits).await;
+        set.map_err(failed)?;
     }
-    let set = admin.set_group_commits(&options.group, &commits).await;
-    set.map_err(|error| explain(&what, &error))?;
-    note_target(&options, context);
-    context.answer(|| text(&plan), || &plan)
+    Ok(plan)
+}
+
+async fn reset_queues(
+    admin: &Admin,
+    what: &str,
+    options: &Options,
+    exists: bool,
+    context: &CommandContext,
+) -> Result<Vec<Sought>, Failure> {
+    let failed = |error: Error| explain(what, &error);
+    let mut states = BTreeMap::new();
+    if exists {
+        let queues = admin.describe_queues(&options.group).await;
+        for queue in queues.map_err(failed)? {
+            states.insert((queue.topic, queue.partition), queue.state.ok().flatten());
+        }
+    }
+    let known = states.keys().map(|(topic, _)| topic.as_str()).collect();
+    let mut plan = plan(admin, what, options, (known, "queues"), context).await?;
+    let (mut starts, mut dead) = (Vec::new(), 0);
+    for sought in &mut plan {
+        let place = (sought.topic.clone(), sought.partition);
+        let before = states.get(&place).and_then(Option::as_ref);
+        sought.from = before.map(|state| state.start_offset);
+        dead += before.map_or(0, |state| state.dead);
+        starts.push((place.0, place.1, Offset(sought.to)));
+    }
+    if !options.dry_run {
+        let reset = admin.reset_queues(&options.group, &starts).await;
+        reset.map_err(failed)?;
+    }
+    if dead > 0 {
+        let dead = counted(dead, "dead letter");
+        context.note(&format!(
+            "this forgets {dead} that could not be written yet"
+        ));
+    }
+    Ok(plan)
 }
 
 /// Notes the group's cluster, and how the time was parsed.
@@ -124,16 +181,39 @@ fn note_target(options: &Options, context: &CommandContext) {
     context.note(&format!("at {cluster}: group \"{group}\" resumes {place}"));
 }
 
-/// Plans offsets for all partitions of the topics.
+/// Plans the offsets that the options name. `known` are the topics in which the group has `things`.
 async fn plan(
     admin: &Admin,
     what: &str,
     options: &Options,
+    (known, things): (BTreeSet<&str>, &str),
+    context: &CommandContext,
+) -> Result<Vec<Sought>, Failure> {
+    let plan = match (options.to, &options.to_file) {
+        (Some(to), _) => plan_by_offset(admin, what, options, to, known).await?,
+        (None, Some(file)) => plan_by_file(admin, what, options, file, context).await?,
+        (None, None) => Vec::new(),
+    };
+    if plan.is_empty() {
+        return Err(match &options.to_file {
+            Some(_) => Failure::new(what, "none of the topics is in the file"),
+            None => Failure::new(what, format!("the group has no {things}"))
+                .remedy("name the topics: --topics LIST"),
+        });
+    }
+    Ok(plan)
+}
+
+/// Plans offsets for all partitions of the topics.
+async fn plan_by_offset(
+    admin: &Admin,
+    what: &str,
+    options: &Options,
     to: OffsetSpec,
-    committed: Vec<&TopicPartition>,
+    known: BTreeSet<&str>,
 ) -> Result<Vec<Sought>, Failure> {
     let topics: BTreeSet<&str> = if options.topics.is_empty() {
-        committed.into_iter().map(|place| &*place.topic).collect()
+        known
     } else {
         options.topics.iter().map(String::as_str).collect()
     };
