@@ -261,3 +261,31 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} falls behind in topic {{ $labels.topic }} by {{ $value | humanize }} records a second"
           description: "It handles fewer records than are written: give it more members, up to one per partition, or see what holds those up with `highwater group explain {{ $labels.group }}`."
+
+      # These three need /metrics/groups, too. A queue is shown by the leader of its partition, and keeps its counts under the next one.
+      - alert: HighwaterDeadLettersAreBlocked
+        expr: max by (cluster, job, group, topic) (highwater_queue_dead_letters_blocked) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Share group {{ $labels.group }} cannot write its dead letters of topic {{ $labels.topic }}"
+          description: "They stay in the queue and are tried again, and with order by key they hold up their keys. `highwater group explain {{ $labels.group }}` shows the error."
+
+      - alert: HighwaterQueueLostRecords
+        expr: |
+          sum by (cluster, job, group, topic) (
+            increase(max by (cluster, job, group, topic, partition) (highwater_queue_outcomes_total{outcome="lost"})[30m:1m])
+          ) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Share group {{ $labels.group }} has lost records of topic {{ $labels.topic }}"
+          description: "Retention or a trim deleted them before they were done. Run more workers, keep records longer, or set retention.wait.for.queues=true on the topic."
+
+      # Share groups never expire, so this also finds one that nobody uses any more.
+      - alert: HighwaterQueueHasOldRecords
+        expr: max by (cluster, job, group, topic) (highwater_queue_oldest_record_age_seconds) > 3600
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Share group {{ $labels.group }} has not finished a record of topic {{ $labels.topic }} that is {{ $value | humanizeDuration }} old"
+          description: "`highwater group explain {{ $labels.group }}` says why. Choose a limit above the group's delays and back-off, and delete a group that is no longer used."

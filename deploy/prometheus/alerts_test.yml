@@ -282,7 +282,31 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'highwater_remote_point_timestamp_seconds{cluster="bad", job="j", instance="a"}', values: '1x70' }
-      - { series: 'highwater_remote_point_timestamp_seconds{cluster="good", job="j", instance="a"}', values: '1+60x70' }
       - { series: 'highwater_remote_point_timestamp_seconds{cluster="none", job="j", instance="a"}', values: '0x70' }
+      - { series: 'highwater_remote_point_timestamp_seconds{cluster="good", job="j", instance="a"}', values: '1+60x70' }
     promql_expr_test:
       - { expr: 'count by (cluster) (ALERTS{alertname="HighwaterBackupIsOld", alertstate="firing"})', eval_time: 65m, exp_samples: *bad }
+
+  - interval: 1m
+    input_series:
+      - { series: 'highwater_queue_dead_letters_blocked{cluster="bad", job="j", instance="a", group="g", topic="t", partition="0"}', values: '0 1x8' }
+      - { series: 'highwater_queue_dead_letters_blocked{cluster="good", job="j", instance="a", group="g", topic="t", partition="0"}', values: '0x4 1x4' }
+    promql_expr_test:
+      - { expr: 'count by (cluster) (ALERTS{alertname="HighwaterDeadLettersAreBlocked", alertstate="firing"})', eval_time: 7m, exp_samples: *bad }
+
+  # The partition gets another leader, which goes on with the count.
+  - interval: 1m
+    input_series:
+      - { series: 'highwater_queue_outcomes_total{cluster="bad", job="j", instance="a", group="g", topic="t", partition="0", outcome="lost"}', values: '5x4 stale' }
+      - { series: 'highwater_queue_outcomes_total{cluster="bad", job="j", instance="b", group="g", topic="t", partition="0", outcome="lost"}', values: '_x5 9x4' }
+      - { series: 'highwater_queue_outcomes_total{cluster="good", job="j", instance="a", group="g", topic="t", partition="0", outcome="lost"}', values: '5x4 stale' }
+      - { series: 'highwater_queue_outcomes_total{cluster="good", job="j", instance="b", group="g", topic="t", partition="0", outcome="lost"}', values: '_x5 5x4' }
+    promql_expr_test:
+      - { expr: 'count by (cluster) (ALERTS{alertname="HighwaterQueueLostRecords", alertstate="firing"})', eval_time: 8m, exp_samples: *bad }
+
+  - interval: 1m
+    input_series:
+      - { series: 'highwater_queue_oldest_record_age_seconds{cluster="bad", job="j", instance="a", group="g", topic="t", partition="0"}', values: '3600+60x14' }
+      - { series: 'highwater_queue_oldest_record_age_seconds{cluster="good", job="j", instance="a", group="g", topic="t", partition="0"}', values: '4000x5 20x8' }
+    promql_expr_test:
+      - { expr: 'count by (cluster) (ALERTS{alertname="HighwaterQueueHasOldRecords", alertstate="firing"})', eval_time: 12m, exp_samples: *bad }

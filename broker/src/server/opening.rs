@@ -95,6 +95,7 @@ impl Opening<'_> {
             health: Arc::clone(&node.health),
             shards: node.shards.clone(),
             peers: node.peers.clone(),
+            clock: Arc::clone(&node.queue_leaders.clock),
             has_caught_up: false.into(),
             connections,
             tls,

@@ -13,7 +13,7 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, Response, StatusCode};
 use http_body_util::Full;
 
-use super::metrics::{MainPage, Sources, groups, topics};
+use super::metrics::{MainPage, Sources, groups, queues, topics};
 
 /// Content type of pages for people.
 pub(super) const TEXT: &str = "text/plain; charset=utf-8";
@@ -148,13 +148,22 @@ impl Pages {
         page(StatusCode::OK, PROMETHEUS, text.unwrap_or_default())
     }
 
-    /// Measures the lag of consumer groups, and returns what renders their page.
+    /// Measures the lag of consumer groups, and returns what renders their page. That blocks, to
+    /// read the queues of share groups.
     pub(super) async fn groups(&self) -> impl FnOnce() -> Response<Full<Bytes>> + use<> {
         let measured = match self.lags.get() {
             Some(lags) => lags.measure().await,
             None => MeasuredGroups::default(),
         };
-        move || page(StatusCode::OK, PROMETHEUS, groups::render(&measured))
+        let sources = self.sources.get();
+        let here = sources.map(|sources| (sources.partitions.clone(), sources.clock.now()));
+        move || {
+            let mut text = groups::render(&measured);
+            if let Some((partitions, now)) = here {
+                text.push_str(&queues::render(&partitions, now.map(|now| now.0)));
+            }
+            page(StatusCode::OK, PROMETHEUS, text)
+        }
     }
 }
 

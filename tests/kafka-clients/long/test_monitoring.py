@@ -219,7 +219,9 @@ def test_every_query_has_data(group: str, tmp_path: Path) -> None:
         client.produce(topic, map(str, range(10_000)))
         client.produce(compacted, ["same"] * 100)
         client.transact(topic, ["committed", "aborted"])
-        subscribe = [binary("highwater"), "--brokers", cluster.grpc, "consume", topic]
+        highwater = [binary("highwater"), "--brokers", cluster.grpc]
+        run(*highwater, "group", "seek", "workers", "--queue", "--to", "start", "--topics", topic)
+        subscribe = [*highwater, "consume", topic]
         with Member(client, group, topic, {}) as member, Process(tmp_path / "read.log", *subscribe):
             member.wait_for_records(10_001)
             prometheus.wait_for_data("highwater_compaction_removed_records_total > 0")

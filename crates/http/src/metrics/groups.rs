@@ -41,7 +41,7 @@ impl Groups {
         Self {
             size: catalog.gauges(
                 "highwater_group_size",
-                "Members of the group. 0: it has committed offsets and no members",
+                "Members of the group. 0: it has committed offsets or queues, and no members",
                 &["group"],
             ),
             group: Lag {

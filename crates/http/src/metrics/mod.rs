@@ -2,13 +2,15 @@
 //!
 //! There are too many partitions for a series each, and there may be too many topics. So the main
 //! page ([`MainPage`]) shows totals, the second ([`topics::render`]) per-topic metrics, and the
-//! third ([`groups::render`]) the lag of consumer groups. Scrape those two less often, or never.
+//! third ([`groups::render`]) the lag of consumer groups and the [`queues`] of share groups. Scrape
+//! those two less often, or never.
 //!
 //! [docs/reference/metrics.md](../../../../docs/reference/metrics.md) is made from here.
 
 pub(super) mod groups;
 mod levels;
 mod process;
+pub(super) mod queues;
 #[cfg(test)]
 mod reference;
 mod slow_log;

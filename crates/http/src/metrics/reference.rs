@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use highwater_net::metrics::{Catalog, Entry, Metrics};
 
-use super::{MainPage, groups, topics};
+use super::{MainPage, groups, queues, topics};
 
 const PREAMBLE: &str = "\
 # Metrics
@@ -16,10 +16,10 @@ A broker shows its metrics on its HTTP listener (`server.http.address`, `127.0.0
 
 | page | what is there |
 |---|---|
-| `/metrics` | everything below but the last three sections |
+| `/metrics` | everything below but the last four sections |
 | `/metrics/topics` | series per topic |
-| `/metrics/groups` | the lag of the consumer groups that the broker coordinates, as of the moment \
-        in which the page is asked for |
+| `/metrics/groups` | the lag of the consumer groups that the broker coordinates, and the queues \
+        in the partitions that it leads, as of the moment in which the page is asked for |
 | `/metrics/users` | series per user, with `auth.methods`: the first 1,000 users since the \
         broker started, and all further ones as `other` |
 | `/livez` | 200 while the process runs |
@@ -47,8 +47,8 @@ A dashboard for Grafana is in \
         rules for Prometheus are in
 [deploy/prometheus/alerts.yml](../../deploy/prometheus/alerts.yml).
 
-**No metric has a label for the partition**, but for those of the lag. A broker may hold 10,000 of \
-        them, which would make as many series for each metric;
+**No metric has a label for the partition**, but for those of the lag and of queues. A broker may \
+        hold 10,000 of them, which would make as many series for each metric;
 `highwater topic describe` shows a single one. The number of topics is not bounded either: what is \
         told per topic is on a page of
 its own, read from numbers that the broker has anyhow, so that recording costs nothing per topic. \
@@ -66,6 +66,11 @@ age of the oldest record that is not committed yet, by the record's own timestam
 anything at the present rate, and needs no history. Producers whose clocks are wrong, or that send \
         old events, make it wrong in the same way.
 
+A queue is shown by the leader of its partition, from its state and the timestamp of its oldest \
+        record. No other broker is asked, and an idle partition
+stays idle. With more than 2,000 queues on the page, those of a group in a topic are added up, and \
+        `partition` is empty.
+
 Histograms have buckets from 10 us to 10 s. Recording takes a few atomic operations and no lock. \
         What is a level (sizes, queues,
 health) is read when the page is asked for.
@@ -81,8 +86,10 @@ fn entries() -> Vec<Entry> {
     let main = MainPage::new(counted);
     let topics = topics::catalog();
     let groups = groups::catalog();
+    let queues = queues::catalog();
     let all = main.catalog.entries().iter().chain(topics.entries());
     all.chain(groups.entries())
+        .chain(queues.entries())
         .chain(metrics.users.catalog.entries())
         .cloned()
         .collect()
@@ -96,7 +103,7 @@ fn markdown() -> String {
             section = entry.section;
             let page = match section {
                 "Topics" => " (`/metrics/topics`)",
-                "Lag of consumer groups" => " (`/metrics/groups`)",
+                "Lag of consumer groups" | "Queues of share groups" => " (`/metrics/groups`)",
                 "Users" => " (`/metrics/users`)",
                 _ => "",
             };

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_cluster::Partitions;
 use highwater_cluster::peer::Peers;
+use highwater_cluster::trusted_clock::TrustedClock;
 use highwater_consensus::Shards;
 use highwater_machines::GroupMachine;
 use highwater_net::budget::Budget;
@@ -37,6 +38,7 @@ pub struct Sources {
     pub health: Arc<Health>,
     pub shards: Shards<GroupMachine>,
     pub peers: Peers,
+    pub clock: Arc<TrustedClock>,
     /// Whether the replicas here have been in sync since the start. Begins as false.
     pub has_caught_up: AtomicBool,
     /// By the listener's name.
