@@ -39,7 +39,9 @@ const MATRIX = {
   "GET /topics/{topic}/readers": [REFUSED, OK, OK],
   "GET /groups": [EMPTY, OK, OK],
   "GET /groups/{group}": [REFUSED, OK, OK],
+  "PATCH /groups/{group}": [REFUSED, REFUSED, OK, { unset: ["queue.order"], dry_run: true }],
   "DELETE /groups/{group}?dry_run": [REFUSED, OK, OK],
+  "GET /groups/{group}/configs": [REFUSED, REFUSED, OK],
   "GET /groups/{group}/explain": [REFUSED, REFUSED, OK],
   "POST /groups/{group}/seek": [REFUSED, OK, OK, { to: "start" }],
   "GET /cluster": [REFUSED, REFUSED, OK],
@@ -208,6 +210,16 @@ test("a reader deletes nothing, and one who may only describe reads nothing", as
   }
   const tail = await cluster.tail("/topics/secret/tail?from=start", { user: "watcher" });
   assert.equal((await tail.next()).data.reason, "TOPIC_AUTHORIZATION_FAILED");
+});
+
+test("a share group is described without its configs to one who may not see those", async () => {
+  await cluster.cli("group seek jobs --queue --to start --topics secret");
+  await cluster.cli("group alter jobs -c queue.order=key");
+  await cluster.cli("grant reader describe group jobs");
+  const { json, headers } = await cluster.ask("GET /groups/jobs", { user: "reader" });
+  assert.deepEqual([json.queues.length, json.configs], [3, null]);
+  assert.match(headers.get("highwater-notes"), /GROUP_AUTHORIZATION_FAILED/);
+  await cluster.cli("group delete jobs");
 });
 
 test("other brokers judge and audit the user and its address, not the broker that relays", async () => {

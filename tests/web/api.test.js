@@ -231,6 +231,29 @@ test("an empty list does not stand for all", async () => {
   assert.equal((await cluster.api("DELETE /topics/spared")).records, 1);
 });
 
+test("a share group is founded, configured, described and deleted", async () => {
+  await cluster.create("jobs", 1);
+  await produce("jobs", [{ value: "a" }, { value: "b" }]);
+  const body = { to: "start", topics: ["jobs"], queue: true };
+  await cluster.api("POST /groups/workers/seek", { body });
+  const config = { "queue.order": "key" };
+  assert.deepEqual(await cluster.api("PATCH /groups/workers", { body: { config } }), [
+    { group: "workers", config: "queue.order", from: "none", to: "key" },
+  ]);
+  const all = await cluster.api("GET /groups/workers/configs");
+  const { kind, lag, queues, configs } = await cluster.api("GET /groups/workers");
+  assert.deepEqual([kind, lag, queues[0].state.available], ["share", 2, 2]);
+  assert.deepEqual(
+    configs,
+    all.filter((it) => it.name === "queue.order"),
+  );
+  assert.equal((await cluster.api("GET /groups/workers?no_configs=true")).configs, null);
+  const [reader] = await cluster.api("GET /topics/jobs/readers");
+  assert.deepEqual([reader.group, reader.queues], ["workers", 1]);
+  assert.equal((await cluster.api("DELETE /groups/workers")).queues, 1);
+  await cluster.api("DELETE /topics/jobs");
+});
+
 test("topics and groups are what the commands print", async () => {
   const dry = await cluster.create("orders", 2, { dry_run: true });
   assert.equal(dry.topic_id, null);

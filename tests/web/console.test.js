@@ -238,6 +238,27 @@ test("a decoded record is sent again byte for byte, or encoded anew if it is edi
   );
 });
 
+test("a share group shows its queues, what holds them up, and its configs", async () => {
+  await cluster.create("mails", 1);
+  await cluster.cli("produce mails", "hello\n");
+  await cluster.cli("group alter post -c queue.delay.ms=1h");
+  await cluster.cli("group seek post --queue --to start --topics mails");
+  await visit("groups/post");
+  for (const text of ["Since the last reset", "Records wait for their back-off", "set here"]) {
+    await shows(page, text);
+  }
+  await inspect(page, "queues");
+  await press("Change", page.getByRole("row", { name: /^queue\.delay\.ms/ }));
+  await page.getByLabel("Value").fill("");
+  await press("Preview");
+  await press("Change", dialog());
+  const available = async () => (await cluster.api("GET /groups/post")).queues[0].state.available;
+  await until("the record is due", async () => (await available()) === 1);
+  await visit("schemas");
+  await cluster.cli("group delete post");
+  await cluster.cli("topic delete mails");
+});
+
 test("a change is previewed, and a loss must be confirmed by name", async () => {
   await visit("groups/shipping");
   await press("Seek");

@@ -34,6 +34,7 @@ const CONSOLE: &[(&str, &[u8])] = files![
     "pages/groups.js",
     "pages/login.js",
     "pages/overview.js",
+    "pages/queues.js",
     "pages/reading.js",
     "pages/record.js",
     "pages/records.js",

@@ -109,11 +109,13 @@ pub(crate) const ROUTES: &[Route] = &[
         &["before", "partitions", "dry_run"], run("topic trim {topic}")),
 
     route("GET groups", PAGES, list("group list", "group")),
-    route("GET groups/{group}", NONE, one("group describe {group}")),
+    route("GET groups/{group}", &["no_configs"], one("group describe {group}")),
+    route("PATCH groups/{group}", &["config", "unset", "dry_run"], run("group alter {group}")),
     route("DELETE groups/{group}", &["dry_run"], one("group delete {group}")),
+    route("GET groups/{group}/configs", NONE, run("group configs {group}")),
     route("GET groups/{group}/explain", &["commit_within"], run("group explain {group}")),
     route("POST groups/{group}/seek",
-        &["to", "topics", "dry_run"], run("group seek {group}")).without_controller(),
+        &["to", "topics", "queue", "dry_run"], run("group seek {group}")).without_controller(),
 
     route("GET cluster", NONE, run("cluster info")),
     route("GET cluster/health", NONE, run("cluster health")),

@@ -1,4 +1,4 @@
-// Consumer groups: how far behind they are, and why.
+// Groups: how far behind they are, and why.
 
 import { change } from "../api.js";
 import { Lines, meter } from "../charts.js";
@@ -22,10 +22,12 @@ import {
 import { commandLine, count, counted, estimate, span, sum } from "../text.js";
 import { h } from "../vendor/preact.js";
 import { finding } from "./overview.js";
+import { Configs, queueCards } from "./queues.js";
 
 /** @type {Column<Schemas["ListedGroup"] & {described?: Schemas["Group"]}>[]} */
 const COLUMNS = [
   { title: "Group", kind: "grow", cell: (it) => link(["groups", it.group]) },
+  { title: "Kind", kind: "wide", cell: (it) => it.kind },
   { title: "State", cell: (it) => badge(it.described?.state ?? it.state) },
   {
     title: "Members",
@@ -51,7 +53,8 @@ const COLUMNS = [
 
 /** @param {{listed: Schemas["ListedGroup"]}} props */
 function Row({ listed }) {
-  const described = useGet("/groups/{group}", { group: listed.group }, 10_000).data;
+  const values = { group: listed.group, no_configs: true };
+  const described = useGet("/groups/{group}", values, 10_000).data;
   return h("tr", null, cells(COLUMNS, { ...listed, described }));
 }
 
@@ -89,7 +92,7 @@ export function Groups({ query: { search = "" } }) {
 }
 
 /** @param {Schemas["Group"]} described @param {() => void} reload */
-function actions({ group, members }, reload) {
+function actions({ group, members, queues }, reload) {
   /** @param {Record<string, string>} entered @param {boolean} dry_run */
   const seek = ({ to, topics }, dry_run) =>
     change(
@@ -109,7 +112,9 @@ function actions({ group, members }, reload) {
           required: true,
           hint: "start, end, @-1h, -100 before the end, or an offset",
         }),
-        field("Topics", "topics", { placeholder: "all with committed offsets" }),
+        field("Topics", "topics", {
+          placeholder: `all with ${queues ? "queues" : "committed offsets"}`,
+        }),
       ],
       preview: async (entered) => {
         const { data } = await seek(entered, true);
@@ -118,6 +123,7 @@ function actions({ group, members }, reload) {
         );
         return [
           skipped > 0 && notice("warning", `The group will skip ${counted(skipped, "record")}.`),
+          queues && notice("warning", "The queues forget their locks, counts and dead records."),
           offsetChanges(data),
           h("p", null, "Seek looks the offsets up again: end, -100 and @-1h move on meanwhile."),
         ];
@@ -130,7 +136,10 @@ function actions({ group, members }, reload) {
       confirm: group,
       preview: async () => {
         const { data } = await change("delete", "/groups/{group}", { group, dry_run: true });
-        const lost = counted(data.committed_partitions, "committed offset");
+        const lost =
+          data.queues === undefined
+            ? counted(data.committed_partitions, "committed offset")
+            : counted(data.queues, "queue");
         return [running, notice("warning", `This deletes ${lost}. It cannot be undone.`)];
       },
       apply: async () => {
@@ -208,7 +217,7 @@ const memberTable = (members) =>
 
 /** @param {{name: string}} props */
 export function Group({ name }) {
-  const query = useGet("/groups/{group}", { group: name }, REFRESH_MS, SOON_MS);
+  const query = useGet("/groups/{group}", { group: name, no_configs: true }, REFRESH_MS, SOON_MS);
   const explained = useGet("/groups/{group}/explain", { group: name }, 10_000);
   const { data, at } = query;
   const reload = () => {
@@ -228,14 +237,19 @@ export function Group({ name }) {
     loaded(query, (group) => {
       const seconds = { "Oldest record waits": remember(`wait ${name}`, at, group.lag_seconds) };
       const records = { "Records left": remember(`lag ${name}`, at, group.lag) };
+      const { partitions, queues } = group;
       return [
         stats([
-          ["Behind by", span(group.lag_seconds), "age of the oldest unread record"],
+          [
+            "Behind by",
+            span(group.lag_seconds),
+            `age of the oldest ${queues ? "unfinished" : "unread"} record`,
+          ],
           ["Lag", estimate(group.lag, group.lag_accuracy), "records"],
           ["Members", count(group.members.length), group.assignor && `${group.assignor} assignor`],
           [
-            "Partitions",
-            count(group.partitions.length),
+            queues ? "Queues" : "Partitions",
+            count((queues ?? partitions).length),
             `of ${counted(group.topics.length, "topic")}`,
           ],
         ]),
@@ -245,9 +259,11 @@ export function Group({ name }) {
           card("Lag in time", null, h(Lines, { series: seconds, format: span })),
           card("Lag in records", null, h(Lines, { series: records, format: count })),
         ),
-        group.partitions.length > 0 &&
+        partitions.length > 0 &&
           card("Partitions", null, partitionTable(group, explained.data ?? [])),
+        queues && queues.length > 0 && queueCards(queues),
         group.members.length > 0 && card("Members", null, memberTable(group.members)),
+        queues && h(Configs, { group: name }),
       ];
     }),
   );

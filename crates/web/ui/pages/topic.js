@@ -264,7 +264,7 @@ function Keys({ name }) {
 function Readers({ name }) {
   const readers = useGet("/topics/{topic}/readers", { topic: name }, 60_000);
   const none = empty(
-    "No group has committed offsets here",
+    "No group has committed offsets or queues here",
     h(Command, { line: commandLine("highwater", "consume", name, "-g", "readers") }),
   );
   return card(
