@@ -129,7 +129,8 @@ impl Queues {
 
     /// The weight at which `queue` stops looking ahead.
     fn capacity_of(&self, queue: &Queue) -> u64 {
-        let all: u64 = self.by_group.values().map(Queue::weight).sum();
+        let weights = self.by_group.values().map(Queue::weight);
+        let all = weights.fold(0, u64::saturating_add);
         let left = MAX_UNFINISHED_TOGETHER.saturating_sub(all - queue.weight());
         left.clamp(MIN_UNFINISHED, MAX_UNFINISHED)
     }
@@ -227,6 +228,9 @@ impl Queues {
 
     /// Checks what holds after any log that holds `log_start..end`.
     pub(crate) fn check(&self, log_start: Offset, end: Offset) -> Result<(), String> {
+        if (self.event_bytes.marks.last()).is_some_and(|(offset, _)| *offset > end) {
+            return Err("the events of its queues lie beyond the log".to_owned());
+        }
         let is_outside = |queue: &Queue| queue.start() < log_start || queue.next() > end;
         match self.iter().find(|(_, queue)| is_outside(queue)) {
             Some((group, _)) => Err(format!("the queue of group {group} lies outside the log")),

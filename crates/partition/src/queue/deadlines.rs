@@ -1,17 +1,18 @@
 //! What the leader of a queue keeps in memory only: when its locks end.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use highwater_storage::Offset;
 
 use super::progress::Queue;
-use super::run::Run;
+use super::run::{Lock, Run};
 
 /// Locks are looked through at most so many times in their duration.
 const LOOKS_PER_LOCK: u32 = 100;
-/// Deadlines of locks that have ended are forgotten once there are this many more than twice the
-/// locks.
+/// Deadlines of locks that have ended are forgotten once there are this many more than four times
+/// the locks.
 const SPARE: u64 = 64;
 
 /// The deadlines of one queue in one term, on the leader's monotonic clock. A lock that it does not
@@ -20,14 +21,22 @@ const SPARE: u64 = 64;
 pub struct Deadlines {
     /// By grant.
     granted: BTreeMap<u64, Duration>,
-    /// Each with the grant that was renewed.
-    renewed: BTreeMap<Offset, (u64, Duration)>,
-    /// No lock ends before it.
+    /// By first offset. They do not overlap.
+    renewed: BTreeMap<Offset, Renewal>,
+    /// No lock ends before it; `None` while none is known.
     earliest: Option<Duration>,
     /// Whether the locks of earlier leaders' sessions are released.
     has_taken_over: bool,
     /// The records below the offset were in the log at that time, in milliseconds.
     sighting: (Offset, i64),
+}
+
+/// Adjacent records whose lock lasts longer than their grant says.
+#[derive(Clone, Copy, Debug)]
+struct Renewal {
+    end: Offset,
+    grant: u64,
+    until: Duration,
 }
 
 impl Default for Deadlines {
@@ -53,14 +62,14 @@ impl Deadlines {
         self.has_taken_over = true;
         self.granted.insert(grant, until);
         self.not_after(until);
-        let locks = queue.unfinished.counts().locked;
-        if (self.granted.len() + self.renewed.len()) as u64 > 4 * locks + SPARE {
+        let known = (self.granted.len() + self.renewed.len()) as u64;
+        if known.saturating_sub(SPARE) / 4 > queue.unfinished.counts().locked {
             let grants = queue.unfinished.locked().filter_map(Run::lock);
             let grants = BTreeSet::from_iter(grants.map(|lock| lock.grant));
             self.granted.retain(|grant, _| grants.contains(grant));
-            self.renewed.retain(|offset, (grant, _)| {
-                let lock = queue.unfinished.at(*offset).and_then(Run::lock);
-                lock.is_some_and(|lock| lock.grant == *grant)
+            self.renewed.retain(|start, renewal| {
+                let runs = queue.unfinished.among(&(*start..renewal.end));
+                (runs.iter().filter_map(Run::lock)).any(|lock| lock.grant == renewal.grant)
             });
         }
     }
@@ -79,15 +88,36 @@ impl Deadlines {
     }
 
     pub(super) fn renew(&mut self, run: &Run, until: Duration) {
-        if let Some(lock) = run.lock() {
-            let offsets = (run.offsets.start.0..run.offsets.end.0).map(Offset);
-            (self.renewed).extend(offsets.map(|offset| (offset, (lock.grant, until))));
+        let Some(Lock { grant, .. }) = run.lock() else {
+            return;
+        };
+        let Range { start, end } = run.offsets;
+        for (from, old) in self.renewals_among(&run.offsets) {
+            self.renewed.remove(&from);
+            if from < start {
+                self.renewed.insert(from, Renewal { end: start, ..old });
+            }
+            if old.end > end {
+                self.renewed.insert(end, old);
+            }
         }
+        self.renewed.insert(start, Renewal { end, grant, until });
+    }
+
+    /// The renewals that have some of these offsets, in order and with their first offsets.
+    fn renewals_among(&self, offsets: &Range<Offset>) -> Vec<(Offset, Renewal)> {
+        let before = self.renewed.range(..offsets.start).next_back();
+        let before = before.filter(|(_, renewal)| renewal.end > offsets.start);
+        let all = before
+            .into_iter()
+            .chain(self.renewed.range(offsets.clone()));
+        all.map(|(start, renewal)| (*start, *renewal)).collect()
     }
 
     /// The locked records whose time is up `at` this time. A lock lasts for `duration`.
     pub(super) fn expired(&mut self, queue: &Queue, at: Duration, duration: Duration) -> Vec<Run> {
-        if self.earliest.take_if(|earliest| *earliest <= at).is_none() {
+        // Without a known lock there may still be some: a step that was given up can commit late.
+        if self.earliest.is_some_and(|earliest| earliest > at) {
             return Vec::new();
         }
         let (mut expired, mut later) = (Vec::new(), Vec::new());
@@ -99,11 +129,11 @@ impl Deadlines {
                 continue;
             }
             let mut from = run.offsets.start;
-            for (offset, (renewed, until)) in self.renewed.range(run.offsets.clone()) {
-                if *renewed == grant && *until > at {
-                    later.push(*until);
-                    expired.push(run.at(from..*offset));
-                    from = offset.plus(1);
+            for (start, renewal) in self.renewals_among(&run.offsets) {
+                if renewal.grant == grant && renewal.until > at {
+                    later.push(renewal.until);
+                    expired.push(run.at(from..start));
+                    from = renewal.end;
                 }
             }
             expired.push(run.at(from..run.offsets.end));

@@ -160,7 +160,7 @@ impl Queue {
     /// Its unfinished records, and as many more as its messages take the room of.
     pub(super) fn weight(&self) -> u64 {
         let counts = self.unfinished.counts();
-        counts.records() + counts.message_bytes / RUN_BYTES
+        (counts.records()).saturating_add(counts.message_bytes / RUN_BYTES)
     }
 
     /// A trim may have passed records since the step was drafted. They stay lost.

@@ -9,7 +9,7 @@ use super::draft::Draft;
 use super::run::{Holder, RecordState, Run, Status, count};
 
 /// The longest message of a rejected record, in bytes.
-const MAX_MESSAGE_BYTES: usize = 200;
+pub(super) const MAX_MESSAGE_BYTES: usize = 200;
 const REJECTED: &str = "rejected";
 const EXHAUSTED: &str = "delivery limit reached";
 

@@ -111,6 +111,35 @@ fn a_renewal_keeps_its_record_only_and_writes_nothing() {
 }
 
 #[test]
+fn a_renewal_replaces_earlier_ones_only_where_they_overlap() {
+    let mut bench = Bench::new(|_| {});
+    bench.produce_many(6);
+    bench.take(ann(), 6);
+    for offsets in [1..6, 2..4, 3..5] {
+        bench.pass_ms(5_000);
+        assert_eq!(bench.settle(ann(), offsets, Verdict::Renew), None);
+    }
+    bench.pass_ms(10_000);
+    for expired in ["0x2", "1x2 5x2", "2x2", "3-4x2"] {
+        bench.pass_ms(5_000);
+        assert_eq!(bench.take(bob(), 6), expired);
+    }
+}
+
+#[test]
+fn the_locks_of_a_step_that_commits_after_it_was_given_up_end() {
+    let mut bench = Bench::new(|_| {});
+    bench.produce_many(1);
+    let step = bench.draft_take(nat(), 1).1.unwrap();
+    bench.deadlines.failed(std::time::Duration::ZERO);
+    bench.pass_ms(1);
+    bench.execute(Command::StepQueue(Box::new(step)));
+    bench.pass_ms(1);
+    bench.pass_ms(30_000);
+    assert_eq!(bench.take(bob(), 1), "0x2");
+}
+
+#[test]
 fn from_half_the_limit_on_fewer_records_go_together() {
     let mut bench = Bench::new(|_| {});
     bench.produce_many(20);

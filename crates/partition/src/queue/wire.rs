@@ -12,6 +12,7 @@ use highwater_storage::Offset;
 use super::event_bytes::EventBytes;
 use super::progress::{Courier, Queue, Step, Totals};
 use super::run::{Holder, Key, Lock, RecordState, Status, count};
+use super::settle::MAX_MESSAGE_BYTES;
 use super::{Dropped, Event, Queues};
 
 impl Event {
@@ -182,6 +183,12 @@ fn decode_run(run: wire::QueueRun) -> Result<(Range<Offset>, Option<RecordState>
             grant: lock.grant,
         })),
         Some(queue_run::Status::WaitingUntilMs(due_ms)) => Some(Status::Waiting(due_ms)),
+        Some(queue_run::Status::Dead(message)) if message.len() > MAX_MESSAGE_BYTES => {
+            return Err(format!(
+                "a dead record's message has {} bytes",
+                message.len()
+            ));
+        }
         Some(queue_run::Status::Dead(message)) => Some(Status::Dead(message.into())),
     };
     let state = status.map(|status| RecordState {
