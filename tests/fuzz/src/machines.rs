@@ -1,8 +1,10 @@
 //! The snapshots and events of the state machines, which come from the disk and from leaders.
 //!
-//! The parts of an input are a snapshot and the entries that follow it.
+//! The parts of an input are a snapshot and the entries that follow it. A partition's leader then
+//! works on its `queues`.
 
 mod commands;
+mod queues;
 
 use std::sync::Arc;
 
@@ -87,30 +89,38 @@ impl Replicated for CoordinatorReplica {
     }
 }
 
-/// A state that was reached can be restored from its snapshot, or its broker could not start.
-fn check<M: Replicated>(input: &[u8]) -> bool {
+/// The machine after an input, if it takes all of that.
+fn reach<M: Replicated>(input: &[u8]) -> Option<M> {
     let parts = parts::split(input);
-    let Ok(mut machine) = M::open(parts[0]) else {
-        return false;
-    };
+    let mut machine = M::open(parts[0]).ok()?;
     let mut entries = (1..).zip(&parts[1..]);
     if !entries.all(|(index, data)| machine.take(index, data)) {
-        return false;
+        return None;
     }
+    check_snapshot(&machine);
+    Some(machine)
+}
+
+/// A state that was reached can be restored from its snapshot, or its broker could not start.
+fn check_snapshot<M: Replicated>(machine: &M) {
     let snapshot = machine.save();
     let restored = M::open(&snapshot).expect("our own snapshot");
     assert_eq!(restored.save(), snapshot);
-    true
 }
 
 pub(crate) fn partition_state(input: &[u8]) -> bool {
-    check::<PartitionMachine>(input)
+    let Some(mut machine) = reach::<PartitionMachine>(input) else {
+        return false;
+    };
+    queues::lead(&mut machine);
+    check_snapshot(&machine);
+    true
 }
 
 pub(crate) fn controller_state(input: &[u8]) -> bool {
-    check::<ControllerMachine>(input)
+    reach::<ControllerMachine>(input).is_some()
 }
 
 pub(crate) fn coordinator_state(input: &[u8]) -> bool {
-    check::<CoordinatorReplica>(input)
+    reach::<CoordinatorReplica>(input).is_some()
 }

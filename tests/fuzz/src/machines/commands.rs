@@ -19,7 +19,7 @@ use highwater_storage::RaftIndex;
 use prost::Message;
 use uuid::Uuid;
 
-use super::Replicated;
+use super::{Replicated, queues};
 use crate::batch::sample;
 use crate::parts;
 
@@ -43,18 +43,19 @@ fn history<M: Replicated, C>(
     seeds
 }
 
-fn proposed<R>(decision: Result<Decision<R>, impl Debug>) -> Vec<Bytes> {
+pub(super) fn proposed<R>(decision: Result<Decision<R>, impl Debug>) -> Vec<Bytes> {
     match decision.expect("a command that fits the state") {
         Decision::Propose { entries, .. } => entries.into_iter().map(|it| it.data).collect(),
         Decision::Answer { .. } => Vec::new(),
     }
 }
 
+pub(super) fn event(event: Event) -> Bytes {
+    let events = vec![wire::PartitionEvent { event: Some(event) }];
+    Bytes::from(wire::PartitionEvents { version: 1, events }.encode_to_vec())
+}
+
 pub(crate) fn partition_seeds() -> Vec<Vec<u8>> {
-    let event = |event| {
-        let events = vec![wire::PartitionEvent { event: Some(event) }];
-        Bytes::from(wire::PartitionEvents { version: 1, events }.encode_to_vec())
-    };
     let mut transactional = sample(Compression::None, Some(3)).to_vec();
     let header = BatchHeader::parse(&transactional).expect("a header");
     let stamp = header.producer.expect("a producer");
@@ -82,7 +83,9 @@ pub(crate) fn partition_seeds() -> Vec<Vec<u8>> {
         })),
         event(Event::LogStartSet(wire::LogStartSet { offset: 2 })),
     ];
-    history(entries, |_: &PartitionMachine, entry| vec![entry])
+    let seeds = |entries| history(entries, |_: &PartitionMachine, entry: Bytes| vec![entry]);
+    let histories = [entries, queues::entries(), queues::extremes()];
+    histories.into_iter().flat_map(seeds).collect()
 }
 
 fn registration(id: u32) -> Registration {
