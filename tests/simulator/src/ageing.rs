@@ -126,6 +126,22 @@ impl World {
         self.note(format_args!("the clock of {id} is {off_days} days off"));
     }
 
+    pub(super) fn set_clocks_right(&mut self) {
+        for node in &mut self.nodes {
+            node.clock_off_ms = 0;
+        }
+    }
+
+    /// The time of day at a broker, unless its clock is in doubt. Nothing is promised for a wrong
+    /// one that nobody could contradict, so that counts as doubted.
+    pub(super) fn trusted_ms(&mut self, id: NodeId) -> Option<i64> {
+        let node = &mut self.nodes[id.0];
+        let reading = node.reading(self.schedule.now());
+        let time = node.process.as_mut()?.timekeeping.as_mut();
+        let doubt = time.and_then(|time| time.judgement.judge(reading));
+        (doubt.is_none() && node.clock_off_ms == 0).then_some(reading.day_ms)
+    }
+
     /// A process begins to watch its clock, and what is too old by it.
     pub(super) fn begin_upkeep(&mut self, id: NodeId) {
         if self.plan.retention_ms.is_none() {

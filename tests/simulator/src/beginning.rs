@@ -61,6 +61,9 @@ impl World {
             if options.schemas {
                 plan.add_schemas(chance);
             }
+            if options.queued {
+                plan.add_queues(&mut chance.split());
+            }
             if seed % 8 == 7 {
                 plan.add_backlogs();
             }
@@ -131,6 +134,7 @@ impl World {
         world.begin_transactions();
         world.begin_group();
         world.begin_schemas();
+        world.begin_queues();
         world.begin_tiering();
         if options.backs_up {
             world.begin_backups();

@@ -126,4 +126,12 @@ bugs! {
     CollectedByNewestPoint,
     /// The collector takes a point that it cannot read for one that names nothing.
     UnreadPointTakenForEmpty,
+    /// A feeder answers its workers when it proposes their step.
+    AnswerBeforeCommit,
+    /// A replica's snapshot lacks the queues.
+    QueuesNotInSnapshot,
+    /// Opening a queue that exists replaces it.
+    OpenOverwrites,
+    /// A batch of dead letters has no producer and no sequence.
+    LetterWithoutSequence,
 }

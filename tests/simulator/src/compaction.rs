@@ -314,7 +314,7 @@ impl World {
 }
 
 /// The records from `start` on of batches with these base offsets, by offset.
-fn records(
+pub(super) fn records(
     batches: impl Iterator<Item = (u64, bytes::Bytes)>,
     start: Offset,
 ) -> Checked<BTreeMap<u64, Record>> {
@@ -335,7 +335,7 @@ fn records(
 }
 
 /// Where the last record of each key is, unless it is an expired tombstone.
-fn last_offsets(records: BTreeMap<u64, Record>, expired_below: Offset) -> Vec<u64> {
+pub(super) fn last_offsets(records: BTreeMap<u64, Record>, expired_below: Offset) -> Vec<u64> {
     let by_key: BTreeMap<_, _> = records
         .into_values()
         .map(|record| (record.key.clone(), record))

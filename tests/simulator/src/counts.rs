@@ -82,6 +82,21 @@ counters! {
     AbortedByRestore: "open transactions that a restore aborted, in each partition",
     ReusedPieces: "restores of a compacted log that several points have written",
     CollectedObjects: "objects that the collector deleted",
+    AcceptedRecords: "accepts that queues confirmed",
+    Redeliveries: "records that queues delivered again",
+    CommittedDeliveries: "records of transactions that queues delivered as committed",
+    RefusedVerdicts: "verdicts refused because a lock had ended",
+    ExhaustedRecords: "records that reached their delivery limit",
+    LostRecords: "offsets that left the log before their queue was done with them",
+    DeadLetters: "dead letters stored",
+    RepeatedLetters: "batches of dead letters that were acknowledged a second time",
+    RepeatedOpens: "times that a queue which exists was opened",
+    StepsBehindOpens: "steps refused while their queue was being opened",
+    IndefiniteSteps: "steps whose outcome their feeder never learned",
+    InheritedLocks: "times that a new leader found locked records",
+    DraftsWithBlocked: "drafts while a record waited for an earlier one of its key",
+    DraftsWithWaiting: "drafts while a record was not yet due",
+    DraftsInDoubt: "drafts while the leader's clock was in doubt",
 }
 
 /// A number for each [`Counter`].

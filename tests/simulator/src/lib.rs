@@ -22,7 +22,8 @@
 //! may also change rights and feature levels, or recover partitions. [`Options::schemas`] adds the
 //! schema registry (`schemas`), and [`Options::asks_for_ends`] clients that ask where partitions
 //! end (`ends`). Those clients use brokers through a `session`. [`Options::tiers`] adds a bucket
-//! (`tiering`), and [`Options::backs_up`] points and the collector (`backup`).
+//! (`tiering`), [`Options::backs_up`] points and the collector (`backup`), and [`Options::queued`]
+//! workers that take single records (`queues`).
 //!
 //! `beginning` builds the `world`, which is the loop; `turn`, `link`,
 //! `traffic`, `perils`, `backlog`, `damage` (with `harm` and `filling`), `membership`,
@@ -69,6 +70,7 @@ mod perils;
 mod plan;
 mod process;
 mod producer;
+mod queues;
 mod range_repair;
 mod refill;
 mod replica_repair;

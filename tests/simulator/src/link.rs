@@ -149,13 +149,22 @@ impl Link {
         self.chance().percent(percent)
     }
 
+    /// The time of the last poll.
+    pub(super) fn now(&self) -> Time {
+        self.0.borrow().now
+    }
+
     /// Whether the trouble is over.
     pub(super) fn is_calm(&self) -> bool {
         self.0.borrow().is_calm
     }
 
     pub(super) fn count(&self, counter: Counter) {
-        self.0.borrow_mut().counts.add(counter, 1);
+        self.add(counter, 1);
+    }
+
+    pub(super) fn add(&self, counter: Counter, count: u64) {
+        self.0.borrow_mut().counts.add(counter, count);
     }
 
     pub(super) fn counts(&self) -> Counts {
@@ -164,20 +173,27 @@ impl Link {
 
     /// Sends a step at once. The future gives its outcome, if one comes in time.
     pub(super) fn send(&self, step: Step) -> impl Future<Output = Option<Outcome<GroupMachine>>> {
+        self.answer(self.post(step))
+    }
+
+    /// Sends a step at once, and names the call.
+    pub(super) fn post(&self, step: Step) -> u64 {
         let call = self.new_id();
         self.0.borrow_mut().outbox.push((call, step));
-        self.answer(call)
+        call
+    }
+
+    /// The outcome of a call, if it has come.
+    pub(super) fn answered(&self, call: u64) -> Option<Outcome<GroupMachine>> {
+        self.0.borrow_mut().answers.remove(&call)
     }
 
     /// The outcome of a call, if one comes in time.
     pub(super) fn answer(&self, call: u64) -> impl Future<Output = Option<Outcome<GroupMachine>>> {
         let by = self.0.borrow().now.plus(PATIENCE);
-        poll_fn(move |_| {
-            let mut shared = self.0.borrow_mut();
-            match shared.answers.remove(&call) {
-                None if shared.now < by => Poll::Pending,
-                answer => Poll::Ready(answer),
-            }
+        poll_fn(move |_| match self.answered(call) {
+            None if self.now() < by => Poll::Pending,
+            answer => Poll::Ready(answer),
         })
     }
 

@@ -6,8 +6,8 @@ use highwater_simulator::{self as sim, Bug, Counter, Counts, Options, Time};
 
 const USAGE: &str = "\
 usage: sim --seed N | --seeds A..B [--plain] [--cached] [--cloned] [--managed] [--administered]
-           [--recovered] [--schemas] [--ends] [--tiered] [--backed-up] [--bug NAME] [--verbose]
-           [--shrink] [--perils N,N...|none]
+           [--recovered] [--schemas] [--ends] [--tiered] [--backed-up] [--queued] [--bug NAME]
+           [--verbose] [--shrink] [--perils N,N...|none]
        sim --large | --costs";
 
 /// What the command line asks for.
@@ -115,6 +115,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Wanted> {
             "--ends" => options.asks_for_ends = true,
             "--tiered" => options.tiers = true,
             "--backed-up" => options.backs_up = true,
+            "--queued" => options.queued = true,
             "--bug" => {
                 let name = words.next()?;
                 let named = |bug: &Bug| format!("{bug:?}") == name;

@@ -24,6 +24,9 @@ use super::world::Event;
 const EPOCH_MS: i64 = 1_700_000_000_000;
 /// Clocks differ by up to an hour: nothing may depend on them.
 const MOST_SKEW_MS: u64 = 3_600_000;
+/// Due times depend on them. So with queues, right clocks differ from the true time by less than
+/// passes in so many microseconds.
+pub(super) const MOST_QUEUED_SKEW: u64 = MOST_RIGHT_SKEW_MS.unsigned_abs() * MS / PACE;
 /// Disks in a hundred that write nothing in place.
 const COPY_ON_WRITE_PERCENT: u64 = 30;
 
@@ -59,10 +62,33 @@ pub(super) struct Node {
     skew_ms: i64,
     /// How much further its clock is ahead because it was set wrong.
     pub(super) clock_off_ms: i64,
-    /// How many times as fast as everything else it goes.
-    clock_pace: u64,
+    true_clock: TrueClock,
     chance: Chance,
     bug: Option<Bug>,
+}
+
+/// The clock from which those of the brokers differ.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TrueClock {
+    /// How many times as fast as everything else it goes.
+    pub(super) pace: u64,
+}
+
+impl TrueClock {
+    pub(super) fn of(plan: &Plan) -> Self {
+        let pace = plan.retention_ms.map_or(1, |_| PACE);
+        Self { pace }
+    }
+
+    /// The milliseconds by which it advances in so many microseconds.
+    pub(super) fn ms(self, micros: u64) -> u64 {
+        micros * self.pace / MS
+    }
+
+    /// What it shows, in milliseconds since the Unix epoch.
+    pub(super) fn at(self, time: Time) -> i64 {
+        EPOCH_MS.saturating_add_unsigned(self.ms(time.0))
+    }
 }
 
 /// A replica that a broker is to have.
@@ -113,9 +139,11 @@ impl Node {
         let tick = plan.raft.tick_interval_ms * MS;
         let skew = chance.within(0..=2 * MOST_SKEW_MS).cast_signed();
         let disk = SimDisk::new(chance.next(), bug);
-        let (clock_pace, most_skew_ms) = match plan.retention_ms {
-            Some(_) => (PACE, MOST_RIGHT_SKEW_MS),
-            None => (1, i64::MAX),
+        let true_clock = TrueClock::of(plan);
+        let most_skew_ms = match plan.retention_ms {
+            Some(_) => MOST_RIGHT_SKEW_MS,
+            None if plan.has_queues() => true_clock.ms(MOST_QUEUED_SKEW).cast_signed(),
+            None => i64::MAX,
         };
         let is_copy_on_write = chance.clone().split().percent(COPY_ON_WRITE_PERCENT);
         if is_copy_on_write {
@@ -138,7 +166,7 @@ impl Node {
             tick_interval: tick * chance.within(90..=110) / 100,
             skew_ms: (skew - MOST_SKEW_MS.cast_signed()) % most_skew_ms,
             clock_off_ms: 0,
-            clock_pace,
+            true_clock,
             chance,
             bug,
         }
@@ -163,11 +191,9 @@ impl Node {
 
     /// Its wall clock, and its monotonic time.
     pub(super) fn reading(&self, now: Time) -> Reading {
-        let steady_ms = now.0 * self.clock_pace / MS;
-        let at_first_ms = EPOCH_MS + self.skew_ms + self.clock_off_ms;
         Reading {
-            day_ms: at_first_ms.saturating_add_unsigned(steady_ms),
-            steady_ms,
+            day_ms: self.true_clock.at(now) + self.skew_ms + self.clock_off_ms,
+            steady_ms: self.true_clock.ms(now.0),
         }
     }
 

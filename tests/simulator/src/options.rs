@@ -32,6 +32,8 @@ pub struct Options {
     pub tiers: bool,
     /// Adds a bucket with points and the collector, and transactions to most runs.
     pub backs_up: bool,
+    /// Adds queues with their workers, in place of groups' members and all partitions but one.
+    pub queued: bool,
     /// The numbers of the seed's perils that happen; `None`: all.
     pub only_perils: Option<Vec<u32>>,
 }
@@ -66,6 +68,12 @@ impl Options {
                 | Bug::CollectedByNewestPoint
                 | Bug::UnreadPointTakenForEmpty,
             ) => options.backs_up = true,
+            Some(
+                Bug::AnswerBeforeCommit
+                | Bug::QueuesNotInSnapshot
+                | Bug::OpenOverwrites
+                | Bug::LetterWithoutSequence,
+            ) => options.queued = true,
             _ => {}
         }
         options.managed |= options.administered || options.recovered;
@@ -86,6 +94,7 @@ impl fmt::Display for Options {
             (self.asks_for_ends, " --ends"),
             (self.tiers, " --tiered"),
             (self.backs_up, " --backed-up"),
+            (self.queued, " --queued"),
         ];
         for (_, flag) in flags.into_iter().filter(|(is_set, _)| *is_set) {
             f.write_str(flag)?;

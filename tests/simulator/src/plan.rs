@@ -8,6 +8,7 @@ use highwater_storage as storage;
 
 use super::caching::CACHED_GROUP;
 use super::chance::Chance;
+use super::queues::DEAD_LETTER_GROUP;
 use super::schedule::{MS, SECOND};
 use super::schemas::SCHEMA_GROUP;
 
@@ -24,7 +25,12 @@ pub(super) const TRANSACTIONAL_GROUPS: [GroupId; 2] = [GroupId(7), GroupId(8)];
 
 /// Whether the ledger knows the records of this group. The others have judges of their own.
 pub(super) fn is_plain(group: GroupId) -> bool {
-    let others = [GroupId(COORDINATOR_GROUP), CACHED_GROUP, SCHEMA_GROUP];
+    let others = [
+        GroupId(COORDINATOR_GROUP),
+        CACHED_GROUP,
+        SCHEMA_GROUP,
+        DEAD_LETTER_GROUP,
+    ];
     !others.contains(&group) && !TRANSACTIONAL_GROUPS.contains(&group)
 }
 
@@ -130,6 +136,8 @@ pub(super) struct Plan {
     pub(super) cached: Option<GroupPlan>,
     /// The log of the schema registry, in the runs that ask for it.
     pub(super) schemas: Option<GroupPlan>,
+    /// The partition of dead letters, in the runs with queues.
+    pub(super) dead_letters: Option<GroupPlan>,
     pub(super) producers_per_group: usize,
     pub(super) readers: usize,
     /// Longest pause between two batches of a producer in microseconds.
@@ -173,6 +181,7 @@ impl Plan {
             transactional: Vec::new(),
             cached: None,
             schemas: None,
+            dead_letters: None,
             producers_per_group: chance.place(3) + 1,
             readers: chance.place(3) + 1,
             think_time: chance.within(10..=400) * MS,
@@ -262,6 +271,19 @@ impl Plan {
         self.perils.retain(|peril| *peril != Peril::ClockSet);
     }
 
+    /// Adds the partition of dead letters, and keeps one with no more records than the workers of
+    /// its queue can take.
+    pub(super) fn add_queues(&mut self, chance: &mut Chance) {
+        self.dead_letters = Some(Self::draw_group(chance, self.nodes, DEAD_LETTER_GROUP.0));
+        self.groups.truncate(1);
+        self.think_time = self.think_time.max(300 * MS);
+        self.has_members = false;
+    }
+
+    pub(super) fn has_queues(&self) -> bool {
+        self.dead_letters.is_some()
+    }
+
     /// Adds a bucket. Unless records grow old there are transactions, and often compaction.
     pub(super) fn add_backups(&mut self, chance: &mut Chance) {
         (self.tiers, self.compacts) = (true, chance.percent(40));
@@ -288,6 +310,7 @@ impl Plan {
             .chain(&self.transactional)
             .chain(&self.cached)
             .chain(&self.schemas)
+            .chain(&self.dead_letters)
     }
 
     fn draw_group(chance: &mut Chance, nodes: usize, group: u64) -> GroupPlan {

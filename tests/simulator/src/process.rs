@@ -33,6 +33,7 @@ use super::managed::Agent;
 use super::node::Placed;
 use super::observed::{Notebook, Notes, Observed};
 use super::plan::Plan;
+use super::queues::DEAD_LETTER_GROUP;
 
 /// None that a run reaches.
 pub(super) const CONTROLLER_LIMITS: controller::Limits = controller::Limits {
@@ -191,7 +192,8 @@ impl Process {
     }
 
     pub(super) fn start_from(&mut self, placed: &Placed, origin: LogSource) {
-        let config = Arc::new(topic_config(placed.segment_bytes, self.retention_ms));
+        let retention_ms = (self.retention_ms).filter(|_| placed.group != DEAD_LETTER_GROUP);
+        let config = Arc::new(topic_config(placed.segment_bytes, retention_ms));
         let shared = Arc::new(PartitionShared::new(config, Arc::<Leaderships>::default()));
         let (answer, answered) = oneshot::channel();
         let (bug, published) = (self.bug, Arc::clone(&shared));
@@ -412,10 +414,14 @@ fn build(
     bug: Option<Bug>,
 ) -> Result<GroupMachine, String> {
     let mut snapshot = applied.snapshot.clone();
-    if let Some(Bug::ProducersNotInSnapshot | Bug::TransactionsNotInSnapshot) = bug {
+    if let Some(
+        Bug::ProducersNotInSnapshot | Bug::TransactionsNotInSnapshot | Bug::QueuesNotInSnapshot,
+    ) = bug
+    {
         let mut decoded = PartitionSnapshot::decode(snapshot).map_err(|error| error.to_string())?;
         match bug {
             Some(Bug::ProducersNotInSnapshot) => decoded.producers.clear(),
+            Some(Bug::QueuesNotInSnapshot) => decoded.queues = None,
             _ => decoded.transactions = None,
         }
         snapshot = decoded.encode_to_vec().into();

@@ -4,13 +4,17 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use highwater_consensus::GroupId;
-use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression, NewRecord, ProducerStamp};
+use highwater_proto::batch::{
+    BatchBuilder, BatchHeader, Compression, Header, NewRecord, ProducerStamp,
+};
 use highwater_proto::{ProducerEpoch, ProducerId, Sequence};
 
 use super::chance::Chance;
 use super::ledger::BatchNumber;
+use super::node::TrueClock;
 use super::plan::{NodeId, Plan};
-use super::schedule::Time;
+use super::queues::DUE_HEADER;
+use super::schedule::{MS, Time};
 
 /// Batches from a producer's oldest that is not done to its newest, at most.
 const MOST_IN_FLIGHT: u64 = 5;
@@ -82,11 +86,15 @@ impl Producer {
     }
 
     /// Makes the next batch. It is to be given to [`Producer::push`] at once.
+    ///
+    /// For queues, most records have keys. Those behind the first, whose timestamp names the batch,
+    /// are dated `now`, and some of them are due up to two seconds later.
     pub(super) fn make(
         &mut self,
         number: BatchNumber,
         chance: &mut Chance,
         plan: &Plan,
+        now: Time,
     ) -> (Bytes, BatchHeader) {
         let mut builder = BatchBuilder::new();
         for _ in 0..chance.within(1..=4) {
@@ -94,11 +102,17 @@ impl Producer {
             let filler = u8::try_from(chance.next() % 256).unwrap_or(0);
             let (key, value) = ([filler % 50], vec![filler; bytes]);
             let is_tombstone = plan.compacts && filler >= 200;
+            let has_key = plan.compacts || (plan.has_queues() && filler < 200);
+            let clock = (plan.has_queues() && !builder.is_empty()).then(|| TrueClock::of(plan));
+            let due = clock.filter(|_| filler.is_multiple_of(8)).map(|clock| {
+                let due_ms = clock.at(now.plus(u64::from(filler) * 8 * MS));
+                Header::new(DUE_HEADER, due_ms.to_string())
+            });
             let record = NewRecord {
-                timestamp_ms: number.0.cast_signed(),
-                key: plan.compacts.then_some(&key),
+                timestamp_ms: clock.map_or(number.0.cast_signed(), |clock| clock.at(now)),
+                key: has_key.then_some(&key),
                 value: (!is_tombstone).then_some(&value),
-                ..NewRecord::default()
+                headers: due.as_slice(),
             };
             builder.append(&record).expect("small records fit");
         }

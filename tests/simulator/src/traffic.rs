@@ -82,7 +82,7 @@ impl World {
         }
         self.next_batch += 1;
         let batch_number = BatchNumber(self.next_batch);
-        let (batch, header) = producer.make(batch_number, &mut self.clients, &self.plan);
+        let (batch, header) = producer.make(batch_number, &mut self.clients, &self.plan, now);
         let (group, records) = (producer.group, header.record_count);
         let floor = self
             .ledger

@@ -11,6 +11,7 @@ mod actors;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::rc::Rc;
 
 use highwater_partition::{AbortedIndex, PartitionLog};
@@ -48,6 +49,16 @@ pub(super) struct Known {
 }
 
 impl Known {
+    /// A reader of committed records has got one of this transaction `from` somewhere.
+    pub(super) fn shown(&mut self, id: u64, from: impl Display) -> Checked {
+        if !self.asked.contains(&id) {
+            let detail = format!("{from} shows the open or aborted transaction {id}");
+            return broken(Check::NoUncommittedRead, detail);
+        }
+        self.committed.insert(id);
+        Ok(())
+    }
+
     /// The transactions that were `found` in a partition are those of the `other`, among them all
     /// that are `due`, and `offsets` are theirs.
     pub(super) fn check_atomic(
@@ -107,13 +118,7 @@ impl World {
         let read = self.log_of(hosted).read(from, end, READ_BYTES);
         let view = shared.transactions();
         for (id, _) in visible(&view.aborted, &read.unwrap_or_default().frames) {
-            if !known.asked.contains(&id) {
-                let replica = hosted.replica.0;
-                let detail =
-                    format!("replica {replica} shows the open or aborted transaction {id}");
-                return broken(Check::NoUncommittedRead, detail);
-            }
-            known.committed.insert(id);
+            known.shown(id, format_args!("replica {}", hosted.replica.0))?;
         }
         Ok(())
     }

@@ -89,6 +89,20 @@ pub enum Check {
     PointsRestore,
     /// The bucket has every object that a kept point names.
     PointsStay,
+    /// Each record of a queue is accepted, rejected or exhausted in the end, or is counted as lost.
+    NoRecordSkipped,
+    /// A record whose accept or reject was confirmed is not delivered again.
+    SettledStaysDone,
+    /// A record has at most one holder while its lock lasts, and only that one changes it.
+    OneHolder,
+    /// A record's count rises with each delivery that is not given back, up to the limit.
+    DeliveriesCounted,
+    /// No record is delivered while an earlier one of its key is not done.
+    KeysKeepOrder,
+    /// A dead record has one dead letter when it is done, and no other record has any.
+    DeadLetterOnce,
+    /// No record is delivered before its delay or its back-off is over.
+    NotBeforeDue,
     /// When the faults are over every group takes writes and every replica catches up.
     Liveness,
 }
@@ -135,6 +149,13 @@ impl fmt::Display for Check {
             Self::SchemaChangesHold => "acknowledged changes of schemas hold",
             Self::PointsRestore => "a point restores what was committed",
             Self::PointsStay => "kept points stay whole",
+            Self::NoRecordSkipped => "a queue skips no record",
+            Self::SettledStaysDone => "an accepted or rejected record does not come again",
+            Self::OneHolder => "a record has one holder",
+            Self::DeliveriesCounted => "each delivery counts",
+            Self::KeysKeepOrder => "no key is overtaken",
+            Self::DeadLetterOnce => "a dead record has one dead letter",
+            Self::NotBeforeDue => "no record is delivered before it is due",
             Self::Liveness => "writes resume and replicas converge",
         })
     }

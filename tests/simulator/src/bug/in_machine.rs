@@ -10,6 +10,7 @@ use highwater_coordinator::{self as coordinator, KafkaCommit, transaction};
 use highwater_machines::{Command, Error, GroupMachine, Response};
 use highwater_partition as partition;
 use highwater_proto::ProducerId;
+use highwater_proto::queue::Action;
 use highwater_proto::transaction::Outcome;
 use highwater_storage::Offset;
 
@@ -76,6 +77,10 @@ impl InMachine {
                     transaction: None,
                 });
             }
+            (
+                Some(Bug::OpenOverwrites),
+                Command::Partition(partition::Command::ControlQueue(control)),
+            ) => control.action = control.action.start().map_or(Action::Drop, Action::Reset),
             (Some(bug), Command::Controller(command)) => self.twist_for_controller(bug, command),
             _ => {}
         }

@@ -3,8 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
 
 mod planted;
+mod queued;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use highwater_simulator::{self as sim, Counter, Counts, Options};
 
@@ -46,6 +48,22 @@ fn clean(seeds: impl IntoIterator<Item = u64, IntoIter: Send>, options: &Options
     counts
 }
 
+/// Few seeds, or many with `THOROUGH`.
+fn seeds(few: u64, many: u64) -> Range<u64> {
+    0..std::env::var_os("THOROUGH").map_or(few, |_| many)
+}
+
+/// Runs further seeds until one has reached the state that `counter` counts.
+fn reach(counts: &mut Counts, counter: Counter, options: &Options) {
+    for seed in 100..500 {
+        if counts[counter] > 0 {
+            break;
+        }
+        eprintln!("seed {seed}{options} is tried for {counter:?}");
+        *counts += clean([seed], options);
+    }
+}
+
 fn with(change: impl FnOnce(&mut Options)) -> Options {
     let mut options = Options::default();
     change(&mut options);
@@ -54,8 +72,6 @@ fn with(change: impl FnOnce(&mut Options)) -> Options {
 
 #[test]
 fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
-    let is_thorough = std::env::var_os("THOROUGH").is_some();
-    let seeds = |few, many| 0..if is_thorough { many } else { few };
     let usual = Options::default();
     let distinct = BTreeSet::from_iter(seeds(10, 40).chain(KEPT).chain(RARE).chain(OVERRULING));
     let mut counts = clean(distinct, &usual);
@@ -113,15 +129,10 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
         (Counter::TailCopies, &tiered),
         (Counter::ReusedPieces, &backed_up),
     ] {
-        for seed in 100..500 {
-            if counts[counter] > 0 {
-                break;
-            }
-            eprintln!("seed {seed}{options} is tried for {counter:?}");
-            counts += clean([seed], options);
-        }
+        reach(&mut counts, counter, options);
     }
-    assert!(Counter::ALL.iter().all(|it| counts[*it] > 0), "{counts}");
+    let is_covered = |it: &Counter| counts[*it] > 0 || queued::COUNTERS.contains(it);
+    assert!(Counter::ALL.iter().all(is_covered), "{counts}");
     assert!(counts[Counter::Handovers] > 80, "{counts}");
 }
 

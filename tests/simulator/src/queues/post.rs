@@ -1,0 +1,138 @@
+//! Sends dead letters in the two errands of the product: a step logs the courier with its next
+//! batch, and another finishes the records once that is stored.
+//!
+//! A letter has the partition of its queue as its key, and the record's offset as its timestamp.
+
+use std::sync::Arc;
+
+use highwater_consensus::GroupId;
+use highwater_machines::Error;
+use highwater_partition::queue::{Courier, Draft, Queue};
+use highwater_partition::{self as partition, Command, FirstSequence};
+use highwater_proto::batch::{
+    BatchBuilder, BatchHeader, Compression, NewRecord, ProducerStamp, Record,
+};
+use highwater_proto::{
+    PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicId, TopicIdPartition,
+};
+use highwater_storage::Offset;
+
+use super::{DEAD_LETTER_GROUP, Work, refusal};
+use crate::bug::Bug;
+use crate::counts::Counter;
+use crate::link::Step;
+use crate::schedule::{MS, Time};
+use crate::violation::Checked;
+
+/// The most letters of a batch.
+const LETTERS_AT_ONCE: usize = 8;
+/// How long it waits for an answer before it sends a batch again, in microseconds.
+const PATIENCE: u64 = 500 * MS;
+
+/// The dead letters of one feeder.
+#[derive(Default)]
+pub(super) struct Post(Option<Errand>);
+
+/// A batch that is on its way.
+struct Errand {
+    call: u64,
+    courier: Arc<Courier>,
+    by: Time,
+}
+
+/// What an errand has done, for the queue's next step.
+pub(super) enum Report {
+    Addressed {
+        before: Option<Arc<Courier>>,
+        courier: Courier,
+    },
+    Posted(Arc<Courier>),
+}
+
+impl Post {
+    /// Takes the answer to the batch that is on its way, or begins the next errand.
+    pub(super) fn turn(&mut self, queue: &Queue, work: &Work) -> Checked<Option<Report>> {
+        let Some(errand) = self.0.take() else {
+            return Ok(self.begin(queue, work));
+        };
+        match work.link.answered(errand.call) {
+            Some(Ok(_) | Err(Error::Partition(partition::Error::DuplicateSequence { .. }))) => {
+                if !work.judge.borrow_mut().posted(&errand.courier.offsets) {
+                    work.link.count(Counter::RepeatedLetters);
+                }
+                return Ok(Some(Report::Posted(errand.courier)));
+            }
+            Some(Err(error)) => drop(refusal(error)?),
+            None => self.0 = Some(errand).filter(|it| work.link.now() < it.by),
+        }
+        Ok(None)
+    }
+
+    fn begin(&mut self, queue: &Queue, work: &Work) -> Option<Report> {
+        let offsets = Vec::from_iter(queue.dead().take(LETTERS_AT_ONCE));
+        if offsets.is_empty() {
+            return None;
+        }
+        let before = queue.courier().cloned();
+        if let Some(courier) = before.clone().filter(|it| !it.offsets.is_empty()) {
+            let step = Step::Partition(DEAD_LETTER_GROUP, append(&courier, work));
+            let (call, by) = (work.link.post(step), work.link.now().plus(PATIENCE));
+            self.0 = Some(Errand { call, courier, by });
+            return None;
+        }
+        let (producer, sequence) = match &before {
+            Some(before) => (before.producer, before.sequence),
+            None => (ProducerId(work.link.new_id().cast_signed()), Sequence(0)),
+        };
+        let courier = Courier {
+            producer,
+            target: TopicIdPartition {
+                topic: TopicId::default(),
+                index: PartitionIndex(0),
+            },
+            sequence,
+            offsets,
+        };
+        Some(Report::Addressed { before, courier })
+    }
+}
+
+impl Report {
+    pub(super) fn tell(self, draft: &mut Draft<'_>) {
+        match self {
+            Self::Addressed { before, courier } => draft.address(before.as_ref(), courier),
+            Self::Posted(courier) => draft.posted(&courier),
+        }
+    }
+}
+
+/// The offset of the record that a letter is about, if that is one of `source`.
+pub(super) fn subject(letter: &Record, source: GroupId) -> Option<Offset> {
+    let is_of_source = letter.key.as_deref() == Some(&source.0.to_be_bytes()[..]);
+    is_of_source.then_some(Offset(letter.timestamp_ms.unsigned_abs()))
+}
+
+fn append(courier: &Courier, work: &Work) -> Command {
+    let (mut builder, key) = (BatchBuilder::new(), work.source.0.to_be_bytes());
+    for offset in &courier.offsets {
+        let letter = NewRecord {
+            timestamp_ms: offset.0.cast_signed(),
+            key: Some(&key),
+            ..NewRecord::default()
+        };
+        builder.append(&letter).expect("small records fit");
+    }
+    let stamp = (work.bug != Some(Bug::LetterWithoutSequence)).then_some(ProducerStamp {
+        id: courier.producer,
+        epoch: ProducerEpoch(0),
+        sequence: courier.sequence,
+    });
+    let batch = builder.finish(Compression::None, stamp);
+    let batch = batch.expect("it has a record");
+    Command::Produce {
+        header: BatchHeader::parse(&batch).expect("the builder writes headers"),
+        batch,
+        first_sequence: FirstSequence::Any,
+        transaction: None,
+    }
+}

@@ -1,0 +1,46 @@
+//! Seeds with queues.
+
+use highwater_simulator::{self as sim, Counter};
+
+use super::{clean, reach, seeds, with};
+
+/// What only runs with queues count.
+pub(super) const COUNTERS: [Counter; 15] = [
+    Counter::AcceptedRecords,
+    Counter::Redeliveries,
+    Counter::CommittedDeliveries,
+    Counter::RefusedVerdicts,
+    Counter::ExhaustedRecords,
+    Counter::LostRecords,
+    Counter::DeadLetters,
+    Counter::RepeatedLetters,
+    Counter::RepeatedOpens,
+    Counter::StepsBehindOpens,
+    Counter::IndefiniteSteps,
+    Counter::InheritedLocks,
+    Counter::DraftsWithBlocked,
+    Counter::DraftsWithWaiting,
+    Counter::DraftsInDoubt,
+];
+
+#[test]
+fn no_queue_breaks_a_promise_and_each_rare_state_is_reached() {
+    let queued = with(|it| it.queued = true);
+    let mut counts = clean(seeds(5, 8), &queued);
+    counts += clean(
+        seeds(0, 1),
+        &with(|it| (it.queued, it.tiers) = (true, true)),
+    );
+    assert!(counts[Counter::AcceptedRecords] > 200, "{counts}");
+    for counter in COUNTERS {
+        reach(&mut counts, counter, &queued);
+        assert!(counts[counter] > 0, "{counter:?} of\n{counts}");
+    }
+}
+
+#[test]
+fn a_seed_with_queues_does_the_same_again() {
+    let queued = with(|it| it.queued = true);
+    let [first, second] = [(); 2].map(|()| sim::run(0, &queued).unwrap());
+    assert_eq!(first, second);
+}
