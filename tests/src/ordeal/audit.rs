@@ -40,13 +40,13 @@ impl Audit {
         Ok(Self { client, runtime })
     }
 
-    /// Waits until groups and app have read all that there is now, and has it judged.
+    /// Waits until groups, workers and app have read all that there is now, and has it judged.
     pub(super) fn settle(&self, load: &Load) -> Result<Checked> {
         let mark = load.clients.state().checker.mark();
         let is_recovered = load.clients.state().checker.is_recovered();
         let mut evidence = Evidence {
             committed: self.committed(load)?,
-            ends: self.ends(load)?,
+            ends: self.ends(&load.era.topic())?,
             ..Evidence::default()
         };
         let starts: Offsets = std::array::from_fn(|at| load.clients.state().checker.kept(at).end);
@@ -61,6 +61,7 @@ impl Audit {
             Ok(())
         })?;
         if !is_recovered {
+            self.until_worked_off(load)?;
             evidence.table = self.table(load)?;
             evidence.sums = self.sums(load, evidence.ends)?;
         }
@@ -70,6 +71,8 @@ impl Audit {
             let committed = evidence.committed.values().map(|offsets| offsets[at]);
             let unwanted = evidence.ends[at].saturating_sub(KEPT_OFFSETS);
             self.trim(load, at, committed.fold(unwanted.min(starts[at]), u64::min))?;
+            let kept = load.clients.state().checker.jobs_kept();
+            self.trim_topic(&load.era.jobs(), at, kept[at])?;
         }
         Ok(checked)
     }
@@ -91,6 +94,20 @@ impl Audit {
         })
     }
 
+    /// Waits until workers have accepted all jobs that there are now, and a further one in each
+    /// partition. A job that is skipped ends the run here.
+    fn until_worked_off(&self, load: &Load) -> Result<()> {
+        let ends = self.ends(&load.era.jobs())?.map(|end| end + 1);
+        until(load, || {
+            let reached = load.clients.state().checker.jobs_reached();
+            ensure!(
+                !is_below(reached, ends),
+                "no worker accepts the jobs at {reached:?}, below {ends:?}"
+            );
+            Ok(())
+        })
+    }
+
     fn compare(&self, load: &Load, partition: usize, offsets: Range<u64>) -> Result<()> {
         let runs = self.runs(load, partition, offsets.clone())?;
         (load.clients.state().checker).read_again(partition, offsets, &runs);
@@ -101,18 +118,22 @@ impl Audit {
         let start = load.clients.state().checker.kept(partition).start;
         if before > start {
             self.compare(load, partition, start..before)?;
-            let (admin, topic) = (self.client.admin(), load.era.topic());
-            let number = u32::try_from(partition)?;
-            self.insist(|| admin.trim_partition(&topic, number, Some(Offset(before))))?;
+            self.trim_topic(&load.era.topic(), partition, before)?;
             load.clients.state().checker.trim(partition, before);
         }
         Ok(())
     }
 
-    fn ends(&self, load: &Load) -> Result<Offsets> {
-        let (admin, topic, mut ends) = (self.client.admin(), load.era.topic(), [0; _]);
+    fn trim_topic(&self, topic: &str, partition: usize, before: u64) -> Result<()> {
+        let (admin, number) = (self.client.admin(), u32::try_from(partition)?);
+        self.insist(|| admin.trim_partition(topic, number, Some(Offset(before))))?;
+        Ok(())
+    }
+
+    fn ends(&self, topic: &str) -> Result<Offsets> {
+        let (admin, mut ends) = (self.client.admin(), [0; _]);
         for (partition, end) in (0..).zip(&mut ends) {
-            *end = self.insist(|| admin.high_watermark(&topic, partition))?.0;
+            *end = self.insist(|| admin.high_watermark(topic, partition))?.0;
         }
         Ok(ends)
     }

@@ -31,16 +31,19 @@ pub(super) enum Role {
     Transactional,
     /// Runs all members of a group.
     Group,
+    /// Writes jobs to a topic of its own, and runs all workers of their queue.
+    Queue,
     /// Runs a copy of the streams app.
     App,
 }
 
 impl Role {
-    pub(super) const ALL: [Self; 5] = [
+    pub(super) const ALL: [Self; 6] = [
         Self::Plain,
         Self::Idempotent,
         Self::Transactional,
         Self::Group,
+        Self::Queue,
         Self::App,
     ];
 
@@ -49,7 +52,7 @@ impl Role {
     }
 
     pub(super) fn writes(self) -> bool {
-        !matches!(self, Self::Group | Self::App)
+        !matches!(self, Self::Group | Self::Queue | Self::App)
     }
 }
 
@@ -259,6 +262,7 @@ impl State {
             Said::Assigned(number, partition) => checker.assigned(&name, number, partition),
             Said::Read(number, run) => checker.read(&name, number, run),
             Said::Stored(partition, offset) => checker.committed(&name, partition, offset),
+            Said::Handled(step, job) => checker.handled(step, job),
             Said::Ended(reason) => reason.clone_into(&mut process.last_words),
         }
     }

@@ -13,6 +13,8 @@
 //! | `assigned MEMBER PARTITION` | a member begins to read a partition |
 //! | `read MEMBER PARTITION OFFSET COUNT VALUE` | it got a run, which begins with this value |
 //! | `stored PARTITION OFFSET` | its commit was acknowledged |
+//! | `taken PARTITION OFFSET COUNT KEY` | a worker of the queue has got a job |
+//! | `accepting ...`, `accepted ...` | it will accept that job; the accept is confirmed |
 //! | `ended REASON` | the process gives up |
 //!
 //! A slot is a partition, or the number after the last for the compacted topic.
@@ -22,7 +24,7 @@ use std::str::FromStr;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use super::checker::{End, Outcome, PARTITIONS, Round, Run, TABLE};
+use super::checker::{End, Job, Outcome, PARTITIONS, Round, Run, Step, TABLE};
 
 /// Digits of a value in the compacted topic: enough to fill its segments.
 const VALUE_DIGITS: usize = 400;
@@ -73,6 +75,18 @@ impl fmt::Display for Order {
     }
 }
 
+/// The line about a worker's step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Handled(pub(super) Step, pub(super) Job);
+
+impl fmt::Display for Handled {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (word, job) = (format!("{:?}", self.0).to_lowercase(), self.1);
+        let (partition, offset) = (job.partition, job.offset);
+        write!(f, "{word} {partition} {offset} {} {}", job.count, job.key)
+    }
+}
+
 /// A line that a client printed. Rounds are given by their numbers.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Said<'a> {
@@ -83,6 +97,7 @@ pub(super) enum Said<'a> {
     Assigned(u32, usize),
     Read(u32, Run),
     Stored(usize, u64),
+    Handled(Step, Job),
     Ended(&'a str),
 }
 
@@ -112,6 +127,9 @@ impl<'a> Said<'a> {
                 Self::Read(member, run.context("no writer sends that value there")?)
             }
             "stored" => Self::Stored(words.up_to(PARTITIONS - 1)?, words.next()?),
+            "taken" => Self::Handled(Step::Taken, words.job()?),
+            "accepting" => Self::Handled(Step::Accepting, words.job()?),
+            "accepted" => Self::Handled(Step::Accepted, words.job()?),
             "ended" => Self::Ended(words.0),
             word => bail!("no line begins with {word:?}"),
         })
@@ -139,6 +157,15 @@ impl<'a> Words<'a> {
         ensure!(number <= most, "there is no partition {number}");
         Ok(number)
     }
+
+    fn job(&mut self) -> Result<Job> {
+        Ok(Job {
+            partition: self.up_to(PARTITIONS - 1)?,
+            offset: self.next()?,
+            count: self.next()?,
+            key: self.next()?,
+        })
+    }
 }
 
 #[cfg(test)]
@@ -161,6 +188,20 @@ mod tests {
         let acked = |offsets| Said::Answer(4, 1, Outcome::Acked(offsets), None);
         assert_eq!(Said::parse("acked 4 1 7 9").unwrap(), acked(Some((7, 9))));
         assert_eq!(Said::parse("acked 4 1 -1 9").unwrap(), acked(None));
+    }
+
+    #[test]
+    fn each_step_of_a_worker_is_read_as_it_is_printed() {
+        let job = Job {
+            partition: 1,
+            offset: 20,
+            count: 3,
+            key: 4,
+        };
+        for step in [Step::Taken, Step::Accepting, Step::Accepted] {
+            let line = Handled(step, job).to_string();
+            assert_eq!(Said::parse(&line).unwrap(), Said::Handled(step, job));
+        }
     }
 
     #[test]

@@ -32,6 +32,13 @@ const LIBRDKAFKA_CLIENT: &str = concat!(
     "/kafka-clients/harness/ordeal_client.py"
 );
 
+/// No record is exhausted, and those of a killed client soon come again.
+const QUEUE_CONFIGS: [&str; 3] = [
+    "-c=queue.order=key",
+    "-c=share.delivery.count.limit=1000",
+    "-c=share.record.lock.duration.ms=5000",
+];
+
 /// How clients reach the cluster.
 #[derive(Clone, Debug)]
 pub(super) struct Access {
@@ -58,6 +65,16 @@ impl Era {
     /// The app's results.
     pub(super) fn sums(self) -> String {
         self.name("sums")
+    }
+
+    /// The topic of the queue.
+    pub(super) fn jobs(self) -> String {
+        self.name("jobs")
+    }
+
+    /// Its share group.
+    fn queue(self) -> String {
+        self.name("workers")
     }
 
     pub(super) fn name(self, name: &str) -> String {
@@ -90,7 +107,12 @@ impl Load {
             let id = created[0]["topic_id"].as_str().context("a topic id")?;
             anyhow::Ok(TopicId(id.parse::<Uuid>()?))
         };
-        let id = create(&era.topic(), PARTITIONS as u64, &["-c=segment.bytes=1MiB"])?;
+        let trimmed = ["-c=segment.bytes=1MiB"];
+        let id = create(&era.topic(), PARTITIONS as u64, &trimmed)?;
+        create(&era.jobs(), PARTITIONS as u64, &trimmed)?;
+        let queue = era.queue();
+        let alter = ["group", "alter", &queue];
+        operator.insist(&[&alter[..], &QUEUE_CONFIGS[..]].concat(), PATIENCE)?;
         let compacted = [
             "--compact",
             "-c=segment.bytes=64KiB",
@@ -123,6 +145,8 @@ impl Load {
                 .env("ORDEAL_TABLE", era.table())
                 .env("ORDEAL_TABLE_ID", table_id.to_string())
                 .env("ORDEAL_SUMS", era.sums())
+                .env("ORDEAL_JOBS", era.jobs())
+                .env("ORDEAL_QUEUE", &queue)
                 .env("ORDEAL_STATE", state);
             (program, command)
         });

@@ -1,6 +1,6 @@
 //! Brokers in racks, with TLS and logins, operated by the manual (docs/run) while everything
 //! happens to them that can: a fault after the other in an order that a seed decides, under
-//! writers, groups and a streams app (`load`).
+//! writers, groups, a queue and a streams app (`load`).
 //!
 //! Brokers are processes with disks of their own and a network between them that can fail. What the
 //! manual says to type is typed: the program `highwater` is run as an operator runs it, and what it
@@ -9,7 +9,7 @@
 //! For each fault three things are looked at:
 //! - `cluster health` names the cause in time (`naming`);
 //! - after the way back of the manual it says `ok`, each writer writes to every partition, and
-//!   groups and app read on;
+//!   groups, workers and app read on;
 //! - no promise to the clients is broken (`checker`), except for what a recovery reported as lost.
 //!
 //! Left out: certificates that expire, and SIGHUP, which ends a broker as a kill does.
@@ -30,6 +30,7 @@ mod naming;
 mod newcomers;
 mod operator;
 mod power_loss;
+mod queue_client;
 mod report;
 mod rust_client;
 mod security;

@@ -133,11 +133,13 @@ impl Report {
         );
         println!(
             "also {} committed and {} aborted transactions and {} of unknown outcome, {} records \
-             that groups read, {} last values of keys and {} results of the app",
+             that groups read, {} jobs of the queue, {} last values of keys and {} results of the \
+             app",
             checked.committed,
             checked.aborted,
             checked.undecided,
             checked.reads,
+            checked.jobs,
             checked.keys,
             checked.sums,
         );

@@ -17,6 +17,7 @@ use uuid::Uuid;
 use super::checker::{PARTITIONS, Run, Sum, TABLE};
 use super::clients::Role;
 use super::lines::Order;
+use super::queue_client;
 use super::security::Login;
 use crate::stamp::Place;
 use crate::workload::api::{Api, named};
@@ -70,6 +71,10 @@ async fn play(role: Role, orders: Receiver<Order>) -> Result<()> {
             let client = client.await?;
             let members = (0..MEMBERS).map(|member| read(&client, member));
             try_join_all(members).await.map(drop)
+        }
+        Role::Queue => {
+            let (group, topic) = (setting("QUEUE")?, setting("JOBS")?);
+            queue_client::run(&client.await?, &group, &topic).await
         }
         Role::App => {
             let client = client.await?;

@@ -6,6 +6,7 @@
 //!
 //! - `ledger`: what writers were told, against the log.
 //! - `groups`: what groups read and committed, against the log.
+//! - `queue`: what workers took and accepted, in a topic of its own.
 //! - `table`: the last value of each key of the compacted topic.
 //! - `log`: the log itself, as runs. It also gives the app's results, and is compared with a second
 //!   reading before it is trimmed.
@@ -16,6 +17,7 @@
 mod groups;
 mod ledger;
 mod log;
+mod queue;
 mod round;
 mod table;
 mod violation;
@@ -28,6 +30,8 @@ use ledger::Ledger;
 pub(super) use ledger::{End, Outcome};
 use log::Log;
 pub(super) use log::{Run, Sum};
+use queue::Queue;
+pub(super) use queue::{Job, Step};
 pub(super) use round::{PARTITIONS, Round, TABLE, TABLE_PARTITIONS};
 use table::Table;
 pub(super) use violation::{Rule, Violation};
@@ -41,6 +45,7 @@ pub(super) struct Checker {
     ledger: Ledger,
     logs: [Log; PARTITIONS],
     groups: BTreeMap<String, Group>,
+    queues: [Queue; PARTITIONS],
     table: Table,
     /// The app's results for offsets that are not settled yet, by partition.
     sums: [Vec<Sum>; PARTITIONS],
@@ -82,6 +87,8 @@ pub(super) struct Checked {
     pub(super) undecided: u64,
     /// Records that groups read, with repeats.
     pub(super) reads: u64,
+    /// Records that workers took and accepted.
+    pub(super) jobs: u64,
     pub(super) keys: u64,
     pub(super) sums: u64,
 }
@@ -142,6 +149,22 @@ impl Checker {
         self.groups.get(group).map_or([0; _], Group::reached)
     }
 
+    /// A worker of the queue has made a step.
+    pub(super) fn handled(&mut self, step: Step, job: Job) {
+        let broken = self.queues[job.partition].note(step, job);
+        (self.violations).extend(broken.filter(|_| !self.is_recovered));
+    }
+
+    /// The first jobs that no worker has tried to accept.
+    pub(super) fn jobs_reached(&self) -> Offsets {
+        self.queues.each_ref().map(Queue::reached)
+    }
+
+    /// The first jobs that are not forgotten.
+    pub(super) fn jobs_kept(&self) -> Offsets {
+        self.queues.each_ref().map(Queue::start)
+    }
+
     /// A recovery keeps the offsets below `end`. Returns how many acknowledged records it may lose.
     pub(super) fn give_up(&mut self, partition: usize, end: u64) -> u64 {
         let settled = self.logs[partition].end();
@@ -192,6 +215,7 @@ impl Checker {
             }
             found.extend(wrong.into_iter().map(|violation| violation.of(name)));
         }
+        checked.jobs = self.queues.iter_mut().map(Queue::settle).sum();
         checked.keys = self.table.judge(&evidence.table, &self.ledger, found);
         for (partition, sum) in &evidence.sums {
             self.sums[*partition].push(*sum);
@@ -243,6 +267,7 @@ impl AddAssign for Checked {
         self.aborted += more.aborted;
         self.undecided += more.undecided;
         self.reads += more.reads;
+        self.jobs += more.jobs;
         self.keys += more.keys;
         self.sums += more.sums;
     }

@@ -128,6 +128,7 @@ fn a_clean_history_passes_and_is_counted() {
         aborted: 1,
         undecided: 0,
         reads: 15 * 6 * SIZE,
+        jobs: 0,
         keys: 16,
         sums: 15 * 6,
     };

@@ -25,6 +25,10 @@ pub(crate) enum Rule {
     WentBack,
     /// A group left out a record.
     Skipped,
+    /// A queue delivered a record again after its accept was confirmed.
+    Redelivered,
+    /// A queue delivered a record while an earlier one of its key was not done.
+    Overtaken,
     /// A key of the compacted topic does not have its last value.
     WrongValue,
     /// A result of the app is not that of its input.
