@@ -73,13 +73,8 @@ impl Services<'_> {
     }
 
     fn queues(&self, reader: &Arc<Reader>) -> ops::Queues {
-        let (controller, broker) = (self.node.controller.clone(), self.partitions.me());
-        let leaders = self.node.queue_leaders.clone();
-        ops::Queues::new(
-            Arc::clone(reader),
-            leaders,
-            ProducerIds::new(controller, broker),
-        )
+        let (leaders, controller) = (&self.node.queue_leaders, &self.node.controller);
+        ops::Queues::new(Arc::clone(reader), leaders.clone(), controller.clone())
     }
 
     fn groups(&self) -> ops::Groups {

@@ -12,10 +12,11 @@ mod stock;
 mod taken;
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use highwater_cluster::{ProducerIds, QueueLeaders};
+use highwater_cluster::{ControllerClient, ProducerIds, QueueLeaders};
 use highwater_controller::Feature;
 use highwater_machines::HostedPartition;
 use highwater_partition::queue::Holder;
@@ -47,16 +48,21 @@ pub struct Queues {
     reader: Arc<Reader>,
     leaders: QueueLeaders,
     producer_ids: ProducerIds,
+    controller: ControllerClient,
+    /// The version of the leaderships at which the metadata was last brought up to date.
+    caught_up_at: AtomicU64,
     /// A feeder leaves only while this is locked and no call waits for it, so none is lost.
     feeders: Mutex<HashMap<FeederId, mpsc::Sender<Call>>>,
 }
 
 impl Queues {
-    pub fn new(reader: Arc<Reader>, leaders: QueueLeaders, producer_ids: ProducerIds) -> Self {
+    pub fn new(reader: Arc<Reader>, leaders: QueueLeaders, controller: ControllerClient) -> Self {
         Self {
+            producer_ids: ProducerIds::new(controller.clone(), reader.partitions.me()),
             reader,
             leaders,
-            producer_ids,
+            controller,
+            caught_up_at: AtomicU64::new(0),
             feeders: Mutex::default(),
         }
     }
@@ -133,6 +139,16 @@ impl Queues {
         let stop = self.reader.stop.clone();
         tokio::spawn(stop.run_until_cancelled_owned(feeder.run()));
         Ok(())
+    }
+
+    /// A broker that was away may lead before it knows that a group's configs have changed. It
+    /// would give up records that the group wants kept.
+    async fn catch_up(&self) {
+        let version = self.reader.partitions.hosted.leaderships().version();
+        if self.caught_up_at.load(Ordering::Relaxed) != version {
+            self.controller.catch_up().await;
+            self.caught_up_at.store(version, Ordering::Relaxed);
+        }
     }
 
     fn now_ms(&self) -> Option<i64> {

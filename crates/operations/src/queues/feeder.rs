@@ -16,7 +16,7 @@ use highwater_storage::mutex::lock;
 use highwater_storage::{Offset, Term};
 use highwater_topic::ShareConfig;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::dead_letters::Post;
 use super::exchange::MAX_ACKNOWLEDGEMENTS;
@@ -133,7 +133,11 @@ impl Feeder {
                 (Ok(served), Some(step)) => self.commit(step).await.map(|()| served),
                 (served, _) => served,
             };
+            let has_failed = outcome.is_err();
             calls = self.answer(calls, outcome, grant);
+            if has_failed && !calls.is_empty() {
+                sleep(RETRY_PAUSE).await;
+            }
             if calls.is_empty() && self.leaves() {
                 return;
             }
@@ -165,8 +169,9 @@ impl Feeder {
             PartitionRole::Serving { term } if !here.shared.is_deleted() => Some(term),
             _ => None,
         };
-        if std::mem::replace(&mut self.term, term) != term {
+        if std::mem::replace(&mut self.term, term) != term && term.is_some() {
             self.deadlines = Deadlines::default();
+            self.supplies.queues.catch_up().await;
         }
         if term.is_none() {
             let not_leader = Refusal::NotLeader { leader: None };
@@ -231,6 +236,8 @@ impl Feeder {
         let (mut outcome, mut again) = (outcome.map(Vec::into_iter), Vec::new());
         for call in calls {
             let Call::Exchange(asked) = call else {
+                // Nobody else would repeat it, and its locks would stay until their time is up.
+                again.extend((outcome.is_err() && self.term.is_some()).then_some(call));
                 continue;
             };
             let served = outcome.as_mut().map(|all| all.next().unwrap_or_default());

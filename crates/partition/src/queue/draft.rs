@@ -103,11 +103,18 @@ impl<'a> Draft<'a> {
 
     /// Makes the records available that are due. Nobody needs that but a taker.
     pub fn end_waits(&mut self) {
-        let now_ms = self.moment.now_ms;
+        let Some(now_ms) = self.moment.now_ms else {
+            return;
+        };
         let waiting = self.queue.unfinished.waiting();
-        let due = waiting.take_while(|(due_ms, _)| Some(*due_ms) <= now_ms);
-        for run in Vec::from_iter(due.take(DUE_AT_ONCE).map(|(_, run)| run.clone())) {
-            self.set_status(run, Status::Available);
+        let due = waiting.take_while(|(due_ms, _)| *due_ms <= now_ms);
+        let due = due.take(DUE_AT_ONCE).map(|(due_ms, run)| (due_ms, run.clone()));
+        for (due_ms, run) in Vec::from_iter(due) {
+            let status = match due_ms < 0 {
+                true => Status::Waiting(now_ms.saturating_sub(due_ms)),
+                false => Status::Available,
+            };
+            self.set_status(run, status);
         }
     }
 

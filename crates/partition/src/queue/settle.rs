@@ -160,11 +160,10 @@ impl Draft<'_> {
         let backoff_ms = || self.config.backoff_after_ms(run.state.deliveries);
         let status = match pause_ms.unwrap_or_else(backoff_ms) {
             0 => Status::Available,
-            // A clock in doubt may be years ahead. The record then waits until the doubt ends.
-            pause_ms => {
-                let now_ms = self.moment.now_ms;
-                Status::Waiting(now_ms.map_or(0, |now| now.saturating_add_unsigned(pause_ms)))
-            }
+            pause_ms => Status::Waiting(match self.moment.now_ms {
+                Some(now_ms) => now_ms.saturating_add_unsigned(pause_ms),
+                None => 0i64.saturating_sub_unsigned(pause_ms),
+            }),
         };
         self.set_status(run, status);
     }

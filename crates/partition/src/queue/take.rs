@@ -223,7 +223,7 @@ impl Draft<'_> {
             state: RecordState::fresh(offered.key),
         };
         let status = match offered.due_ms {
-            Some(due_ms) if Some(due_ms) > now_ms => Status::Waiting(due_ms),
+            Some(due_ms) if Some(due_ms) > now_ms => Status::Waiting(due_ms.max(0)),
             _ if self.queue.unfinished.first_of(offered.key).is_some() => Status::Available,
             _ => return Some(run),
         };

@@ -4,7 +4,7 @@ mod bench;
 mod model;
 
 use highwater_proto::v1::QueueObstacle;
-use highwater_storage::SegmentInfo;
+use highwater_storage::{RaftIndex, SegmentInfo};
 
 use self::bench::{Bench, GROUP, acknowledge};
 use super::*;
@@ -189,6 +189,20 @@ fn the_back_off_doubles_up_to_its_limit_and_waits_for_a_trusted_clock() {
 }
 
 #[test]
+fn a_pause_that_begins_while_the_clock_is_in_doubt_counts_from_the_end_of_the_doubt() {
+    let mut bench = Bench::new(|_| {});
+    bench.produce_many(1);
+    bench.take(nat(), 1);
+    bench.is_clock_trusted = false;
+    bench.settle(nat(), 0..1, Verdict::Release(Some(500)));
+    bench.pass_ms(1_000);
+    bench.is_clock_trusted = true;
+    assert_eq!(bench.take(nat(), 1), "");
+    bench.pass_ms(500);
+    assert_eq!(bench.take(nat(), 1), "0x2");
+}
+
+#[test]
 fn a_delay_counts_from_the_timestamp_or_from_the_first_sight_of_a_future_one() {
     let mut bench = Bench::new(|config| config.delay_ms = 1_000);
     bench.produce(&[
@@ -346,7 +360,10 @@ fn the_sizes_of_segments_leave_the_events_out() {
         base_offset: Offset(base),
         next_offset: Offset(next),
         bytes,
-        ..bench::any_segment()
+        first_index: RaftIndex(1),
+        next_index: RaftIndex(1),
+        max_timestamp_ms: 0,
+        sealed: true,
     };
     let mut segments = [
         segment(0, 10, 500_000),

@@ -39,10 +39,6 @@ pub(super) fn acknowledge(offsets: Range<u64>, verdict: Verdict) -> Acknowledgem
     }
 }
 
-pub(super) fn any_segment() -> highwater_storage::SegmentInfo {
-    testing::Replica::new(|_| {}).log.segments().remove(0)
-}
-
 impl Bench {
     pub(super) fn new(configure: impl FnOnce(&mut ShareConfig)) -> Self {
         let mut bench = Self {
