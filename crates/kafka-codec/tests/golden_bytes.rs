@@ -386,3 +386,100 @@ fn the_topics_of_a_member_are_read_from_any_version_of_its_metadata() {
     let subscription = ConsumerProtocolSubscription::decode_prefix(metadata, BUDGET);
     assert_eq!(subscription.expect("a subscription").topics, ["t"]);
 }
+
+/// One topic with partition 3, in which offset 5 is accepted and the lock of offset 6 renewed.
+const SHARE_TOPICS: &[&[u8]] = &[
+    &[2],
+    &[9; 16],
+    &[2, 0, 0, 0, 3],
+    &[2],
+    &5_i64.to_be_bytes(),
+    &6_i64.to_be_bytes(),
+    &[3, 1, 4],
+    &[0, 0, 0], // no tagged fields in the batch, the partition and the topic
+];
+
+#[test]
+fn version_2_of_share_requests_has_its_flags_before_the_topics() {
+    let session: &[u8] = b"\x02g\x02m\0\0\0\x07";
+    let topics = SHARE_TOPICS.concat();
+    let limits = [1_i32, 2, 3, 4, 5].map(i32::to_be_bytes).concat();
+    let fetch: ShareFetchRequest =
+        request(2, &[session, &limits, &[1, 0], &topics, &[1, 0]]).expect("a request");
+    assert_eq!((fetch.max_records, fetch.batch_size), (4, 5));
+    assert_eq!((fetch.share_acquire_mode, fetch.is_renew_ack), (1, false));
+    let batch = AcknowledgementBatch {
+        first_offset: 5,
+        last_offset: 6,
+        acknowledge_types: vec![1, 4],
+    };
+    let partition = &fetch.topics[0].partitions[0];
+    assert_eq!(partition.acknowledgement_batches, [batch]);
+
+    let expected = ShareAcknowledgeRequest {
+        group_id: Some("g".to_owned()),
+        member_id: Some("m".to_owned()),
+        share_session_epoch: 7,
+        is_renew_ack: true,
+        topics: fetch.topics,
+    };
+    assert_eq!(request(2, &[session, &[1], &topics, &[0]]), Ok(expected));
+}
+
+#[test]
+fn only_version_2_of_share_acknowledge_tells_how_long_locks_last() {
+    let response = ShareAcknowledgeResponse {
+        acquisition_lock_timeout_ms: 258,
+        ..Default::default()
+    };
+    for (version, timeout) in [(1, &[][..]), (2, &[0, 0, 1, 2][..])] {
+        let slices = header(ApiKey::ShareAcknowledge, version).response(&response);
+        let expected = frame(&[
+            &[0, 0, 0, 7, 0],
+            &[0; 7], // not throttled, no error, no message
+            timeout,
+            &[1, 1, 0], // no topics, no brokers
+        ]);
+        assert_eq!(slices.expect("a response").concat()[4..], expected[..]);
+    }
+}
+
+#[test]
+fn the_lag_of_a_share_group_stands_behind_the_leader_epoch() {
+    let partition = DescribeShareGroupOffsetsResponsePartition {
+        partition_index: 1,
+        start_offset: 2,
+        leader_epoch: 3,
+        lag: 4,
+        ..Default::default()
+    };
+    let topic = DescribeShareGroupOffsetsResponseTopic {
+        topic_name: "t".to_owned(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    let response = DescribeShareGroupOffsetsResponse {
+        throttle_time_ms: 0,
+        groups: vec![DescribeShareGroupOffsetsResponseGroup {
+            group_id: "g".to_owned(),
+            topics: vec![topic],
+            ..Default::default()
+        }],
+    };
+    let slices = header(ApiKey::DescribeShareGroupOffsets, 1).response(&response);
+    let expected = frame(&[
+        &[0, 0, 0, 7, 0],
+        &[0; 4],
+        b"\x02\x02g\x02\x02t",
+        &[0; 16],
+        &[2, 0, 0, 0, 1],
+        &2_i64.to_be_bytes(),
+        &3_i32.to_be_bytes(),
+        &4_i64.to_be_bytes(),
+        &[0; 4], // the partition has no error, no message and no tagged fields
+        &[0],
+        &[0; 4], // nor has the group
+        &[0],
+    ]);
+    assert_eq!(slices.expect("a response").concat()[4..], expected[..]);
+}

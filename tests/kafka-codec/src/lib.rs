@@ -265,11 +265,24 @@ fn both_codecs_mean_the_same() {
         ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse
         ListConfigResourcesRequest ListConfigResourcesResponse
         DescribeTopicPartitionsRequest DescribeTopicPartitionsResponse
+        ShareGroupHeartbeatRequest ShareGroupHeartbeatResponse
+        ShareGroupDescribeRequest ShareGroupDescribeResponse
+        ShareFetchRequest ShareFetchResponse
+        ShareAcknowledgeRequest ShareAcknowledgeResponse
+        DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsResponse
+        AlterShareGroupOffsetsRequest AlterShareGroupOffsetsResponse
+        DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse
     };
+    // Kafka 4 has dropped the first, and the others are newer than the other codec.
+    let in_golden_bytes = [
+        (ApiKey::ListOffsets, 0),
+        (ApiKey::ShareFetch, 2),
+        (ApiKey::ShareAcknowledge, 2),
+        (ApiKey::DescribeShareGroupOffsets, 1),
+    ];
     let unchecked: Vec<_> = only_ours
         .iter()
-        // Kafka 4 has dropped this version. The golden bytes hold it.
-        .filter(|known| **known != (ApiKey::ListOffsets, 0))
+        .filter(|known| !in_golden_bytes.contains(known))
         .filter(|(api, version)| api.advertised().contains(version))
         .collect();
     assert!(

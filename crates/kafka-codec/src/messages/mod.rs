@@ -17,6 +17,7 @@ mod configs;
 mod groups;
 mod offsets;
 mod records;
+mod share_groups;
 mod topics;
 mod transactions;
 
@@ -26,6 +27,7 @@ pub use configs::*;
 pub use groups::*;
 pub use offsets::*;
 pub use records::*;
+pub use share_groups::*;
 pub use topics::*;
 pub use transactions::*;
 
@@ -110,4 +112,12 @@ messages! {
     ConsumerGroupDescribe: ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse;
     ListConfigResources: ListConfigResourcesRequest => ListConfigResourcesResponse;
     DescribeTopicPartitions: DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse;
+    ShareGroupHeartbeat: ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse;
+    ShareGroupDescribe: ShareGroupDescribeRequest => ShareGroupDescribeResponse;
+    ShareFetch: ShareFetchRequest => ShareFetchResponse;
+    ShareAcknowledge: ShareAcknowledgeRequest => ShareAcknowledgeResponse;
+    DescribeShareGroupOffsets:
+        DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
+    AlterShareGroupOffsets: AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
+    DeleteShareGroupOffsets: DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
 }

@@ -104,7 +104,7 @@ fn no_damage_makes_the_decoder_panic() {
 fn no_bytes_make_the_header_panic() {
     let mut chance = Chance::new(3);
     for _ in 0..100_000 {
-        let key = i16::try_from(chance.below(80)).expect("small");
+        let key = i16::try_from(chance.below(100)).expect("small");
         let rest: Vec<u8> = (0..chance.below(24))
             .map(|_| u8::made_up(&mut chance))
             .collect();
