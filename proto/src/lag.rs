@@ -1,6 +1,8 @@
-//! The lag of a consumer group in a partition: the records that are there and unread.
+//! The lag of a group in a partition: the records that are there and unread.
 
 use std::ops::Range;
+
+use crate::v1::QueueState;
 
 /// The offsets that a group has yet to read, of those that a partition holds. Without a commit, or
 /// with one whose records are deleted, these are all.
@@ -15,6 +17,13 @@ pub fn unread(committed: Option<u64>, held: Range<u64>) -> Range<u64> {
 pub fn records(committed: Option<u64>, held: Range<u64>) -> u64 {
     let unread = unread(committed, held);
     unread.end - unread.start
+}
+
+/// The lag of a share group: the records of its queue that are not done.
+#[must_use]
+pub fn of_queue(queue: &QueueState) -> u64 {
+    let unfinished = [queue.locked, queue.waiting, queue.blocked, queue.dead];
+    (unfinished.into_iter()).fold(queue.available, u64::saturating_add)
 }
 
 #[cfg(test)]

@@ -179,6 +179,11 @@ impl ClusterImage {
         set.cloned().unwrap_or_default()
     }
 
+    /// The groups that set a config.
+    pub fn configured_groups(&self) -> impl Iterator<Item = &String> {
+        self.group_configs.iter().map(|(group, _)| group)
+    }
+
     /// The configuration in force on a share group. It costs a lookup, and no parsing.
     pub fn share_config(&self, group: &str) -> Arc<ShareConfig> {
         self.group_configs.share(group)

@@ -11,10 +11,12 @@ use super::dispatch::SERVED;
 /// The first version in which clients name their software.
 const NAMES_SOFTWARE: i16 = 3;
 /// Kafka's features, each with its lowest level and the one in force. Clients choose their
-/// transaction protocol by the last (KIP-890). The others tell tools of KIP-848 and of Kafka 4.0.
-const FEATURES: [(&str, i16, i16); 3] = [
+/// transaction protocol by the last (KIP-890). The others tell tools of KIP-848, of Kafka 4.0, and
+/// of share groups with dead letters (KIP-1191).
+const FEATURES: [(&str, i16, i16); 4] = [
     ("group.version", 1, 1),
     ("metadata.version", 25, 25),
+    ("share.version", 1, 2),
     ("transaction.version", 1, 2),
 ];
 

@@ -68,7 +68,12 @@ impl Call {
     /// The code that this API answers an error with. Counts and logs the error, because many
     /// responses have no room for its message.
     pub(super) fn code(&self, error: &ApiError) -> ErrorCode {
-        let code = codes::for_version(self.api, self.version, codes::of(self.api, error.reason));
+        self.code_of(self.api, error)
+    }
+
+    /// The same for a part of the response that has the codes of another API.
+    pub(super) fn code_of(&self, api: ApiKey, error: &ApiError) -> ErrorCode {
+        let code = codes::for_version(api, self.version, codes::of(api, error.reason));
         self.metrics.requests.failed(Some(self.method), error);
         let (api, client_id, address) = (self.api.name(), &*self.client_id, self.address);
         debug!(api, client_id, ?address, %code, error = error.message, "request refused");

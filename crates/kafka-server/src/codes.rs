@@ -89,6 +89,36 @@ const READ: Row = Row {
     permanent: UnknownServerError,
 };
 
+/// For the records of a partition. Any other code makes the `poll` of Java's consumer throw.
+const SHARE_FETCH: Row = Row {
+    expected: &[
+        CorruptMessage,
+        KafkaStorageError,
+        OffsetNotAvailable,
+        TopicAuthorizationFailed,
+        UnknownTopicId,
+        UnknownTopicOrPartition,
+    ],
+    retriable: NotLeaderOrFollower,
+    permanent: UnknownServerError,
+};
+
+/// Also for the acknowledgements in a ShareFetch, and for that as a whole. After
+/// `NOT_LEADER_OR_FOLLOWER` clients report the acknowledgements as failed, and do not repeat them.
+const SHARE_ACKNOWLEDGE: Row = Row {
+    expected: &[
+        GroupAuthorizationFailed,
+        InvalidRecordState,
+        KafkaStorageError,
+        TopicAuthorizationFailed,
+        UnknownServerError,
+        UnknownTopicId,
+        UnknownTopicOrPartition,
+    ],
+    retriable: NotLeaderOrFollower,
+    permanent: InvalidRequest,
+};
+
 const METADATA: Row = Row {
     expected: &[
         InvalidPartitions,
@@ -156,6 +186,8 @@ fn row(api: Api) -> &'static Row {
         | Api::ListTransactions
         | Api::DescribeTransactions => &TRANSACTIONS,
         Api::Fetch | Api::ListOffsets | Api::OffsetForLeaderEpoch => &READ,
+        Api::ShareFetch => &SHARE_FETCH,
+        Api::ShareAcknowledge => &SHARE_ACKNOWLEDGE,
         Api::Metadata | Api::DescribeTopicPartitions => &METADATA,
         Api::FindCoordinator
         | Api::JoinGroup
@@ -169,7 +201,12 @@ fn row(api: Api) -> &'static Row {
         | Api::DescribeGroups
         | Api::DeleteGroups
         | Api::ConsumerGroupHeartbeat
-        | Api::ConsumerGroupDescribe => &GROUPS,
+        | Api::ConsumerGroupDescribe
+        | Api::ShareGroupHeartbeat
+        | Api::ShareGroupDescribe
+        | Api::DescribeShareGroupOffsets
+        | Api::AlterShareGroupOffsets
+        | Api::DeleteShareGroupOffsets => &GROUPS,
         _ => &ADMINISTRATION,
     }
 }
@@ -205,6 +242,8 @@ pub(super) fn of(api: Api, reason: Reason) -> ErrorCode {
         (Api::OffsetCommit, Reason::LimitExceeded) => InvalidCommitOffsetSize,
         // Kafka's answer when it may not convert a classic group.
         (Api::ConsumerGroupHeartbeat, Reason::InconsistentGroupProtocol) => GroupIdNotFound,
+        // Nothing was settled, and Java's consumer sends the acknowledgements again.
+        (Api::ShareAcknowledge, Reason::Throttled) => RequestTimedOut,
         _ => match counterpart(reason) {
             Some(code) if row.expected.contains(&code) => code,
             _ if reason.is_retriable() => row.retriable,
@@ -245,6 +284,8 @@ fn counterpart(reason: Reason) -> Option<ErrorCode> {
         Reason::LimitExceeded | Reason::InvalidSchema | Reason::IncompatibleSchema => {
             Some(InvalidRequest)
         }
+        // Kafka's clients fetch again after it, and by then the queue may be open.
+        Reason::QueueNotOpen => Some(NotLeaderOrFollower),
         Reason::Unsupported => Some(UnsupportedVersion),
         // Kafka's clients do not retry the codes of these names.
         Reason::BrokerNotAvailable | Reason::InconsistentClusterId => Option::None,
@@ -282,6 +323,32 @@ mod tests {
                     assert!(code.is_retriable(), "{api:?} answers {reason} with {code}");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn share_consumers_get_only_codes_that_they_handle() {
+        for (reason, of_records, of_acknowledgements) in [
+            (
+                Reason::QueueNotOpen,
+                NotLeaderOrFollower,
+                NotLeaderOrFollower,
+            ),
+            (
+                Reason::RequestTimedOut,
+                NotLeaderOrFollower,
+                NotLeaderOrFollower,
+            ),
+            (Reason::Throttled, NotLeaderOrFollower, RequestTimedOut),
+            (Reason::InvalidRequest, UnknownServerError, InvalidRequest),
+            (
+                Reason::InvalidRecordState,
+                UnknownServerError,
+                InvalidRecordState,
+            ),
+        ] {
+            assert_eq!(of(Api::ShareFetch, reason), of_records, "{reason}");
+            assert_eq!(of(Api::ShareAcknowledge, reason), of_acknowledgements);
         }
     }
 

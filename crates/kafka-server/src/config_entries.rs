@@ -1,9 +1,10 @@
-//! The configs of topics and brokers as Kafka describes them: with type, source and synonyms.
+//! The configs of topics, groups and brokers as Kafka describes them, with source and synonyms.
 
 use highwater_config::Config;
 use highwater_kafka::messages::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use highwater_operations::{BrokerMetadata, default_replication_factor};
-use highwater_topic::config_keys::{self, Key, Overrides, ValueType};
+use highwater_topic::ShareConfig;
+use highwater_topic::config_keys::{self, Configuration, Key, Overrides, ValueType};
 
 use super::cluster_configs;
 
@@ -19,35 +20,52 @@ enum Source {
     Cluster = 3,
     BrokerSettings = 4,
     Default = 5,
+    Group = 8,
 }
 
 /// Every config of a topic that sets `overrides`, by name.
 pub(super) fn of_topic(config: &Config, overrides: &Overrides) -> Vec<Entry> {
     let is_tiered = config.remote.is_default() && !config_keys::resolve(overrides).cleanup.compact;
     let of_key = |key: &Key| {
-        let own = overrides
-            .get(key.name)
-            .map(|value| synonym(key.name, value.clone(), Source::Topic));
-        let default = |name| match key.name {
+        let default = match key.name {
             config_keys::REMOTE_STORAGE_ENABLE if is_tiered => {
-                synonym(name, true.to_string(), Source::BrokerSettings)
+                (true.to_string(), Source::BrokerSettings)
             }
-            _ => synonym(name, key.default_value(), Source::Default),
+            _ => (key.default_value(), Source::Default),
         };
-        let in_force = own.clone().unwrap_or_else(|| default(key.name));
-        Entry {
-            synonyms: own
-                .into_iter()
-                .chain(key.broker_name.map(default))
-                .collect(),
-            documentation: Some(key.documentation.to_owned()),
-            ..entry(in_force, key.value_type())
-        }
+        of_overridable(key, (overrides, Source::Topic), default)
     };
     let is_listed = |key: &&Key| {
         config_keys::own().all(|own| own.name != key.name) || overrides.contains_key(key.name)
     };
     sorted(config_keys::all().filter(is_listed).map(of_key))
+}
+
+/// The same for a group. The defaults are those of a group that Kafka's clients found.
+pub(super) fn of_group(overrides: &Overrides) -> Vec<Entry> {
+    sorted(ShareConfig::keys().map(|key| {
+        let default = (key.default_value(), Source::Default);
+        of_overridable(key, (overrides, Source::Group), default)
+    }))
+}
+
+fn of_overridable<C: Configuration>(
+    key: &Key<C>,
+    (overrides, own_source): (&Overrides, Source),
+    (default, default_source): (String, Source),
+) -> Entry {
+    let own = overrides.get(key.name);
+    let own = own.map(|value| synonym(key.name, value.clone(), own_source));
+    let default = |name: &str| synonym(name, default.clone(), default_source);
+    let in_force = own.clone().unwrap_or_else(|| default(key.name));
+    Entry {
+        synonyms: own
+            .into_iter()
+            .chain(key.broker_name.map(default))
+            .collect(),
+        documentation: Some(key.documentation.to_owned()),
+        ..entry(in_force, key.value_type())
+    }
 }
 
 /// The `values` that are set for the whole cluster.

@@ -1,7 +1,7 @@
 //! DescribeConfigs, AlterConfigs, IncrementalAlterConfigs and ListConfigResources.
 //!
-//! Topics and the default broker have configs that change at run time. Those of a single broker are
-//! read-only, and the other kinds of resources have none.
+//! Topics, groups and the default broker have configs that change at run time. Those of a single
+//! broker are read-only, and the other kinds of resources have none.
 
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
@@ -11,7 +11,9 @@ use highwater_kafka::messages::{
     ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 use highwater_net::access::{Permission, Resource};
-use highwater_operations::{BrokerState, Cluster, ConfigEdit, ConfigEdits, OFFSETS_TOPIC, Topics};
+use highwater_operations::{
+    BrokerState, Cluster, ConfigEdit, ConfigEdits, Groups, OFFSETS_TOPIC, Topics,
+};
 use highwater_proto::{ApiError, Reason};
 
 use super::call::Call;
@@ -32,6 +34,7 @@ type ResourceKey = (i8, String);
 pub(super) async fn describe(
     cluster: &Cluster,
     topics: &Topics,
+    groups: &Groups,
     call: &Call,
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
@@ -42,8 +45,11 @@ pub(super) async fn describe(
             one.configuration_keys.unwrap_or_default(),
         )
     });
-    let describe = |resource, names: Vec<String>| async move {
-        let mut entries = entries_of(cluster, topics, call, &resource)?;
+    let describe = |resource: ResourceKey, names: Vec<String>| async move {
+        let mut entries = match resource.0 {
+            GROUP => config_entries::of_group(&groups.configs(&call.caller, &resource.1).await?),
+            _ => entries_of(cluster, topics, call, &resource)?,
+        };
         entries.retain(|entry| names.is_empty() || names.contains(&entry.name));
         for entry in &mut entries {
             if !request.include_synonyms {
@@ -119,6 +125,7 @@ fn entries_of(
 pub(super) async fn replace(
     cluster: &Cluster,
     topics: &Topics,
+    groups: &Groups,
     call: &Call,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
@@ -135,7 +142,7 @@ pub(super) async fn replace(
         ((resource.resource_type, resource.resource_name), edits)
     });
     AlterConfigsResponse {
-        responses: apply(cluster, topics, call, wanted).await,
+        responses: apply(cluster, topics, groups, call, wanted).await,
         ..Default::default()
     }
 }
@@ -144,6 +151,7 @@ pub(super) async fn replace(
 pub(super) async fn edit(
     cluster: &Cluster,
     topics: &Topics,
+    groups: &Groups,
     call: &Call,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
@@ -157,7 +165,7 @@ pub(super) async fn edit(
         ((resource.resource_type, resource.resource_name), edits)
     });
     IncrementalAlterConfigsResponse {
-        responses: apply(cluster, topics, call, wanted).await,
+        responses: apply(cluster, topics, groups, call, wanted).await,
         ..Default::default()
     }
 }
@@ -180,6 +188,7 @@ fn decode_edit(config: IncrementallyAlterableConfig) -> Result<(String, ConfigEd
 async fn apply(
     cluster: &Cluster,
     topics: &Topics,
+    groups: &Groups,
     call: &Call,
     wanted: impl Iterator<Item = (ResourceKey, Result<ConfigEdits, ApiError>)>,
 ) -> Vec<AlterConfigsResourceResponse> {
@@ -188,6 +197,10 @@ async fn apply(
             .may(Permission::AlterConfigs, resource(resource_type, &name)?)?;
         if resource_type == TOPIC {
             return topics.edit_configs(&call.caller, &name, change?).await;
+        }
+        if resource_type == GROUP {
+            let edited = groups.edit_configs(&call.caller, &name, change?).await;
+            return edited.map(drop);
         }
         if resource_type == BROKER && name.is_empty() {
             return cluster_configs::apply(cluster, call, change?).await;
@@ -209,8 +222,7 @@ async fn apply(
                 "configs are set for all brokers (--entity-default), or in a broker's own file: \
                  see `highwater cluster config`"
             }
-            BROKER_LOGGER => "set log.level for all brokers instead (--entity-default)",
-            _ => "groups have no configs of their own: see the brokers' keys in `groups`",
+            _ => "set log.level for all brokers instead (--entity-default)",
         }))
     };
     let outcomes = items::for_each(&topics.config, wanted, apply).await;
@@ -231,6 +243,7 @@ async fn apply(
 pub(super) async fn list_resources(
     cluster: &Cluster,
     topics: &Topics,
+    groups: &Groups,
     call: &Call,
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
@@ -257,8 +270,10 @@ pub(super) async fn list_resources(
         .into_iter()
         .map(|topic| (TOPIC, topic.name));
     let brokers = cluster.overview(&call.caller).brokers.into_iter();
+    let groups = groups.configured(&call.caller).into_iter();
     response.config_resources = topics
         .chain(brokers.map(|broker| (BROKER, broker.id.to_string())))
+        .chain(groups.map(|group| (GROUP, group)))
         .filter(|(resource_type, _)| types.contains(resource_type))
         .map(|(resource_type, resource_name)| ConfigResource {
             resource_name,

@@ -3,6 +3,7 @@
 //! One half reads requests and the other writes responses. Produce requests overlap: each goes to
 //! its partitions when it is read, so that many share a sync of the journal. Any other request runs
 //! alone. A *window* holds both rules: Produce takes its size from it, the others take all of it.
+//! A ShareFetch stops waiting for records when its client sends another request, or leaves.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -20,7 +21,7 @@ use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{Mutex, Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::server::Connected as _;
 use tracing::{debug, info};
 
@@ -31,7 +32,8 @@ use super::frames::{self, Disconnect, Head, unless_stalled};
 use super::port::Port;
 use super::produce::Pipeline;
 use super::sasl::{self, Sasl};
-use super::{fetch, fetch_session, throttle};
+use super::share_sessions::OwnSessions;
+use super::{fetch, fetch_session, share_fetch, throttle};
 
 /// Bytes that are read ahead. Small, because each idle connection holds them.
 const BUFFER_BYTES: usize = 2048;
@@ -77,7 +79,7 @@ async fn accept(
     first_method: usize,
     stop: CancellationToken,
 ) {
-    let port = Arc::new(Port::new(&operations.config));
+    let port = Arc::new(Port::new(&operations));
     let operations = Arc::new(operations);
     let mut incoming = futures::stream::select_all(listeners);
     let mut connections = JoinSet::new();
@@ -106,6 +108,7 @@ struct Connection {
     window_bytes: u32,
     pipeline: Pipeline,
     fetch_session: Mutex<Option<fetch_session::Session>>,
+    share_sessions: OwnSessions,
 }
 
 impl Connection {
@@ -128,6 +131,7 @@ impl Connection {
             window_bytes,
             pipeline: Pipeline::default(),
             fetch_session: Mutex::default(),
+            share_sessions: OwnSessions::new(&port.share_sessions),
         }
     }
 
@@ -164,7 +168,7 @@ impl Connection {
         let (authenticator, authorizer) =
             (&self.operations.authenticator, &self.operations.authorizer);
         let mut sasl = Sasl::new(authenticator, authorizer, &self.origin).await?;
-        let mut asking = Asking::default();
+        let (mut asking, mut waiting) = (Asking::default(), None::<DropGuard>);
         loop {
             sasl.check()?;
             let was_busy = self.window.available_permits() < self.window_bytes as usize;
@@ -175,10 +179,12 @@ impl Connection {
                 Err(_) if was_busy => continue,
                 Err(_) => return Ok(()),
             }
+            drop(waiting.take());
             let Ok(place) = in_flight.reserve().await else {
                 return Ok(());
             };
-            place.send(self.begin(&mut input, &mut sasl, &mut asking).await?);
+            let beginning = self.begin(&mut input, &mut sasl, &mut asking, &mut waiting);
+            place.send(beginning.await?);
         }
     }
 
@@ -188,6 +194,7 @@ impl Connection {
         input: &mut Input,
         sasl: &mut Sasl<'_>,
         asking: &mut Asking,
+        waiting: &mut Option<DropGuard>,
     ) -> Result<Answering<'_>, Disconnect> {
         let operations = &*self.operations;
         let limits = &operations.config.requests;
@@ -238,11 +245,7 @@ impl Connection {
             (std::future::ready(Ok(response)).boxed(), None)
         } else {
             memory.merge(frames::charge(budget, limits, decoded_bytes).await?);
-            let answering = match head.api {
-                ApiKey::Fetch => fetch::answer(operations, &self.fetch_session, request).boxed(),
-                _ => dispatch::answer(operations, request),
-            };
-            (answering, Some(memory))
+            (self.answer(request, waiting), Some(memory))
         };
         let session = session.filter(|session| ends_with(session, head.api));
         Ok(Box::pin(async move {
@@ -254,6 +257,23 @@ impl Connection {
                 .answered(Some(method), arrived.elapsed());
             response
         }))
+    }
+
+    /// Answers a request that runs alone. A ShareFetch waits until `waiting` is dropped.
+    fn answer(&self, request: Request, waiting: &mut Option<DropGuard>) -> Answering<'_> {
+        let (operations, sessions) = (&*self.operations, &self.share_sessions);
+        match request.header.api {
+            ApiKey::Fetch => fetch::answer(operations, &self.fetch_session, request).boxed(),
+            ApiKey::ShareFetch => {
+                let interruption = CancellationToken::new();
+                *waiting = Some(interruption.clone().drop_guard());
+                share_fetch::fetch(operations, sessions, request, interruption).boxed()
+            }
+            ApiKey::ShareAcknowledge => {
+                share_fetch::acknowledge(operations, sessions, request).boxed()
+            }
+            _ => dispatch::answer(operations, request),
+        }
     }
 
     /// Waits until quotas let the next request be read.
@@ -355,6 +375,8 @@ fn decoded_bytes(head: Head) -> usize {
     match head.api {
         ApiKey::JoinGroup | ApiKey::SyncGroup => most.min((16 << 10) + 3 * head.size),
         ApiKey::Fetch => 1024 + 8 * head.size,
+        // Each byte may be the acknowledgement of an offset.
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => ELEMENT_BYTES * head.size,
         _ => most,
     }
 }

@@ -7,10 +7,10 @@ use highwater_kafka::messages::{
     ConsumerGroupHeartbeatResponse,
 };
 use highwater_operations::{Dialect, Groups, Heartbeat, Omitted, Subscription, is_about_regex};
-use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId, TopicIdPartition};
+use highwater_proto::{ApiError, Reason, TopicId, TopicIdPartition};
 
 use super::call::Call;
-use super::members;
+use super::{ids, members};
 
 /// The heartbeat interval of a member that waits for partitions. Its heartbeat cannot be held
 /// until there is news, because its commits would queue behind it.
@@ -92,10 +92,7 @@ async fn answer(
     }
     Ok(ConsumerGroupHeartbeatResponse {
         member_id: Some(request.member_id),
-        member_epoch: i32::try_from(membership.epoch).map_err(|_| {
-            let message = "the group's epoch is too large for Kafka's protocol: use another group";
-            ApiError::new(Reason::LimitExceeded, message)
-        })?,
+        member_epoch: members::epoch(membership.epoch)?,
         heartbeat_interval_ms: interval_ms.cast_signed(),
         assignment: membership.assignment.as_deref().map(assignment),
         ..ConsumerGroupHeartbeatResponse::default()
@@ -105,15 +102,13 @@ async fn answer(
 fn owned(request: &ConsumerGroupHeartbeatRequest) -> Vec<TopicIdPartition> {
     let topics = request.topic_partitions.iter().flatten();
     let partitions = topics.flat_map(|owned| {
-        owned.partitions.iter().map(|index| TopicIdPartition {
-            topic: TopicId(owned.topic_id),
-            index: PartitionIndex(index.cast_unsigned()),
-        })
+        let indexes = owned.partitions.iter();
+        indexes.map(move |index| ids::identity(owned.topic_id, *index))
     });
     partitions.collect()
 }
 
-fn assignment(partitions: &[TopicIdPartition]) -> Assignment {
+pub(super) fn assignment(partitions: &[TopicIdPartition]) -> Assignment {
     let topics = by_topic(partitions).map(|(topic, partitions)| AssignedTopicPartitions {
         topic_id: topic.0,
         partitions,

@@ -40,6 +40,8 @@ macro_rules! handlers {
             ApiKey::Fetch,
             ApiKey::SaslHandshake,
             ApiKey::SaslAuthenticate,
+            ApiKey::ShareFetch,
+            ApiKey::ShareAcknowledge,
             $(ApiKey::$api),*
         ];
 
@@ -80,6 +82,13 @@ handlers! {
     ConsumerGroupDescribe => group_administration::describe_consumers(groups);
     DeleteGroups => group_administration::delete(groups);
 
+    // Share groups.
+    ShareGroupHeartbeat => share_groups::heartbeat(groups);
+    ShareGroupDescribe => group_administration::describe_shares(groups);
+    DescribeShareGroupOffsets => share_groups::describe_offsets(groups);
+    AlterShareGroupOffsets => share_groups::alter_offsets(groups);
+    DeleteShareGroupOffsets => share_groups::delete_offsets(groups);
+
     // Transactions.
     InitProducerId => transactions::init_producer_id(transactions);
     AddPartitionsToTxn => transactions::add_partitions(transactions);
@@ -94,10 +103,10 @@ handlers! {
     CreatePartitions => topics::add_partitions(topics);
     DeleteTopics => topics::delete(topics);
     DeleteRecords => topics::delete_records(topics);
-    DescribeConfigs => configs::describe(cluster, topics);
-    AlterConfigs => configs::replace(cluster, topics);
-    IncrementalAlterConfigs => configs::edit(cluster, topics);
-    ListConfigResources => configs::list_resources(cluster, topics);
+    DescribeConfigs => configs::describe(cluster, topics, groups);
+    AlterConfigs => configs::replace(cluster, topics, groups);
+    IncrementalAlterConfigs => configs::edit(cluster, topics, groups);
+    ListConfigResources => configs::list_resources(cluster, topics, groups);
     DescribeTopicPartitions => partitions::describe(cluster, topics);
     DescribeLogDirs => log_dirs::describe(topics);
     AlterReplicaLogDirs => log_dirs::alter(topics);
@@ -118,7 +127,7 @@ handlers! {
     AlterUserScramCredentials => scram_credentials::alter(access);
 }
 
-/// Answers any request but Produce and Fetch, which need the state of their connection.
+/// Answers any request but those about records, which need the state of their connection.
 pub(super) fn answer(operations: &Operations, request: Request) -> Answering<'_> {
     match request.header.api {
         ApiKey::ApiVersions if !request.header.is_supported() => Box::pin(async move {

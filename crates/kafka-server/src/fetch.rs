@@ -267,7 +267,8 @@ impl Fetch<'_> {
     }
 }
 
-fn at_most(asked: i32, most: u32) -> u64 {
+/// A limit of a request, within the broker's.
+pub(super) fn at_most(asked: i32, most: u32) -> u64 {
     asked.max(0).unsigned_abs().min(most).into()
 }
 

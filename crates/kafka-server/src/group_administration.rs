@@ -1,4 +1,6 @@
-//! ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups.
+//! ListGroups, DescribeGroups, ConsumerGroupDescribe, ShareGroupDescribe and DeleteGroups.
+
+use std::collections::BTreeSet;
 
 use highwater_kafka::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, ConsumerProtocolTopicPartitions,
@@ -8,8 +10,9 @@ use highwater_kafka::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeletableGroupResult,
     DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
     DescribedAssignment, DescribedConsumerGroup, DescribedConsumerGroupMember, DescribedGroup,
-    DescribedGroupMember, DescribedTopicPartitions, ListGroupsRequest, ListGroupsResponse,
-    ListedGroup,
+    DescribedGroupMember, DescribedShareGroup, DescribedShareGroupMember, DescribedTopicPartitions,
+    ListGroupsRequest, ListGroupsResponse, ListedGroup, ShareGroupDescribeRequest,
+    ShareGroupDescribeResponse,
 };
 use highwater_net::access::{Permission, Resource};
 use highwater_operations::classic::Phase;
@@ -70,7 +73,7 @@ fn listed(group: &GroupSummary) -> ListedGroup {
     }
 }
 
-/// Describes groups of every kind, so that tools from before KIP-848 see all of them.
+/// Describes consumer groups of both protocols, so that tools from before KIP-848 see all of them.
 pub(super) async fn describe(
     groups: &Groups,
     call: &Call,
@@ -79,7 +82,8 @@ pub(super) async fn describe(
     let mut response = DescribeGroupsResponse::default();
     for group_id in items::distinct(request.groups, String::clone) {
         let mut described = DescribedGroup::default();
-        match groups.describe(&call.caller, &group_id).await {
+        let found = groups.describe(&call.caller, &group_id).await;
+        match found.and_then(unless_shared) {
             Ok(group) => described = as_classic(groups, group),
             Err(error) => {
                 let is_unknown = error.reason == Reason::GroupIdNotFound;
@@ -100,6 +104,18 @@ pub(super) async fn describe(
         });
     }
     response
+}
+
+/// The requests for consumer groups do not find a share group.
+fn unless_shared(group: GroupView) -> Result<GroupView, ApiError> {
+    if !matches!(group.kind, GroupKind::Share { .. }) {
+        return Ok(group);
+    }
+    let message = format!(
+        "group {} is a share group: use ShareGroupDescribe",
+        group.id
+    );
+    Err(ApiError::new(Reason::GroupIdNotFound, message))
 }
 
 fn as_classic(groups: &Groups, group: GroupView) -> DescribedGroup {
@@ -158,8 +174,8 @@ pub(super) async fn describe_consumers(
     let mut response = ConsumerGroupDescribeResponse::default();
     for group_id in items::distinct(request.group_ids, String::clone) {
         let found = groups.describe(&call.caller, &group_id).await;
-        let described = found.and_then(|group| as_consumers(groups, group));
-        let described = described.and_then(|group| check_topics(call, &group).map(|()| group));
+        let found = found.and_then(unless_shared);
+        let described = found.and_then(|group| as_consumers(groups, call, group));
         let described = described.unwrap_or_else(|error| DescribedConsumerGroup {
             error_code: call.code(&error),
             error_message: Some(error.message),
@@ -175,13 +191,17 @@ pub(super) async fn describe_consumers(
     response
 }
 
-fn as_consumers(groups: &Groups, group: GroupView) -> Result<DescribedConsumerGroup, ApiError> {
+fn as_consumers(
+    groups: &Groups,
+    call: &Call,
+    group: GroupView,
+) -> Result<DescribedConsumerGroup, ApiError> {
     if group.kind != GroupKind::Consumer {
         // Only this code makes clients fall back to DescribeGroups.
         let message = format!("group {} is a classic group: use DescribeGroups", group.id);
         return Err(ApiError::new(Reason::GroupIdNotFound, message));
     }
-    let epoch = |epoch: u64| i32::try_from(epoch).unwrap_or(i32::MAX);
+    check_topics(groups, call, &group)?;
     let member = |member: MemberView| DescribedConsumerGroupMember {
         member_id: member.id.to_string(),
         instance_id: member.instance.as_deref().map(str::to_owned),
@@ -211,14 +231,69 @@ fn as_consumers(groups: &Groups, group: GroupView) -> Result<DescribedConsumerGr
     })
 }
 
+pub(super) async fn describe_shares(
+    groups: &Groups,
+    call: &Call,
+    request: ShareGroupDescribeRequest,
+) -> ShareGroupDescribeResponse {
+    let mut response = ShareGroupDescribeResponse::default();
+    for group_id in items::distinct(request.group_ids, String::clone) {
+        let found = groups.describe_share_group(&call.caller, &group_id).await;
+        let described = found.and_then(|group| as_shared(groups, call, group));
+        let described = described.unwrap_or_else(|error| DescribedShareGroup {
+            error_code: call.code(&error),
+            error_message: Some(error.message),
+            ..DescribedShareGroup::default()
+        });
+        let is_asked = request.include_authorized_operations;
+        response.groups.push(DescribedShareGroup {
+            authorized_operations: call.authorized_operations(is_asked, Resource::Group(&group_id)),
+            group_id,
+            ..described
+        });
+    }
+    response
+}
+
+fn as_shared(
+    groups: &Groups,
+    call: &Call,
+    group: GroupView,
+) -> Result<DescribedShareGroup, ApiError> {
+    check_topics(groups, call, &group)?;
+    let member = |member: MemberView| DescribedShareGroupMember {
+        member_id: member.id.to_string(),
+        rack_id: member.rack,
+        member_epoch: epoch(member.epoch.0),
+        client_id: member.client_id,
+        client_host: host(&member.client_host),
+        subscribed_topic_names: member.subscription.names.into_iter().collect(),
+        assignment: assignment(groups, &member.assigned),
+    };
+    Ok(DescribedShareGroup {
+        group_state: state_name(&group.kind, group.state).to_owned(),
+        group_epoch: epoch(group.epoch.0),
+        assignment_epoch: epoch(group.epoch.0),
+        assignor_name: group.assignor,
+        members: group.members.into_iter().map(member).collect(),
+        ..DescribedShareGroup::default()
+    })
+}
+
+fn epoch(epoch: u64) -> i32 {
+    i32::try_from(epoch).unwrap_or(i32::MAX)
+}
+
 /// Refuses a description that assigns a topic which the caller may not describe.
-fn check_topics(call: &Call, group: &DescribedConsumerGroup) -> Result<(), ApiError> {
+fn check_topics(groups: &Groups, call: &Call, group: &GroupView) -> Result<(), ApiError> {
     let members = group.members.iter();
-    let assignments = members.flat_map(|member| [&member.assignment, &member.target_assignment]);
-    let mut topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
-    let checked = topics.try_for_each(|topic| {
+    let partitions = members.flat_map(|member| member.assigned.iter().chain(&member.target));
+    let topics = BTreeSet::from_iter(partitions.map(|partition| partition.topic));
+    let names = topics.into_iter().map(|topic| groups.topic_name(topic));
+    let mut existing = names.filter(|name| !name.is_empty());
+    let checked = existing.try_for_each(|name| {
         call.caller
-            .may(Permission::Describe, Resource::Topic(&topic.topic_name))
+            .may(Permission::Describe, Resource::Topic(&name))
     });
     checked.map_err(|mut error| {
         // The refusal would name the topic.

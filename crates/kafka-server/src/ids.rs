@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use highwater_operations::{Isolation, PartitionName};
-use highwater_proto::{BrokerId, TopicId};
+use highwater_proto::{BrokerId, PartitionIndex, TopicId, TopicIdPartition};
 use highwater_storage::Offset;
 use uuid::Uuid;
 
@@ -32,6 +32,14 @@ pub(super) fn partition(topic: &str, index: i32) -> PartitionName<'_> {
         topic,
         topic_id: None,
         partition: index.cast_unsigned(),
+    }
+}
+
+/// The same by its topic's id.
+pub(super) fn identity(topic: Uuid, index: i32) -> TopicIdPartition {
+    TopicIdPartition {
+        topic: TopicId(topic),
+        index: PartitionIndex(index.cast_unsigned()),
     }
 }
 

@@ -2,9 +2,8 @@
 //!
 //! A handler translates its request, calls the [operations](highwater_operations) that gRPC calls,
 //! and translates the answer. `dispatch` lists the handlers, `codes` maps reasons to error codes.
-//!
-//! Left out: share groups.
 
+mod acknowledgements;
 mod acls;
 mod api_versions;
 mod call;
@@ -40,6 +39,9 @@ mod produce;
 mod reassignments;
 mod sasl;
 mod scram_credentials;
+mod share_fetch;
+mod share_groups;
+mod share_sessions;
 mod throttle;
 mod topics;
 mod transaction_administration;

@@ -1,4 +1,4 @@
-//! The properties of group members, for both of Kafka's group protocols.
+//! The properties of group members, for all of Kafka's group protocols.
 //!
 //! Kafka limits neither client ids nor rebalance timeouts, so values beyond Highwater's limits are
 //! cut instead of refused.
@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use highwater_operations::Groups;
 use highwater_operations::classic::Identity;
+use highwater_proto::{ApiError, Reason};
 use uuid::Uuid;
 
 /// Leaves room for a UUID within the limit on member ids.
@@ -28,6 +29,14 @@ pub(super) fn new_id(prefix: &str) -> String {
 /// As much of a name as a group keeps.
 pub(super) fn label(name: &str) -> &str {
     &name[..name.floor_char_boundary(MAX_LABEL_BYTES)]
+}
+
+/// The epoch that a heartbeat tells a member.
+pub(super) fn epoch(epoch: i64) -> Result<i32, ApiError> {
+    i32::try_from(epoch).map_err(|_| {
+        let message = "the group's epoch is too large for Kafka's protocol: use another group";
+        ApiError::new(Reason::LimitExceeded, message)
+    })
 }
 
 /// The rebalance timeout that a member gets, if it asks for one.

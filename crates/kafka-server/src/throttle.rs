@@ -37,16 +37,18 @@ impl Call {
         let caller = &self.caller;
         let own = match self.api {
             _ if needs_no_login(self.api) => return 0,
-            // A delay would cost a member its partitions.
+            // A delay would cost a member its partitions or its locks.
             Api::Heartbeat
             | Api::ConsumerGroupHeartbeat
+            | Api::ShareGroupHeartbeat
+            | Api::ShareAcknowledge
             | Api::OffsetCommit
             | Api::JoinGroup
             | Api::SyncGroup => {
                 caller.count_urgent_request();
                 return 0;
             }
-            Api::Fetch => caller.throttle(QuotaKind::Consume, 0),
+            Api::Fetch | Api::ShareFetch => caller.throttle(QuotaKind::Consume, 0),
             Api::Produce => caller.throttle(QuotaKind::Produce, 0),
             Api::CreateTopics | Api::CreatePartitions | Api::DeleteTopics => {
                 caller.throttle(QuotaKind::Mutations, 0)

@@ -26,6 +26,15 @@ impl Groups {
         Ok(self.overrides(group))
     }
 
+    /// The groups that set a config, as far as the caller may describe their configs.
+    pub fn configured(&self, caller: &Caller) -> Vec<String> {
+        let image = self.coordinators.partitions.cluster.image();
+        let mut groups = Vec::from_iter(image.configured_groups().cloned());
+        groups.retain(|group| caller.can(Permission::DescribeConfigs, Resource::Group(group)));
+        groups.sort();
+        groups
+    }
+
     /// Applies all edits or none, and returns what the group sets then. The answer comes when the
     /// live brokers have the change: a member that joins next must not begin by the old configs.
     ///

@@ -170,6 +170,19 @@ impl Groups {
         self.ask_share_group(place, group, join).await
     }
 
+    /// The ids of a group and of a member that is to take its records.
+    ///
+    /// # Errors
+    /// One is invalid, or the caller may not read the group.
+    pub fn share_member(
+        caller: &Caller,
+        group: &str,
+        member: &str,
+    ) -> Result<(Arc<str>, Arc<str>), ApiError> {
+        let group = allowed(caller, group, Permission::Read)?;
+        Ok((group, intake::member_id(member)?))
+    }
+
     /// A share group with all of its members.
     ///
     /// # Errors

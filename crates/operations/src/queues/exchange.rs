@@ -16,6 +16,7 @@ use highwater_storage::mutex::lock;
 use highwater_topic::ShareConfig;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::feeder::{Asked, Call, Served};
 use super::taken::Taken;
@@ -136,12 +137,28 @@ impl Queues {
         caller: &Caller,
         request: Exchange<'_>,
     ) -> Result<Exchanged, ApiError> {
+        let stop = &self.reader.stop;
+        self.exchange_until(caller, request, stop).await
+    }
+
+    /// The same, but `interruption` ends the wait for records too.
+    ///
+    /// # Errors
+    /// As [`exchange`](Self::exchange).
+    pub async fn exchange_until(
+        self: &Arc<Self>,
+        caller: &Caller,
+        request: Exchange<'_>,
+        interruption: &CancellationToken,
+    ) -> Result<Exchanged, ApiError> {
         let take = request.take;
         let mut exchanging = Exchanging::open(self, caller, request)?;
         exchanging.await_leaders().await;
         exchanging.ask_all().await;
         if let Some(take) = take {
-            exchanging.wait_for_records(take.deadline).await;
+            exchanging
+                .wait_for_records(take.deadline, interruption)
+                .await;
         }
         Ok(exchanging.finish().await)
     }
@@ -174,10 +191,11 @@ impl<'a> Exchanging<'a> {
             0 => fetch.default_partition_bytes,
             max_bytes => max_bytes.min(fetch.max_bytes),
         };
-        let form = take.map(|it| it.form);
+        let (form, allowance) = (take.map(|it| it.form), caller.fetch_allowance());
+        let affordable = take.filter(|_| allowance > 0);
         let demand = Demand {
-            records: take.map_or(0, |it| it.max_records.into()),
-            bytes: caller.fetch_allowance().min(max_bytes.into()),
+            records: affordable.map_or(0, |it| it.max_records.into()),
+            bytes: allowance.min(max_bytes.into()),
             is_empty: true,
             is_of_batches: form != Some(TakeForm::Records),
             ends_batches: form == Some(TakeForm::WholeBatches),
@@ -210,7 +228,7 @@ impl<'a> Exchanging<'a> {
         join_all(elections).await;
     }
 
-    async fn wait_for_records(&mut self, deadline: Instant) {
+    async fn wait_for_records(&mut self, deadline: Instant, interruption: &CancellationToken) {
         let (changed, stop) = (Arc::new(Notify::new()), &self.queues.reader.stop);
         let mut watches = Vec::new();
         while !self.is_answered() && Instant::now() < deadline && !stop.is_cancelled() {
@@ -234,6 +252,7 @@ impl<'a> Exchanging<'a> {
                 () = changed.notified(), if !watches.is_empty() => {}
                 () = sleep_until(by) => {}
                 () = stop.cancelled() => {}
+                () = interruption.cancelled() => return,
             }
             if Instant::now() < deadline {
                 self.ask_all().await;
