@@ -79,8 +79,8 @@ def highwater_server(folder: Path, grpc: str) -> Iterator[Broker]:
 Workload = Callable[[str, str], float]
 
 
-def java_tool(name: str, address: str, topic: str, arguments: str) -> str:
-    arguments += f" --bootstrap-server {address} --topic {topic} --num-records {RECORDS}"
+def java_tool(name: str, address: str, topic: str, arguments: str, records: int = RECORDS) -> str:
+    arguments += f" --bootstrap-server {address} --topic {topic} --num-records {records}"
     return run(*JAVA, "-Xmx512m", f"org.apache.kafka.tools.{name}", *arguments.split())
 
 

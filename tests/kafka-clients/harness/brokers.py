@@ -192,6 +192,12 @@ def _format_kafka_node(
             "group.consumer.assignment.interval.ms": 0,
             "group.consumer.heartbeat.interval.ms": 500,
             "group.consumer.min.heartbeat.interval.ms": 500,
+            "group.share.assignment.interval.ms": 0,
+            "group.share.heartbeat.interval.ms": 500,
+            "group.share.min.heartbeat.interval.ms": 500,
+            "share.coordinator.state.topic.num.partitions": 1,
+            "share.coordinator.state.topic.replication.factor": 1,
+            "share.coordinator.state.topic.min.isr": 1,
             **settings,
         },
     )

@@ -15,9 +15,19 @@ from confluent_kafka import (
     KafkaException,
     Message,
     Producer,
+    ShareConsumer,
     TopicPartition,
 )
-from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec, PartitionMetadata
+from confluent_kafka.admin import (
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    NewTopic,
+    OffsetSpec,
+    PartitionMetadata,
+    ResourceType,
+)
 
 from harness.processes import TIMEOUT_S, wait_for
 
@@ -67,6 +77,16 @@ def retried(question: Callable[[], int]) -> int:
 
 def values(messages: Iterable[Message]) -> list[str]:
     return [(message.value() or b"").decode() for message in messages]
+
+
+def take(consumer: ShareConsumer, count: int) -> list[Message]:
+    """Polls until it has at least so many records."""
+    records: list[Message] = []
+    while len(records) < count:
+        polled = wait_for("records", lambda: list(consumer.poll(1)))
+        assert [record.error() for record in polled if record.error()] == []
+        records += polled
+    return records
 
 
 class Client:
@@ -142,6 +162,28 @@ class Client:
     def consumer(self, group: str, settings: Settings | None = None) -> Consumer:
         defaults = {"group.id": group, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 100}
         return Consumer({**self.settings, **defaults, **(settings or {})})
+
+    def configure_group(self, group: str, configs: dict[str, str]) -> None:
+        """Sets configs, and waits until they are described: Kafka applies them a little later."""
+        entries = [
+            ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
+            for name, value in configs.items()
+        ]
+        resource = ConfigResource(ResourceType.GROUP, group, incremental_configs=entries)
+        result(self.admin.incremental_alter_configs([resource]))
+
+        def are_set() -> bool:
+            found = result(self.admin.describe_configs([ConfigResource(ResourceType.GROUP, group)]))
+            return all(found[name].value == value for name, value in configs.items())
+
+        wait_for(f"the configs of {group}", are_set)
+
+    def share_consumer(
+        self, group: str, topic: str, settings: Settings | None = None
+    ) -> ShareConsumer:
+        consumer = ShareConsumer({**self.settings, "group.id": group, **(settings or {})})
+        consumer.subscribe([topic])
+        return consumer
 
     def read(self, topic: str, settings: Settings | None = None) -> list[Message]:
         """All records of a topic, read without joining a group."""

@@ -17,7 +17,7 @@ JOIN: Fields = {
 
 
 def offsets(broker: Transcript, client: Client) -> None:
-    name = _prepare(broker, client, "offsets")
+    name = prepare(broker, client, "offsets")
     for version in range(6):
         broker.ask("FindCoordinator", version, f"v{version}", Key=name, CoordinatorKeys=[name])
     _describe(broker, name, "unknown group")
@@ -45,7 +45,7 @@ def offsets(broker: Transcript, client: Client) -> None:
 
 
 def classic_group(broker: Transcript, client: Client) -> None:
-    name = _prepare(broker, client, "classic")
+    name = prepare(broker, client, "classic")
     join = partial(broker.ask, "JoinGroup", 9, GroupId=name, **JOIN)
     sync = partial(broker.ask, "SyncGroup", 5, ProtocolType="connect", ProtocolName="sessioned")
     heartbeat = partial(broker.ask, "Heartbeat", 4)
@@ -82,7 +82,7 @@ def classic_group(broker: Transcript, client: Client) -> None:
 
 
 def static_member(broker: Transcript, client: Client) -> None:
-    name = _prepare(broker, client, "static")
+    name = prepare(broker, client, "static")
     instance = {"GroupId": name, "GroupInstanceId": "worker"}
     first = broker.ask("JoinGroup", 9, "static", **instance, **JOIN)
     me = {**instance, "MemberId": first["MemberId"], "GenerationId": first["GenerationId"]}
@@ -95,7 +95,7 @@ def static_member(broker: Transcript, client: Client) -> None:
 
 
 def consumer_group(broker: Transcript, client: Client) -> None:
-    name = _prepare(broker, client, "consumer")
+    name = prepare(broker, client, "consumer")
     me = {"GroupId": name, "MemberId": "me"}
     heartbeat = partial(broker.ask, "ConsumerGroupHeartbeat", 1, **me)
     join = partial(
@@ -127,14 +127,14 @@ def consumer_group(broker: Transcript, client: Client) -> None:
     heartbeat("future epoch", MemberEpoch=99)
 
 
-def _prepare(broker: Transcript, client: Client, name: str) -> str:
+def prepare(broker: Transcript, client: Client, name: str, partitions: int = 2) -> str:
     """Creates a topic, and waits for the coordinator of the group of the same name."""
     ask = broker.connection.ask
     wait_for("a coordinator", lambda: ask("FindCoordinator", 3, Key=name)["ErrorCode"] == 0)
     wait_for(
         "its state", lambda: ask("OffsetFetch", 7, GroupId=name, Topics=None)["ErrorCode"] == 0
     )
-    return client.create_topic(2, name=name)
+    return client.create_topic(partitions, name=name)
 
 
 def _commit(broker: Transcript, name: str, case: str, **member: Any) -> None:

@@ -6,6 +6,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from group_requests import classic_group, consumer_group, offsets, static_member
+from share_requests import share_group, share_offsets, share_session
 from topic_requests import configs, fetching, metadata, producing, topics
 
 from harness.brokers import Highwater, apache_kafka
@@ -18,6 +19,7 @@ LISTED = tomllib.loads(Path(__file__).with_name("differences.toml").read_text())
 CONVERSATIONS = [
     *(metadata, topics, configs, producing, fetching),
     *(offsets, classic_group, static_member, consumer_group),
+    *(share_group, share_session, share_offsets),
 ]
 
 

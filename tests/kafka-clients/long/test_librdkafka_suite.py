@@ -25,11 +25,12 @@ SKIPPED = {
     "is disabled by librdkafka as a known issue": "0028 0047",
 }
 # Of these tests, only the subtests with such a text in their names run. Left out are:
-# - 0081, AlterConfigs and IncrementalAlterConfigs: they change configs of brokers and groups.
+# - 0081, AlterConfigs and IncrementalAlterConfigs: they change configs of single brokers.
 # - 0081, DescribeConsumerGroups: its cleanup waits exactly one session timeout for static members
 #   to expire, and Highwater removes them at its next tick. Its variant with authorized operations
 #   needs a cluster with logins.
 # - 0137, control_msgs: it counts an offset for a commit, which takes none (decision 0013).
+# - 0177, dynamic_committed_to_uncommitted: so do these two.
 SUBTESTS = {
     "0081": [
         *("CreateTopics", "DeleteTopics", "CreatePartitions", "DeleteRecords", "ListOffsets"),
@@ -37,10 +38,14 @@ SUBTESTS = {
         *("DescribeTopics", "DescribeCluster", "Acls", "UserScramCredentials", "unclean_destroy"),
     ],
     "0137": ["batch_with", "store_offset", "eof_position"],
+    "0177": [
+        *("_transaction", "control_records", "interleaved_producers", "mixed_txn_non_txn"),
+        *("dynamic_uncommitted_to_committed", "interval_abort_pattern", "two_groups"),
+    ],
 }
 TIMEOUT_S = 1800
-# The tests from this number on are for share groups.
-FIRST_OF_SHARE_GROUPS = "0155"
+# The tests from this number on are not meant to run unattended, or need no broker.
+FIRST_MANUAL = "0190"
 
 
 def broker_tests() -> list[tuple[str, str, str]]:
@@ -54,7 +59,7 @@ def broker_tests() -> list[tuple[str, str, str]]:
         {
             (number, "noautocreate" if "noautocreate" in options else "default", subtests)
             for number, options in rows
-            if "TEST_F_LOCAL" not in options and number < FIRST_OF_SHARE_GROUPS
+            if "TEST_F_LOCAL" not in options and number < FIRST_MANUAL
             for subtests in SUBTESTS.get(number, [""])
         }
     )

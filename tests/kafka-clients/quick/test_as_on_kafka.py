@@ -195,4 +195,4 @@ def test_tools_find_the_configs_and_features_that_they_look_for(
     assert bootstrap in configs["listeners"].value
     names = {"ClientSoftwareName": "wire", "ClientSoftwareVersion": "1"}
     features = {each["Name"] for each in broker.ask("ApiVersions", 4, **names)["FinalizedFeatures"]}
-    assert features >= {"metadata.version", "group.version", "transaction.version"}
+    assert features >= {"metadata.version", "group.version", "share.version", "transaction.version"}

@@ -229,7 +229,7 @@ public record Scenarios(String bootstrap, String topic, Admin admin) {
         return records;
     }
 
-    private static void expect(String what, Object actual, Object expected) {
+    static void expect(String what, Object actual, Object expected) {
         if (!Objects.equals(actual, expected)) {
             throw new AssertionError(what + ": expected " + expected + ", got " + actual);
         }
