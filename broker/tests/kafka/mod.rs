@@ -14,5 +14,6 @@ mod records;
 mod replicas;
 mod sasl;
 mod sessions;
+mod share_groups;
 mod topic_configs;
 mod transactions;

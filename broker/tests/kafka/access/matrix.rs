@@ -12,8 +12,10 @@ use highwater_proto::batch::{ProducerStamp, set_transactional};
 use highwater_proto::{ProducerEpoch, ProducerId, Sequence};
 
 use super::*;
+use crate::kafka::share_groups::{ACCEPT, ack};
 
 const CLUSTER: Resource<'_> = Resource::Cluster;
+const SHARED: Resource<'_> = Resource::Group("s");
 const TXN: Resource<'_> = Resource::TransactionalId("x");
 
 struct Matrix {
@@ -91,6 +93,8 @@ async fn each_api_needs_exactly_the_rights_of_its_row() {
     };
     records(matrix).await;
     groups(matrix).await;
+    share_groups(matrix).await;
+    share_sessions(matrix).await;
     transactions(matrix).await;
     cluster(matrix).await;
     security(matrix).await;
@@ -167,6 +171,71 @@ async fn groups(matrix: &mut Matrix) {
         [Describe GROUP] 5 message!(DescribeGroupsRequest { groups: ids() });
         [Describe GROUP] 0 message!(ConsumerGroupDescribeRequest { group_ids: ids() });
         [Delete GROUP] 2 message!(DeleteGroupsRequest { groups_names: ids() });
+    }
+}
+
+async fn share_groups(matrix: &mut Matrix) {
+    let altered = message!(AlterShareGroupOffsetsRequestTopic {
+        topic_name: "t",
+        partitions: [Default::default()]
+    });
+    let asked = message!(DescribeShareGroupOffsetsRequestTopic {
+        topic_name: "t",
+        partitions: [0]
+    });
+    let asked = message!(DescribeShareGroupOffsetsRequestGroup {
+        group_id: "s",
+        topics: vec![asked]
+    });
+    let deleted = message!(DeleteShareGroupOffsetsRequestTopic { topic_name: "t" });
+    let join = message!(ShareGroupHeartbeatRequest {
+        group_id: "s",
+        member_id: "m",
+        subscribed_topic_names: vec!["t".to_owned()]
+    });
+    rows! { matrix;
+        [Read SHARED, Read TOPIC] 0
+            message!(AlterShareGroupOffsetsRequest { group_id: "s", topics: [altered] });
+        [Describe SHARED, Describe TOPIC] 1
+            message!(DescribeShareGroupOffsetsRequest { groups: [asked] });
+        [Delete SHARED, Read TOPIC] 0
+            message!(DeleteShareGroupOffsetsRequest { group_id: "s", topics: [deleted] });
+        [Read SHARED, Read TOPIC] 1 join.clone();
+    }
+    eventually(async || {
+        let assignment = matrix.ada.ask(1, join.clone()).await.assignment?;
+        (!assignment.topic_partitions.is_empty()).then_some(())
+    })
+    .await;
+    rows! { matrix;
+        [Describe SHARED, Describe TOPIC] 1
+            message!(ShareGroupDescribeRequest { group_ids: ["s".to_owned()] });
+    }
+}
+
+async fn share_sessions(matrix: &mut Matrix) {
+    let mut root = log_in(&matrix.broker, "root").await;
+    let mut topics = root.all_metadata().await.topics.into_iter();
+    let topic = topics.find(|it| it.name.as_deref() == Some("t")).unwrap();
+    let mut topics = vec![ShareTopic {
+        topic_id: topic.topic_id,
+        partitions: vec![SharePartition::default()],
+    }];
+    let fetch = message!(ShareFetchRequest {
+        group_id: "s".to_owned(),
+        member_id: "m".to_owned(),
+        topics: topics.clone()
+    });
+    topics[0].partitions[0].acknowledgement_batches = vec![ack(0, 0, &[ACCEPT])];
+    let acknowledge = message!(ShareAcknowledgeRequest {
+        group_id: "s".to_owned(),
+        member_id: "m".to_owned(),
+        share_session_epoch: 1,
+        topics: topics
+    });
+    rows! { matrix;
+        [Read SHARED, Read TOPIC] 2 fetch;
+        [Read SHARED, Read TOPIC] 2 acknowledge;
     }
 }
 
@@ -264,6 +333,7 @@ async fn cluster(matrix: &mut Matrix) {
         [DescribeConfigs CLUSTER] 1 ListConfigResourcesRequest::default();
         [DescribeConfigs CLUSTER] 4 describe_configs(4, "1");
         [DescribeConfigs GROUP] 4 describe_configs(32, "g");
+        [AlterConfigs GROUP] 1 edit_configs(32, "g");
         [AlterConfigs CLUSTER] 1 edit_configs(4, "1");
         [Alter CLUSTER] 2 elect(0);
         [Alter CLUSTER] 2 elect(1);

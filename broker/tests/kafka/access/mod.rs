@@ -16,6 +16,7 @@ mod matrix;
 mod modes;
 mod quotas;
 mod revocation;
+mod share_groups;
 mod topics;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};

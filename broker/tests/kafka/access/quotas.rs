@@ -6,6 +6,7 @@ use futures::StreamExt as _;
 
 use super::*;
 use crate::kafka::metadata::about;
+use crate::kafka::share_groups::{Worker, acquired, open_queue};
 
 const ADA: &[(&str, Option<&str>)] = &[("user", Some("ada"))];
 /// A rate at which one of anything is a debt of hours.
@@ -153,6 +154,20 @@ async fn a_consumer_in_debt_gets_nothing_on_a_new_connection() {
         let answer = log_in(&broker, "ada").await.ask(12, fetch(0)).await;
         assert_eq!(answer.throttle_time_ms, LONGEST_MS);
         assert_eq!(!fetched(answer).records.0.concat().is_empty(), gets_records);
+    }
+}
+
+#[tokio::test]
+async fn a_share_consumer_in_debt_takes_nothing_on_a_new_connection() {
+    let (broker, mut root) = limited(ADA, "consumer_byte_rate", CRAWL).await;
+    set_rules(&broker, &[GROUP, TOPIC].map(|on| allow("ada", Read, on))).await;
+    open_queue(&mut root).await;
+    for gets_records in [true, false] {
+        root.append(batch(&[1])).await.unwrap();
+        let mut worker = Worker::new(log_in(&broker, "ada").await, "m").await;
+        let answer = worker.ask(|_| ()).await;
+        assert_eq!(answer.throttle_time_ms, LONGEST_MS);
+        assert_eq!(!acquired(&answer).is_empty(), gets_records);
     }
 }
 
