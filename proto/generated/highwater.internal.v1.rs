@@ -3253,7 +3253,7 @@ pub mod queue_run {
         /// A worker holds them.
         #[prost(message, tag = "6")]
         Locked(super::QueueLock),
-        /// They are due at this time, in milliseconds since the Unix epoch.
+        /// They are due at this time, in milliseconds since the Unix epoch. Negative: a pause of that length, from when the clock is trusted.
         #[prost(int64, tag = "7")]
         WaitingUntilMs(i64),
         /// They wait for their dead letters, with this message.

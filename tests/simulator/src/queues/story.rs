@@ -164,8 +164,7 @@ impl Story {
             let detail = format!("is delivered after its {verdict:?} was confirmed");
             return broken(Check::SettledStaysDone, detail);
         }
-        // A leader whose clock is in doubt cannot say when a pause ends.
-        let (Verdict::Release(pause_ms), true) = (verdict, receipt.stamp.is_trusted) else {
+        let Verdict::Release(pause_ms) = verdict else {
             return Ok(());
         };
         let count = self.deliveries[&confirmed.grant].count;
