@@ -49,7 +49,8 @@ pub(super) async fn take(
         deadline: Instant::now() + Duration::from_millis(request.max_wait_ms.into()),
     };
     let asked = &request.partitions;
-    let exchange = decode(&request.group_id, &request.member_id, asked, Some(limits))?;
+    let holder = holder(caller, &request.member_id)?;
+    let exchange = decode(&request.group_id, holder, asked, Some(limits))?;
     let Exchanged {
         parts,
         lock_ms,
@@ -68,7 +69,8 @@ pub(super) async fn settle(
     request: v1::SettleRequest,
 ) -> Result<v1::SettleResponse, ApiError> {
     let asked = &request.partitions;
-    let exchange = decode(&request.group_id, &request.member_id, asked, None)?;
+    let holder = holder(caller, &request.member_id)?;
+    let exchange = decode(&request.group_id, holder, asked, None)?;
     let exchanged = operations.queues.exchange(caller, exchange).await?;
     Ok(v1::SettleResponse {
         partitions: encode(operations, "Settle", asked, exchanged.parts),
@@ -76,15 +78,22 @@ pub(super) async fn settle(
     })
 }
 
-fn decode<'a>(
-    group: &'a str,
-    member_id: &str,
-    asked: &'a [v1::QueuePartitionRequest],
-    take: Option<TakeLimits>,
-) -> Result<Exchange<'a>, ApiError> {
+/// Descriptions show the ids of members, so a lock belongs to its user too.
+fn holder(caller: &Caller, member_id: &str) -> Result<Holder, ApiError> {
     if member_id.is_empty() {
         return Err(invalid("`member_id` is empty: send that of the heartbeats"));
     }
+    let user = caller.login().principal.to_string();
+    let name = format!("{}:{user}{member_id}", user.len());
+    Ok(Holder::native(&name))
+}
+
+fn decode<'a>(
+    group: &'a str,
+    holder: Holder,
+    asked: &'a [v1::QueuePartitionRequest],
+    take: Option<TakeLimits>,
+) -> Result<Exchange<'a>, ApiError> {
     let part = |asked: &'a v1::QueuePartitionRequest| {
         let acknowledgements = asked.acknowledgements.iter().map(acknowledgement);
         Ok(QueuePart {
@@ -95,7 +104,7 @@ fn decode<'a>(
     };
     Ok(Exchange {
         group,
-        holder: Holder::native(member_id),
+        holder,
         parts: asked.iter().map(part).collect::<Result<_, ApiError>>()?,
         take,
     })
