@@ -42,8 +42,9 @@ const REPORT_LIMIT: Duration = Duration::from_secs(10);
 
 /// A partition's answer, with the id of the group.
 type Answered = (Arc<str>, Receipt);
-/// What tells a control from all others: its group, partition and generation.
-type ControlKey = (Arc<str>, TopicIdPartition, u64);
+/// What tells a control from all others: its group, partition and generation, and whether it drops.
+/// A group that is founded again can repeat the generation of its drop.
+type ControlKey = (Arc<str>, TopicIdPartition, u64, bool);
 
 /// See the module's documentation.
 pub(super) struct QueueControls {
@@ -184,7 +185,8 @@ impl QueueControls {
 
 fn keyed(pending: PendingControl) -> (ControlKey, PendingControl) {
     let (partition, control) = (pending.partition, &pending.control);
-    let key = (Arc::clone(&control.group), partition, control.generation);
+    let (group, drops) = (Arc::clone(&control.group), control.action.start().is_none());
+    let key = (group, partition, control.generation, drops);
     (key, pending)
 }
 

@@ -19,6 +19,12 @@ impl PartitionMachine {
         let queues = &self.state.queues;
         let generation = queues.generation(&control.group);
         if control.generation <= generation {
+            // A group that is founded again can repeat the generation of its drop. Such a control
+            // is ignored, which only a higher generation says.
+            let exists = queues.get(&control.group).is_some();
+            let contradicts = exists != control.action.start().is_some();
+            let is_other = contradicts && control.generation == generation;
+            let generation = generation.saturating_add(u64::from(is_other));
             return Ok(answer_now(Response::QueueControlled { generation }));
         }
         if let Some(start) = control.action.start() {

@@ -304,6 +304,8 @@ fn a_control_counts_only_above_the_last_generation_and_open_changes_no_queue() {
     assert_eq!((bench.state().locked, bench.state().next_offset), (0, 10));
     bench.control(8, Action::Drop);
     assert_eq!(bench.control(7, Action::Open(Start::EARLIEST)), 8);
+    assert_eq!(bench.control(8, Action::Open(Start::EARLIEST)), 9);
+    assert_eq!(bench.control(8, Action::Drop), 8);
     assert_eq!(bench.machine.state().queues.count(), 0);
 }
 
