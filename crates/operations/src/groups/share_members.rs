@@ -72,6 +72,10 @@ impl Groups {
         beat: ShareHeartbeat<'_>,
     ) -> Result<ShareMembership, ApiError> {
         let (group, member) = (allowed(caller, beat.group, Permission::Read)?, beat.member);
+        if beat.epoch == 0 {
+            // A broker that was away may lack the config that says where new queues begin.
+            Box::pin(self.coordinators.controller.catch_up()).await;
+        }
         let heartbeat = self.checked_heartbeat(caller, beat)?;
         self.owners.check(caller, &group, member)?;
         let session_timeout_ms = heartbeat.member.session_timeout_ms;
