@@ -11,6 +11,9 @@ use crate::{Offset, RaftIndex};
 
 /// A read never takes more than this from a segment at once, whatever was asked.
 const MAX_READ_BYTES: u64 = 16 * 1024 * 1024;
+/// A read that has found records ends once it has passed so many bytes of other frames. The events
+/// of queues can fill a segment, and the next read finds its start by the index.
+const MAX_PASSED_BYTES: u64 = 4 * 1024 * 1024;
 
 /// Which frames a read wants: it skips those before, and ends at the first after.
 struct Wanted<B, A, H> {
@@ -173,7 +176,7 @@ where
     H: Fn(&Hole) -> bool,
 {
     let mut frames = Vec::new();
-    let mut bytes = 0;
+    let (mut bytes, mut passed_bytes) = (0, 0);
     loop {
         let (header, position) = match walk.step() {
             Ok(Step::Frame(header, position)) => (header, position),
@@ -186,7 +189,15 @@ where
             }
             Err(error) => return Err(error),
         };
-        if (wanted.is_before)(&header) || (wanted.records_only && header.offset_count == 0) {
+        if (wanted.is_before)(&header) {
+            continue;
+        }
+        if wanted.records_only && header.offset_count == 0 {
+            passed_bytes += header.frame_bytes();
+            let is_far = passed_bytes > MAX_PASSED_BYTES && !frames.is_empty();
+            if is_far || (wanted.is_after)(&header) {
+                return Ok(Some(frames));
+            }
             continue;
         }
         bytes += u64::from(header.payload_len);
