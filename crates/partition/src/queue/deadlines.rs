@@ -68,8 +68,8 @@ impl Deadlines {
             let grants = BTreeSet::from_iter(grants.map(|lock| lock.grant));
             self.granted.retain(|grant, _| grants.contains(grant));
             self.renewed.retain(|start, renewal| {
-                let runs = queue.unfinished.among(&(*start..renewal.end));
-                (runs.iter().filter_map(Run::lock)).any(|lock| lock.grant == renewal.grant)
+                let mut runs = queue.unfinished.among(*start..renewal.end);
+                runs.any(|run| run.lock().is_some_and(|lock| lock.grant == renewal.grant))
             });
         }
     }

@@ -104,9 +104,8 @@ impl Draft<'_> {
             let is_dead = matches!(run.state.status, Status::Dead(_));
             may_repeat && is_dead && one.verdict != Verdict::Accept
         };
-        let mut runs = self.queue.unfinished.among(&(start..end));
-        runs.retain(|run| !is_repeated_reject(run));
-        for run in &runs {
+        let (all, mut runs) = (self.queue.unfinished.among(start..end), Vec::new());
+        for run in all.filter(|run| !is_repeated_reject(run)) {
             if run.offsets.start > start && !may_repeat {
                 return Err(Unsettled::NotHeld(start));
             }
@@ -115,6 +114,7 @@ impl Draft<'_> {
                 return Err(Unsettled::NotHeld(run.offsets.start));
             }
             start = run.offsets.end;
+            runs.push(run);
         }
         match start < end && !may_repeat {
             true => Err(Unsettled::NotHeld(start)),

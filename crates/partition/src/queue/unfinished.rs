@@ -93,12 +93,12 @@ impl Unfinished {
     }
 
     /// The parts of runs that lie among `offsets`.
-    pub(super) fn among(&self, offsets: &Range<Offset>) -> Vec<Run> {
-        let clip = |run: Run| Run {
-            offsets: run.offsets.start.max(offsets.start)..run.offsets.end.min(offsets.end),
-            state: run.state,
-        };
-        self.touching(offsets).into_iter().map(clip).collect()
+    pub(super) fn among(&self, offsets: Range<Offset>) -> impl Iterator<Item = Run> {
+        let Range { start, end } = offsets;
+        let from = self.at(start).map_or(start, |run| run.offsets.start);
+        let clip = move |run: &Run| run.at(run.offsets.start.max(start)..run.offsets.end.min(end));
+        let parts = self.runs.range(from..).map(move |(_, run)| clip(run));
+        parts.take_while(|part| !part.offsets.is_empty())
     }
 
     fn touching(&self, offsets: &Range<Offset>) -> Vec<Run> {
