@@ -186,8 +186,9 @@ impl Origin {
             epoch: ProducerEpoch(0),
             sequence: courier.sequence,
         };
+        // The record may have fitted its own topic only compressed. Every reader knows gzip.
         let codec = match letters.batch_bytes() as u64 > target.max_batch_bytes {
-            true => Compression::Lz4,
+            true => Compression::Gzip,
             false => Compression::None,
         };
         let finishing = self
