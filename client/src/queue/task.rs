@@ -324,9 +324,12 @@ impl Drop for Task {
     }
 }
 
-/// Whether a failed take ends the worker. Damage is repaired, and other queues go on meanwhile.
+/// Whether a failed take ends the worker. Damage, or a record that is too large to decode, holds up
+/// its own queue only.
 fn is_final(error: &ApiError) -> bool {
-    !error.is_retriable() && error.reason != Reason::DataLoss
+    let is_of_record =
+        error.reason == Reason::LimitExceeded && error.metadata.contains_key("offset");
+    !(error.is_retriable() || error.reason == Reason::DataLoss || is_of_record)
 }
 
 fn leader(metadata: &Metadata, queue: &Queue) -> Result<Address, ApiError> {
@@ -352,5 +355,17 @@ async fn look_up_leaders(cluster: &Cluster, topics: &[String], signals: &Signals
             tracing::debug!(%error, "cannot refresh metadata");
         }
         signals.news.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_ends_the_worker_unless_one_record_exceeds_it() {
+        let exceeded = ApiError::new(Reason::LimitExceeded, "");
+        assert!(is_final(&exceeded));
+        assert!(!is_final(&exceeded.with("offset", 7_u64)));
     }
 }
