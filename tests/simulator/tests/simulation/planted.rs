@@ -61,10 +61,10 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::AbortedNotRebuilt, Check::PointsRestore, 3),
     (Bug::CollectedByNewestPoint, Check::PointsStay, 1),
     (Bug::UnreadPointTakenForEmpty, Check::PointsStay, 31),
-    (Bug::AnswerBeforeCommit, Check::OneHolder, 0),
+    (Bug::AnswerBeforeCommit, Check::OneHolder, 2),
     (Bug::QueuesNotInSnapshot, Check::StateFollowsLog, 0),
-    (Bug::OpenOverwrites, Check::SettledStaysDone, 0),
-    (Bug::LetterWithoutSequence, Check::DeadLetterOnce, 0),
+    (Bug::OpenOverwrites, Check::SettledStaysDone, 2),
+    (Bug::LetterWithoutSequence, Check::DeadLetterOnce, 11),
 ];
 
 #[test]

@@ -4,6 +4,9 @@ use highwater_simulator::{self as sim, Counter};
 
 use super::{clean, reach, seeds, with};
 
+/// Seeds that reach what few do. Others may do so after a change of the simulator.
+const RARE: [u64; 2] = [6, 12];
+
 /// What only runs with queues count.
 pub(super) const COUNTERS: [Counter; 15] = [
     Counter::AcceptedRecords,
@@ -26,7 +29,7 @@ pub(super) const COUNTERS: [Counter; 15] = [
 #[test]
 fn no_queue_breaks_a_promise_and_each_rare_state_is_reached() {
     let queued = with(|it| it.queued = true);
-    let mut counts = clean(seeds(5, 8), &queued);
+    let mut counts = clean(seeds(2, 6).chain(RARE), &queued);
     counts += clean(
         seeds(0, 1),
         &with(|it| (it.queued, it.tiers) = (true, true)),
