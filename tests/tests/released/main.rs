@@ -14,6 +14,7 @@ mod feature_level_5;
 mod feature_level_6;
 mod feature_level_7;
 mod feature_level_8;
+mod feature_level_9;
 mod format_2;
 mod format_3;
 mod lists;
