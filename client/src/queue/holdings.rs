@@ -178,7 +178,10 @@ impl Holdings {
                     self.outbox.put(entry);
                 }
                 Some(error) if !was_applied => self.give_up(entry, error.clone()),
-                _ => drop(entry.reply.map(|reply| reply.send(Ok(())))),
+                _ => entry
+                    .reply
+                    .into_iter()
+                    .for_each(|reply| drop(reply.send(Ok(())))),
             }
         }
     }

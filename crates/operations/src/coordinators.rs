@@ -83,6 +83,9 @@ impl Coordinators {
     pub(crate) async fn places(
         &self,
     ) -> Result<Vec<(PartitionIndex, Result<LocalCoordinator, ApiError>)>, ApiError> {
+        if self.can_be_restored().await {
+            return Ok(Vec::new());
+        }
         let topic = self.coordinators().await?;
         // Together, since each may wait for its leader.
         let looked_for = topic.numbered().map(|(index, _)| {
@@ -90,6 +93,17 @@ impl Coordinators {
             async move { (index, place.await) }
         });
         Ok(join_all(looked_for).await)
+    }
+
+    /// Whether the cluster is empty and has a bucket. A question about groups must not create the
+    /// coordinators then, because a restore brings its own.
+    pub(crate) async fn can_be_restored(&self) -> bool {
+        let is_empty = || self.partitions.cluster.image().topics().next().is_none();
+        if self.config.remote.url.is_empty() || !is_empty() {
+            return false;
+        }
+        self.controller.catch_up().await;
+        is_empty()
     }
 
     /// The coordinator of this number, if it exists and is led here.

@@ -98,7 +98,7 @@ impl ControllerMachine {
         let old = ClusterImage::decode(&command.image).or_else(|bad| refuse(bad.to_string()))?;
         if let Some(topic) = self.view().topics().next() {
             let what = match topic.is_internal() {
-                true => "consumer groups or transactions".to_owned(),
+                true => "been asked for a group or a transaction".to_owned(),
                 false => format!("the topic `{}`", topic.name),
             };
             return refuse(format!(

@@ -29,6 +29,11 @@ impl Groups {
     /// What the coordinator refuses.
     pub async fn describe(&self, caller: &Caller, group: &str) -> Result<GroupView, ApiError> {
         let group = allowed(caller, group, Permission::Describe)?;
+        if self.coordinators.can_be_restored().await {
+            return Err(highwater_cluster::api_error::of_coordinator(
+                &coordinator::Error::UnknownGroup,
+            ));
+        }
         let place = self.confirmed_place_of(&group).await?;
         let bytes = group.len();
         let (at, catalog) = (self.coordination.now(), self.coordination.catalog());
