@@ -9,9 +9,10 @@ use highwater_terminal::{Progress, Table, Time, counted, human_bytes, parse_at_l
 use serde::Serialize;
 
 use super::points::Shown;
+use super::silence::explaining;
 use crate::command::cluster::waiting::Waiting;
 use crate::confirm::Consent;
-use crate::context::CommandContext;
+use crate::context::{CommandContext, PATIENCE};
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::{config_value, pair};
@@ -125,11 +126,10 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             _ => failure,
         }
     };
-    let plan = admin
-        .plan_restore(options.restore())
-        .await
-        .map_err(failed)?;
-    let planned = Planned::of(plan, options.dry_run);
+    let hidden = Progress::hidden();
+    let plan = admin.plan_restore(options.restore());
+    let plan = explaining(&admin, context, (&hidden, PATIENCE), plan).await;
+    let planned = Planned::of(plan.map_err(failed)?, options.dry_run);
     if options.dry_run {
         return context.answer(|| planned.text(), || &planned);
     }
@@ -137,7 +137,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let (count, point) = (planned.topics.len() as u64, planned.point.point);
     let deed = format!("restore {} from point {point}", counted(count, "topic"));
     options.consent.ask_of_cluster(context, what, &deed)?;
-    let begun = admin.restore(options.restore().point(point)).await;
+    let begun = admin.restore(options.restore().point(point));
+    let begun = explaining(&admin, context, (&hidden, PATIENCE), begun).await;
     begun.map_err(failed)?;
     if !options.no_wait {
         let only = planned.topics.first().filter(|_| options.cluster.is_none());

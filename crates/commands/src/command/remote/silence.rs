@@ -40,7 +40,8 @@ pub(super) async fn explaining<T>(
     }
 }
 
-async fn reason(admin: &Admin) -> Option<String> {
+/// What the broker that answers has found wrong with the bucket.
+pub(super) async fn reason(admin: &Admin) -> Option<String> {
     let cluster = timeout(PATIENCE, admin.cluster()).await.ok()?.ok()?;
     let is_of_bucket = |one: &Finding| {
         one.is(FindingReason::RemoteBehind) || one.is(FindingReason::RemoteMismatch)

@@ -6,6 +6,7 @@ use highwater_terminal::{Summary, Table, section};
 use serde::Serialize;
 
 use super::points::Shown;
+use super::silence::reason;
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -56,6 +57,12 @@ pub(crate) async fn run(context: &CommandContext) -> Result<(), Failure> {
         points: status.points.into_iter().map(Into::into).collect(),
         restores: status.restores.into_iter().map(Into::into).collect(),
     };
+    // The status is the controller's, and looks the same while the bucket is down.
+    if status.url.is_some()
+        && let Some(why) = reason(&admin).await
+    {
+        context.note(&format!("warning: {why}"));
+    }
     context.answer(|| text(&status, newest_exact), || &status)
 }
 
