@@ -19,6 +19,11 @@ use crate::{config_value, pair};
 
 /// How often progress is told in a line.
 const NOTE_INTERVAL: Duration = Duration::from_secs(5);
+/// The plan does not say which policy the topic had, so this is no refusal.
+const UNCOMPACTED: &str = "warning: unless the topic was always compacted, its uploaded records \
+                           stay in the bucket. It is then not compacted, and reports \
+                           COMPACTION_STUCK. To compact them, restore it without that \
+                           cleanup.policy, and copy its records to a compacted topic";
 
 /// Options of `highwater remote restore`.
 #[derive(Debug, Args)]
@@ -130,6 +135,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let plan = admin.plan_restore(options.restore());
     let plan = explaining(&admin, context, (&hidden, PATIENCE), plan).await;
     let planned = Planned::of(plan.map_err(failed)?, options.dry_run);
+    if asks_for_compaction(&options.configs) {
+        context.note(UNCOMPACTED);
+    }
     if options.dry_run {
         return context.answer(|| planned.text(), || &planned);
     }
@@ -153,6 +161,11 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         false => format!("restored {}\n", counted(count, "topic")),
     };
     context.answer(text, || &planned)
+}
+
+fn asks_for_compaction(configs: &[(String, String)]) -> bool {
+    let policy = configs.iter().rfind(|(name, _)| name == "cleanup.policy");
+    policy.is_some_and(|(_, value)| value.contains("compact"))
 }
 
 /// Waits until the topic, or every one, has its leaders. Brokers may restart meanwhile.
@@ -240,5 +253,17 @@ impl Planned {
             self.point.sentence(),
             self.point.flaw_lines()
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_policy_that_compacts_is_warned_of() {
+        let asks = |name: &str, value: &str| asks_for_compaction(&[(name.into(), value.into())]);
+        assert!(asks("cleanup.policy", "compact") && asks("cleanup.policy", "delete,compact"));
+        assert!(!asks("cleanup.policy", "delete") && !asks("other", "compact"));
     }
 }
