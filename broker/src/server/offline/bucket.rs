@@ -35,11 +35,27 @@ pub(super) fn describe(path: &Path, detail: Detail) -> anyhow::Result<Vec<String
     match Root::decode(&bytes) {
         Ok(root) => Ok(of_root(&root)),
         Err(as_root) => of_objects(bytes.into(), detail).map_err(|as_chunk| {
+            if let Some(part) = part_of_point(path) {
+                return anyhow!(
+                    "{name} is not checked: by its name it holds {part} of a point, and the \
+                     checksum is in that point's root. To check it in the bucket: highwater remote \
+                     restore --dry-run for an image, highwater remote verify for entries"
+                );
+            }
             anyhow!(
                 "{name} is damaged, or another kind of file. As a chunk or a page: {as_chunk}. As \
                  the root of a point: {as_root}"
             )
         }),
+    }
+}
+
+/// What a file that a root lists holds. Such a file has no mark but its name.
+fn part_of_point(path: &Path) -> Option<&'static str> {
+    match path.file_name()?.to_str()?.split_once('-')?.0 {
+        "image" => Some("the controller's image"),
+        "entries" => Some("the partitions' entries"),
+        _ => None,
     }
 }
 
@@ -112,4 +128,24 @@ fn of_span(span: &Span) -> String {
         span.frames,
         span.size()
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_part_of_a_point_is_named_and_not_called_damaged() {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, words) in [
+            ("image-1", "the controller's image"),
+            ("entries-1", "the partitions' entries"),
+            ("other-1", "is damaged"),
+        ] {
+            let path = folder.path().join(name);
+            std::fs::write(&path, b"part").unwrap();
+            let said = describe(&path, Detail::Summary).unwrap_err().to_string();
+            assert!(said.contains(words), "{said}");
+        }
+    }
 }
