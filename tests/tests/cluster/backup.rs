@@ -250,7 +250,7 @@ async fn a_trial_has_everything_and_leaves_the_bucket_as_it_is() {
     let trial = Site::empty(&bucket).await;
     assert!(trial.admin.groups().await.unwrap().is_empty());
     let unknown = trial.admin.group("readers").await.unwrap_err();
-    assert_eq!(unknown.reason(), Reason::GroupIdNotFound);
+    assert_eq!(unknown.reason(), highwater_proto::Reason::GroupIdNotFound);
     trial
         .restore(Restore::cluster(&point.cluster_id).trial())
         .await;
