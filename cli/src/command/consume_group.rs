@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use highwater_client::{
     Client, ConsumedRecord, Error as ClientError, GroupConsumer, Header, Isolation, OffsetReset,
-    Rebalance,
+    Reason, Rebalance,
 };
 use highwater_formats::printer::{Form, Printer};
 use highwater_formats::schemas::Decoding;
@@ -164,7 +164,14 @@ pub(super) async fn run(
         backlog,
         is_leaving,
     };
-    drain(member, job, what, context).await
+    let (topic, group) = (job.topic, job.group);
+    let drained = drain(member, job, what, context).await;
+    drained.map_err(|failure| match failure.cause().reason {
+        Reason::GroupIdNotFound => failure.remedy(format!(
+            "to read as a worker of a share group: highwater consume {topic} --queue {group}"
+        )),
+        _ => failure,
+    })
 }
 
 /// Prints records until a limit is reached or stdout is closed, then closes their source.

@@ -321,6 +321,8 @@ impl Membership {
     /// The heartbeat failed.
     pub(crate) fn failed(&mut self, error: &ApiError) -> Setback {
         match error.reason {
+            // A join founds a group that is missing, so the id names a share group.
+            Reason::GroupIdNotFound if !self.has_joined() => Setback::Final,
             reason if is_removal(reason) => Setback::Fenced {
                 lost: self.give_up(),
             },
@@ -471,6 +473,14 @@ mod tests {
             assert!(member.request().subscription.is_some());
             member.answered(answer(5, Some(&[0, 1])));
         }
+    }
+
+    #[test]
+    fn a_group_that_is_not_found_is_final_only_for_a_join() {
+        let (mut member, error) = (member(), ApiError::new(Reason::GroupIdNotFound, "no"));
+        member.answered(answer(2, Some(&[0])));
+        assert!(matches!(member.failed(&error), Setback::Fenced { .. }));
+        assert_eq!(member.failed(&error), Setback::Final);
     }
 
     #[test]
