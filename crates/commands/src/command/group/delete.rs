@@ -5,6 +5,7 @@ use highwater_client::{Admin, GroupKind};
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
+use super::kind::note_members;
 use super::selection::Selection;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
@@ -51,6 +52,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         }
     }
     if options.dry_run {
+        for found in &doomed {
+            note_members(&admin, &found.group, context).await;
+        }
         context.note("dry run: nothing was deleted");
         return context.answer(|| text(&doomed), || &doomed);
     }

@@ -10,7 +10,7 @@ use highwater_terminal::{Table, counted};
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::kind::kind_of;
+use super::kind::{kind_of, note_members};
 use super::offsets_file;
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -99,6 +99,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     };
     note_target(&options, context);
     if options.dry_run {
+        note_members(&admin, &options.group, context).await;
         context.note("dry run: nothing was changed");
     }
     context.answer(|| text(&plan), || &plan)
@@ -190,7 +191,7 @@ async fn plan(
     context: &CommandContext,
 ) -> Result<Vec<Sought>, Failure> {
     let plan = match (options.to, &options.to_file) {
-        (Some(to), _) => plan_by_offset(admin, what, options, to, known).await?,
+        (Some(to), _) => plan_by_offset(admin, what, options, to, known, context).await?,
         (None, Some(file)) => plan_by_file(admin, what, options, file, context).await?,
         (None, None) => Vec::new(),
     };
@@ -211,6 +212,7 @@ async fn plan_by_offset(
     options: &Options,
     to: OffsetSpec,
     known: BTreeSet<&str>,
+    context: &CommandContext,
 ) -> Result<Vec<Sought>, Failure> {
     let topics: BTreeSet<&str> = if options.topics.is_empty() {
         known
@@ -224,7 +226,7 @@ async fn plan_by_offset(
                 topic: topic.to_owned(),
                 partition: position.partition,
                 from: None,
-                to: position.nearest_held(),
+                to: nearest(topic, position, context),
             });
         }
     }
@@ -248,18 +250,9 @@ async fn plan_by_file(
         let partitions: Vec<u32> = offsets.keys().copied().collect();
         let found = positions::find(admin, what, &topic, &partitions, OffsetSpec::Start).await?;
         for position in found {
-            let Position {
-                partition, held, ..
-            } = position;
-            let wanted = offsets[&partition];
-            let to = wanted.clamp(held.start, held.end);
-            if to != wanted {
-                let (start, end) = (held.start, held.end);
-                context.note(&format!(
-                    "{topic}/{partition}: {wanted} is not between its start {start} and its end \
-                     {end}: {to} is the nearest"
-                ));
-            }
+            let partition = position.partition;
+            let offset = offsets[&partition];
+            let to = nearest(&topic, Position { offset, ..position }, context);
             plan.push(Sought {
                 topic: topic.clone(),
                 partition,
@@ -269,6 +262,19 @@ async fn plan_by_file(
         }
     }
     Ok(plan)
+}
+
+/// The nearest offset that the partition holds, with a note if that is not the one meant.
+fn nearest(topic: &str, position: Position, context: &CommandContext) -> u64 {
+    let (partition, wanted, to) = (position.partition, position.offset, position.nearest_held());
+    if to != wanted {
+        let (start, end) = (position.held.start, position.held.end);
+        context.note(&format!(
+            "{topic}/{partition}: {wanted} is not between its start {start} and its end {end}: \
+             {to} is the nearest"
+        ));
+    }
+    to
 }
 
 fn text(plan: &[Sought]) -> String {
