@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_client::{Admin, Error, Reason};
+use highwater_client::{Admin, Error, QueueDescription, Reason};
 
+use highwater_commands::context::CommandContext;
 use highwater_commands::failure::Failure;
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_commands::positions;
@@ -61,16 +62,25 @@ impl QueueBacklog {
     /// Whether they are finished, or nothing is left but the `held` records of this process. So
     /// retries, delayed records and those of other workers are waited for.
     pub(crate) async fn is_finished(&self, held: usize) -> Result<bool, Error> {
-        let queues = match self.admin.describe_queues(&self.group).await {
-            Ok(queues) => queues,
+        let queues = self.queues().await?;
+        Ok(queues.is_some_and(|queues| self.are_finished(&queues, held)))
+    }
+
+    /// The group's queues; `None` if they cannot be described yet.
+    async fn queues(&self) -> Result<Option<Vec<QueueDescription>>, Error> {
+        match self.admin.describe_queues(&self.group).await {
+            Ok(queues) => Ok(Some(queues)),
             // The worker may not have joined yet.
             Err(error) if error.is_retriable() || error.reason() == Reason::GroupIdNotFound => {
-                return Ok(false);
+                Ok(None)
             }
-            Err(error) => return Err(error),
-        };
+            Err(error) => Err(error),
+        }
+    }
+
+    fn are_finished(&self, queues: &[QueueDescription], held: usize) -> bool {
         let (mut described, mut unfinished, mut is_behind) = (0, 0, false);
-        for queue in &queues {
+        for queue in queues {
             if let Some(end) = self.ends.get(&(queue.topic.clone(), queue.partition))
                 && let Ok(Some(state)) = &queue.state
             {
@@ -79,14 +89,45 @@ impl QueueBacklog {
                 is_behind |= state.start_offset < *end;
             }
         }
-        Ok(described == self.ends.len() && (!is_behind || unfinished <= held as u64))
+        described == self.ends.len() && (!is_behind || unfinished <= held as u64)
     }
 
-    /// Waits until they are finished.
-    pub(crate) async fn finished(&self) -> Result<(), Error> {
-        while !self.is_finished(0).await? {
+    /// Why dead letters cannot be written, if nothing else is left.
+    fn blockage<'a>(&self, queues: &'a [QueueDescription]) -> Option<&'a str> {
+        let mut why = None;
+        for queue in queues {
+            if self
+                .ends
+                .contains_key(&(queue.topic.clone(), queue.partition))
+                && let Ok(Some(state)) = &queue.state
+                && state.lag() > 0
+            {
+                // Records that are blocked by their key may wait for a dead letter.
+                if state.lag() > state.dead.saturating_add(state.blocked) {
+                    return None;
+                }
+                why = why.or(state.dead_letter_error.as_deref());
+            }
+        }
+        why
+    }
+
+    /// Waits until they are finished, and says once if only dead letters hold that up.
+    pub(crate) async fn finished(&self, context: &CommandContext) -> Result<(), Error> {
+        let mut has_told = false;
+        loop {
+            if let Some(queues) = self.queues().await? {
+                if self.are_finished(&queues, 0) {
+                    return Ok(());
+                }
+                if !has_told && let Some(why) = self.blockage(&queues) {
+                    context.note(&format!(
+                        "waiting for dead letters that cannot be written: {why}"
+                    ));
+                    has_told = true;
+                }
+            }
             tokio::time::sleep(ASK_INTERVAL).await;
         }
-        Ok(())
     }
 }

@@ -71,3 +71,17 @@ fn a_reader_that_goes_uses_up_no_delivery() {
     assert!(consumer.wait().unwrap().success());
     assert_eq!(rest(&broker), "0:1\n1:1\n2:1\n");
 }
+
+#[test]
+fn a_worker_says_why_dead_letters_keep_it_from_ending() {
+    let broker = broker_with(1);
+    let config = "errors.deadletterqueue.topic.name=missing";
+    run(client(&broker, &["group", "alter", "q", "-c", config]));
+    let words = ["queue", "work", "q", "t", "-e", "--", "sh", "-c", "exit 65"];
+    let mut command = client(&broker, &words);
+    let mut worker = command.stderr(Stdio::piped()).spawn().unwrap();
+    let mut notes = BufReader::new(worker.stderr.take().unwrap());
+    await_note(&mut notes, "waiting for dead letters");
+    interrupt(&worker);
+    assert_eq!(worker.wait().unwrap().code(), Some(130));
+}

@@ -101,7 +101,7 @@ async fn work(
     let ended = tokio::select! {
         worked = &mut working => return worked.map_err(|error| explain(what, &error)),
         Some(failure) = failures.recv() => Err(failure),
-        emptied = backlog.finished(), if options.exit => {
+        emptied = backlog.finished(context), if options.exit => {
             emptied.map_err(|error| explain(what, &error))
         }
         status = interrupts.next() => {

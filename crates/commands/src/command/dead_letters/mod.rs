@@ -6,7 +6,7 @@ mod replay;
 
 use clap::Args;
 use futures::future::LocalBoxFuture;
-use highwater_client::Admin;
+use highwater_client::{Admin, Reason};
 
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -14,7 +14,9 @@ use crate::failure::Failure;
 use crate::group_names;
 
 /// The group config that names the dead-letter topic.
-const TOPIC_CONFIG: &str = "errors.deadletterqueue.topic.name";
+pub(crate) const TOPIC_CONFIG: &str = "errors.deadletterqueue.topic.name";
+/// The topic config that lets a topic take dead letters.
+pub(crate) const ENABLE_CONFIG: &str = "errors.deadletterqueue.group.enable";
 
 /// Options of `highwater queue dead`.
 #[derive(Debug, Args)]
@@ -50,13 +52,21 @@ pub fn run(options: Options, context: &CommandContext) -> LocalBoxFuture<'_, Res
 
 async fn topic_of(admin: &Admin, group: &str, what: &str) -> Result<String, Failure> {
     let configs = admin.group_configs(group).await;
-    let mut configs = configs.map_err(|error| explain(what, &error))?.into_iter();
+    let configs = configs.map_err(|error| explain(what, &error))?;
+    if !configs.iter().any(|config| config.is_set)
+        && let Err(error) = admin.group(group).await
+        && error.reason() == Reason::GroupIdNotFound
+    {
+        return Err(Failure::new(what, "there is no such group")
+            .because(&error)
+            .remedy("see which there are: highwater group list"));
+    }
+    let mut configs = configs.into_iter();
     let named = configs.find(|config| config.name == TOPIC_CONFIG && !config.value.is_empty());
     named.map(|config| config.value).ok_or_else(|| {
         Failure::new(what, "it has no dead-letter topic, so it keeps none")
             .remedy(format!(
-                "create one: highwater topic create {group}-dead -c \
-                 errors.deadletterqueue.group.enable=true"
+                "create one: highwater topic create {group}-dead -c {ENABLE_CONFIG}=true"
             ))
             .remedy(format!(
                 "and name it: highwater group alter {group} -c {TOPIC_CONFIG}={group}-dead"

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use highwater_client::{Admin, Error, GroupConfig, GroupKind};
+use highwater_client::{Admin, Error, GroupConfig, GroupKind, Reason};
 use highwater_terminal::Table;
 use serde::Serialize;
 use tokio::time::timeout;
@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::configs::shown;
 use super::kind::kind_of;
 use super::selection::Selection;
+use crate::command::dead_letters::{ENABLE_CONFIG, TOPIC_CONFIG};
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -76,6 +77,12 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             }
         }
     }
+    let named = changed.iter().rfind(|change| change.config == TOPIC_CONFIG);
+    if let Some(topic) = named.and_then(|change| change.to.as_deref())
+        && !topic.is_empty()
+    {
+        note_if_unusable(&admin, topic, context).await;
+    }
     if options.dry_run {
         context.note("dry run: nothing was changed");
     }
@@ -115,6 +122,25 @@ async fn note_if_unused(admin: &Admin, group: &str, context: &CommandContext) {
         _ => return,
     };
     context.note(&format!("group \"{group}\" {remark}"));
+}
+
+/// Any name is taken for the dead-letter topic, and a wrong one shows only when a record fails.
+async fn note_if_unusable(admin: &Admin, topic: &str, context: &CommandContext) {
+    let is_off = |value: &String| value != "true";
+    // A user who may not read the topic's configs gets none, and no note.
+    let (problem, verb) = match timeout(COORDINATOR_PATIENCE, admin.topic(topic)).await {
+        Ok(Ok(found)) if found.configs.get(ENABLE_CONFIG).is_some_and(is_off) => {
+            ("takes no dead letters", "alter")
+        }
+        Ok(Err(error)) if error.reason() == Reason::UnknownTopicOrPartition => {
+            ("does not exist", "create")
+        }
+        _ => return,
+    };
+    context.note(&format!(
+        "topic \"{topic}\" {problem}, so records that are given up wait for: highwater topic \
+         {verb} {topic} -c {ENABLE_CONFIG}=true"
+    ));
 }
 
 fn text(changed: &[Changed]) -> String {
