@@ -48,7 +48,8 @@ impl QueueBacklog {
     ) -> Result<Self, Failure> {
         let mut ends = BTreeMap::new();
         for topic in topics {
-            for partition in positions::partitions(&admin, what, topic, &[], "read").await? {
+            let what = format!("{what} on topic \"{topic}\"");
+            for partition in positions::partitions(&admin, &what, topic, &[], "read").await? {
                 ends.insert((topic.clone(), partition), u64::MAX);
             }
         }

@@ -149,7 +149,7 @@ impl Holdings {
         for place in overdue {
             let problem = format!(
                 "the job at offset {} has no verdict after {} s, so its lock ends; if it needs \
-                 that long, raise `max_processing`",
+                 that long, raise `max_processing` (`--max-processing` of `queue work`)",
                 place.offset,
                 max_processing.as_secs_f64()
             );

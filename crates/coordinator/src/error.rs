@@ -128,7 +128,10 @@ pub enum Error {
     #[error("the group is in its first rebalance after a change of protocol: try again")]
     ChangingProtocol,
     /// The group has members.
-    #[error("the group has {members} members: stop them first")]
+    #[error(
+        "the group has {members} {}",
+        if *members == 1 { "member: stop it first" } else { "members: stop them first" }
+    )]
     NotEmpty {
         /// How many.
         members: usize,
