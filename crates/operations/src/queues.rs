@@ -2,8 +2,8 @@
 //!
 //! A request waits by itself (`exchange`), and calls only the queues that may have records for it.
 //! Each of those has a task at its partition's leader, the *feeder*, which makes one step of all
-//! calls that have gathered. A feeder runs while its queue has callers, locks or dead letters, so an
-//! idle queue costs nothing.
+//! calls that have gathered. A feeder runs while its queue has callers, locks or dead letters, so
+//! an idle queue costs nothing.
 
 mod dead_letters;
 mod exchange;

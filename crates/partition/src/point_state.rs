@@ -108,8 +108,8 @@ impl PointState {
         self
     }
 
-    /// Takes the queues back to what they were before any partition was captured. Otherwise a record
-    /// could be done whose result or dead letter the point lacks.
+    /// Takes the queues back to what they were before any partition was captured. Otherwise a
+    /// record could be done whose result or dead letter the point lacks.
     pub fn set_queues(&mut self, earlier: &Queues) {
         Arc::make_mut(&mut self.state.queues).go_back(earlier, self.state.log_start);
     }
