@@ -582,9 +582,9 @@ fn producers_go_on_behind_a_hole_whose_loss_was_accepted() {
 fn a_snapshot_of_another_version_is_refused() {
     let mut snapshot = Leader::new().machine.snapshot().to_vec();
     assert_eq!(snapshot[..2], [0x08, 1]);
-    snapshot[1] = 4;
+    snapshot[1] = 5;
     let error = PartitionMachine::new(&snapshot, LIMITS).err().unwrap();
-    assert!(error.to_string().contains("version 4"), "{error}");
+    assert!(error.to_string().contains("version 5"), "{error}");
 }
 
 #[test]
