@@ -1,5 +1,6 @@
 //! `highwater group alter`
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
@@ -126,12 +127,15 @@ async fn note_if_unused(admin: &Admin, group: &str, context: &CommandContext) {
 
 /// Any name is taken for the dead-letter topic, and a wrong one shows only when a record fails.
 async fn note_if_unusable(admin: &Admin, topic: &str, context: &CommandContext) {
-    let is_off = |value: &String| value != "true";
     // A user who may not read the topic's configs gets none, and no note.
+    let is_off = |configs: &BTreeMap<String, String>| {
+        !configs.is_empty()
+            && configs
+                .get(ENABLE_CONFIG)
+                .is_none_or(|value| value != "true")
+    };
     let (problem, verb) = match timeout(COORDINATOR_PATIENCE, admin.topic(topic)).await {
-        Ok(Ok(found)) if found.configs.get(ENABLE_CONFIG).is_some_and(is_off) => {
-            ("takes no dead letters", "alter")
-        }
+        Ok(Ok(found)) if is_off(&found.configs) => ("takes no dead letters", "alter"),
         Ok(Err(error)) if error.reason() == Reason::UnknownTopicOrPartition => {
             ("does not exist", "create")
         }
