@@ -74,7 +74,12 @@ impl Services<'_> {
 
     fn queues(&self, reader: &Arc<Reader>) -> ops::Queues {
         let (leaders, controller) = (&self.node.queue_leaders, &self.node.controller);
-        ops::Queues::new(Arc::clone(reader), leaders.clone(), controller.clone())
+        ops::Queues::new(
+            Arc::clone(reader),
+            leaders.clone(),
+            controller.clone(),
+            self.clock.clone(),
+        )
     }
 
     fn groups(&self) -> ops::Groups {

@@ -17,6 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use highwater_cluster::{ControllerClient, ProducerIds, QueueLeaders};
+use highwater_consensus::Clock;
 use highwater_controller::Feature;
 use highwater_machines::HostedPartition;
 use highwater_partition::queue::Holder;
@@ -49,6 +50,7 @@ pub struct Queues {
     leaders: QueueLeaders,
     producer_ids: ProducerIds,
     controller: ControllerClient,
+    clock: Clock,
     /// The version of the leaderships at which the metadata was last brought up to date.
     caught_up_at: AtomicU64,
     /// A feeder leaves only while this is locked and no call waits for it, so none is lost.
@@ -56,12 +58,18 @@ pub struct Queues {
 }
 
 impl Queues {
-    pub fn new(reader: Arc<Reader>, leaders: QueueLeaders, controller: ControllerClient) -> Self {
+    pub fn new(
+        reader: Arc<Reader>,
+        leaders: QueueLeaders,
+        controller: ControllerClient,
+        clock: Clock,
+    ) -> Self {
         Self {
             producer_ids: ProducerIds::new(controller.clone(), reader.partitions.me()),
             reader,
             leaders,
             controller,
+            clock,
             caught_up_at: AtomicU64::new(0),
             feeders: Mutex::default(),
         }

@@ -28,8 +28,9 @@ use crate::isolation::Isolation;
 /// The most calls of one step, and the most reads for one of them.
 const CALLS_AT_ONCE: usize = 1_000;
 const READS_AT_ONCE: usize = 256;
-/// How long a feeder without calls keeps its stock, and itself if its queue needs no upkeep.
-const LINGER: Duration = Duration::from_secs(1);
+/// How long a feeder without calls keeps its stock, and itself if its queue needs no upkeep. That
+/// is longer than a waiting request takes between two looks at the clock.
+const LINGER: Duration = Duration::from_secs(2);
 /// A feeder looks so often whether its partition is still led here.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause before the upkeep of a step that failed is done again.

@@ -29,6 +29,8 @@ pub struct Deadlines {
     has_taken_over: bool,
     /// The records below the offset were in the log at that time, in milliseconds.
     sighting: (Offset, i64),
+    /// When it first saw each run, by its bounds, that began a pause under a clock in doubt.
+    pauses: BTreeMap<(Offset, Offset), Duration>,
 }
 
 /// Adjacent records whose lock lasts longer than their grant says.
@@ -47,6 +49,7 @@ impl Default for Deadlines {
             earliest: Some(Duration::ZERO),
             has_taken_over: false,
             sighting: (Offset(0), 0),
+            pauses: BTreeMap::new(),
         }
     }
 }
@@ -142,6 +145,30 @@ impl Deadlines {
         self.earliest = later.into_iter().min().map(|until| until.max(soonest));
         expired.retain(|run| !run.offsets.is_empty());
         expired
+    }
+
+    /// Those of the `runs`, each with its negative pause, whose pause is over `at` this time. So
+    /// retries go on while the time of day is in doubt, as it is after a single broker's long stop.
+    pub(super) fn paused<'a>(
+        &mut self,
+        runs: impl Iterator<Item = (i64, &'a Run)>,
+        at: Duration,
+    ) -> Vec<Run> {
+        let (seen, mut over) = (std::mem::take(&mut self.pauses), Vec::new());
+        for (pause_ms, run) in runs {
+            let bounds = (run.offsets.start, run.offsets.end);
+            let since = seen.get(&bounds).copied().unwrap_or(at);
+            if at.saturating_sub(since) >= Duration::from_millis(pause_ms.unsigned_abs()) {
+                over.push(run.clone());
+            } else {
+                self.pauses.insert(bounds, since);
+            }
+        }
+        over
+    }
+
+    pub(super) fn forget_pauses(&mut self) {
+        self.pauses.clear();
     }
 
     /// When this leader first saw the record at `offset`, or later. The log now goes up to `end`.

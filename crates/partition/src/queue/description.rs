@@ -13,7 +13,7 @@ use super::run::{Run, Status, count};
 pub struct Supply {
     /// At most so many records. With 0, asking is of no use.
     pub records: u64,
-    /// When the next waiting record is due, if that is still to come.
+    /// When the next waiting record is due, if that is still to come. `i64::MAX`: not known.
     pub due_ms: Option<i64>,
 }
 
@@ -61,7 +61,10 @@ impl Queues {
             records += counts.blocked;
         }
         let mut due_ms = queue.unfinished.waiting().next().map(|(due_ms, _)| due_ms);
-        if due_ms.take_if(|due_ms| Some(*due_ms) <= now_ms()).is_some() {
+        if due_ms.is_some_and(|due_ms| due_ms < 0) {
+            // Only the leader's deadlines know when a pause without a time of day is over.
+            (records, due_ms) = (records + counts.waiting, Some(i64::MAX));
+        } else if due_ms.take_if(|due_ms| Some(*due_ms) <= now_ms()).is_some() {
             records += counts.waiting;
         }
         Supply {

@@ -104,11 +104,25 @@ impl<'a> Draft<'a> {
     /// Makes the records available that are due. Nobody needs that but a taker.
     pub fn end_waits(&mut self) {
         let Some(now_ms) = self.moment.now_ms else {
+            let pauses = self
+                .queue
+                .unfinished
+                .waiting()
+                .take_while(|(due_ms, _)| *due_ms < 0);
+            for run in self
+                .deadlines
+                .paused(pauses.take(DUE_AT_ONCE), self.moment.at)
+            {
+                self.set_status(run, Status::Available);
+            }
             return;
         };
+        self.deadlines.forget_pauses();
         let waiting = self.queue.unfinished.waiting();
         let due = waiting.take_while(|(due_ms, _)| *due_ms <= now_ms);
-        let due = due.take(DUE_AT_ONCE).map(|(due_ms, run)| (due_ms, run.clone()));
+        let due = due
+            .take(DUE_AT_ONCE)
+            .map(|(due_ms, run)| (due_ms, run.clone()));
         for (due_ms, run) in Vec::from_iter(due) {
             let status = match due_ms < 0 {
                 true => Status::Waiting(now_ms.saturating_sub(due_ms)),

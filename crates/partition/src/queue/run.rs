@@ -33,8 +33,8 @@ pub enum Status {
     Available,
     /// Its holder's verdict.
     Locked(Lock),
-    /// This time, in milliseconds since the Unix epoch. If negative, a pause of that length, which
-    /// begins once the clock is trusted.
+    /// This time, in milliseconds since the Unix epoch. If negative, a pause of that length that
+    /// began while the clock was in doubt. It counts from when a leader first sees it.
     Waiting(i64),
     /// Its copy in the dead-letter topic, which will carry this message.
     Dead(Arc<str>),

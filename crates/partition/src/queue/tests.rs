@@ -189,7 +189,7 @@ fn the_back_off_doubles_up_to_its_limit_and_waits_for_a_trusted_clock() {
 }
 
 #[test]
-fn a_pause_that_begins_while_the_clock_is_in_doubt_counts_from_the_end_of_the_doubt() {
+fn a_pause_that_begins_while_the_clock_is_in_doubt_is_kept_and_ends() {
     let mut bench = Bench::new(|_| {});
     bench.produce_many(1);
     bench.take(nat(), 1);
@@ -200,6 +200,13 @@ fn a_pause_that_begins_while_the_clock_is_in_doubt_counts_from_the_end_of_the_do
     assert_eq!(bench.take(nat(), 1), "");
     bench.pass_ms(500);
     assert_eq!(bench.take(nat(), 1), "0x2");
+
+    bench.is_clock_trusted = false;
+    bench.settle(nat(), 0..1, Verdict::Release(Some(500)));
+    for (time_ms, taken) in [(0, ""), (499, ""), (1, "0x3")] {
+        bench.pass_ms(time_ms);
+        assert_eq!(bench.take(nat(), 1), taken);
+    }
 }
 
 #[test]
