@@ -22,7 +22,7 @@ pub struct Taken {
     pub grant: u64,
     /// In order.
     pub granted: Vec<Granted>,
-    /// With [`TakeForm::Records`]: one for each granted offset.
+    /// If they are delivered decoded: one for each granted offset.
     pub records: Vec<Record>,
     /// Otherwise: batches with all of them, in order.
     pub batches: Vec<Bytes>,
