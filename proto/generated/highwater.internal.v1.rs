@@ -3232,7 +3232,7 @@ pub struct QueueRun {
     #[prost(oneof = "queue_run::Key", tags = "4, 5")]
     pub key: ::core::option::Option<queue_run::Key>,
     /// Absent: available.
-    #[prost(oneof = "queue_run::Status", tags = "6, 7, 8, 9")]
+    #[prost(oneof = "queue_run::Status", tags = "6, 7, 8, 9, 10")]
     pub status: ::core::option::Option<queue_run::Status>,
 }
 /// Nested message and enum types in `QueueRun`.
@@ -3253,7 +3253,7 @@ pub mod queue_run {
         /// A worker holds them.
         #[prost(message, tag = "6")]
         Locked(super::QueueLock),
-        /// They are due at this time, in milliseconds since the Unix epoch. Negative: a pause of that length, from when the clock is trusted.
+        /// They are due at this time, in milliseconds since the Unix epoch.
         #[prost(int64, tag = "7")]
         WaitingUntilMs(i64),
         /// They wait for their dead letters, with this message.
@@ -3262,6 +3262,9 @@ pub mod queue_run {
         /// Only in a step: they are done.
         #[prost(bool, tag = "9")]
         Done(bool),
+        /// They pause for so many milliseconds, from when a leader first sees that. The clock was in doubt.
+        #[prost(uint64, tag = "10")]
+        PausedForMs(u64),
     }
 }
 /// Who holds records.
@@ -6236,6 +6239,9 @@ pub struct ControlQueueResponse {
     /// The generation of the queue afterwards. If it is above the control's, that was ignored.
     #[prost(uint64, tag = "1")]
     pub generation: u64,
+    /// The first offset that the queue is not done with; 0 without a queue.
+    #[prost(uint64, tag = "2")]
+    pub start_offset: u64,
 }
 /// Asks where a queue stands.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

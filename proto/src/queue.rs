@@ -39,6 +39,15 @@ pub enum Start {
     Latest,
 }
 
+/// A partition's answer to a [`Control`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Confirmation {
+    /// The queue's generation. One above the control's means that this was ignored.
+    pub generation: u64,
+    /// The first offset that the queue is not done with; 0 without a queue.
+    pub start: u64,
+}
+
 impl Start {
     /// At the first record.
     pub const EARLIEST: Self = Self::Offset(0);

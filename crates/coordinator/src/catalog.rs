@@ -30,7 +30,7 @@ pub struct Catalog {
     topics: BTreeMap<TopicId, CatalogTopic>,
     by_name: BTreeMap<String, TopicId>,
     owners: BTreeSet<String>,
-    /// For each topic, the Raft group of each partition, in index order.
+    /// For each topic, the [log](Self::log_of) of each partition, in index order.
     logs: BTreeMap<TopicId, Vec<u64>>,
     /// Whether the feature level lets a group have members of two protocols.
     pub(super) allows_mixing: bool,
@@ -60,7 +60,7 @@ impl Catalog {
         Self { owners, ..self }
     }
 
-    /// With the ids of the partitions' Raft groups, for each topic in index order.
+    /// With the [logs](Self::log_of) of the partitions, for each topic in index order.
     #[must_use]
     pub fn with_logs(self, logs: BTreeMap<TopicId, Vec<u64>>) -> Self {
         Self { logs, ..self }
@@ -107,7 +107,7 @@ impl Catalog {
         topic.is_some_and(|topic| partition.index.0 < topic.partition_count())
     }
 
-    /// A number that changes when a partition is recovered or restored, and so may have gone back.
+    /// A number that changes whenever a partition's log may have gone back.
     pub fn log_of(&self, partition: TopicIdPartition) -> u64 {
         let logs = self.logs.get(&partition.topic);
         let log = logs.and_then(|logs| logs.get(partition.index.0 as usize));

@@ -15,6 +15,7 @@ use highwater_coordinator::share::{Action, Outcome, Receipt, Request};
 use highwater_coordinator::{Command, PendingControl};
 use highwater_machines::HostedCoordinator;
 use highwater_partition::PartitionRole;
+use highwater_proto::queue::Confirmation;
 use highwater_proto::{ApiError, Reason, TopicIdPartition};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
@@ -120,7 +121,7 @@ impl QueueControls {
         loop {
             let result = self.attempt(&pending, turns).await;
             let (outcome, pause) = match &result {
-                Ok(generation) => (Some(Outcome::At(*generation)), LONG_PAUSE),
+                Ok(confirmation) => (Some(Outcome::At(*confirmation)), LONG_PAUSE),
                 Err(error) if error.reason == Reason::LimitExceeded => {
                     (Some(Outcome::NoRoom), NO_ROOM_PAUSE)
                 }
@@ -146,7 +147,11 @@ impl QueueControls {
         }
     }
 
-    async fn attempt(&self, pending: &PendingControl, turns: &Semaphore) -> Result<u64, ApiError> {
+    async fn attempt(
+        &self,
+        pending: &PendingControl,
+        turns: &Semaphore,
+    ) -> Result<Confirmation, ApiError> {
         let _turn = turns.acquire().await;
         // Boxed, so that a control does not hold the memory of a call while it waits.
         let calling = Box::pin(self.leaders.control(pending.partition, &pending.control));

@@ -111,7 +111,6 @@ pub struct PartitionShared {
     remote: ArcSwap<Remote>,
     evicted_below: AtomicU64,
     queues: ArcSwap<Queues>,
-    queue_watchers: Arc<Watchers>,
     /// By group. Written by those who send dead letters.
     dead_letter_errors: Mutex<BTreeMap<Arc<str>, String>>,
     /// Written by those who read the bucket.
@@ -148,7 +147,6 @@ impl PartitionShared {
             remote: ArcSwap::default(),
             evicted_below: AtomicU64::new(0),
             queues: ArcSwap::default(),
-            queue_watchers: Arc::default(),
             dead_letter_errors: Mutex::default(),
             lost_object: ArcSwapOption::default(),
             compaction: ArcSwapOption::default(),
@@ -326,11 +324,6 @@ impl PartitionShared {
         self.queues.load_full()
     }
 
-    /// As [`watch`](Self::watch), for the changes of the queues.
-    pub fn watch_queues(&self, notify: Arc<Notify>) -> Watch {
-        self.queue_watchers.add(notify, 0)
-    }
-
     /// Why this leader cannot write the dead letters of a group.
     pub fn dead_letter_error(&self, group: &str) -> Option<String> {
         let errors = self.dead_letter_errors.lock();
@@ -455,7 +448,7 @@ impl PartitionShared {
     pub(super) fn share_queues(&self, queues: &Arc<Queues>) {
         if !Arc::ptr_eq(&self.queues.load(), queues) {
             self.queues.store(Arc::clone(queues));
-            self.queue_watchers.wake();
+            self.watchers.tell(|it, tag| it.queues_changed(tag));
         }
     }
 

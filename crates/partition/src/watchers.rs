@@ -15,6 +15,9 @@ const REMEMBERED: usize = 256;
 pub trait Watcher: Debug + Send + Sync {
     /// The partition that is watched with `tag` has changed. Runs on its shard, and must not block.
     fn changed(&self, tag: usize);
+
+    /// The same for its queues.
+    fn queues_changed(&self, _tag: usize) {}
 }
 
 impl Watcher for Notify {
@@ -48,12 +51,16 @@ impl Watchers {
     }
 
     pub(super) fn wake(&self) {
+        self.tell(|watcher, tag| watcher.changed(tag));
+    }
+
+    pub(super) fn tell(&self, news: impl Fn(&dyn Watcher, usize)) {
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
         }
         let list = self.list.lock().unwrap_or_else(PoisonError::into_inner);
         for (_, (watcher, tag)) in list.iter() {
-            watcher.changed(*tag);
+            news(&**watcher, *tag);
         }
     }
 

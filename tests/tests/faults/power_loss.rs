@@ -1,7 +1,7 @@
 //! A single broker starts with less than it had written.
 
 use highwater_client::{Client, Record, StartOffset};
-use highwater_kit::{PATIENCE, wait_for};
+use highwater_kit::{PATIENCE, until, wait_for, wait_on};
 use highwater_proto::{Offset, Reason};
 use highwater_tests::data_files::{FileKind, files};
 use highwater_tests::history::ReadOutcome;
@@ -118,4 +118,40 @@ fn a_reader_at_an_end_that_is_not_known_gets_an_error() {
         );
         assert!(is_refused, "{read:?}");
     }
+}
+
+#[test]
+fn a_queue_whose_opening_was_lost_is_opened_again_where_it_began() {
+    let mut scene = Scene::new(setup());
+    let place = scene.topic("t", 1, &[("write.caching", "true")])[0];
+    produce(&scene, 20);
+    scene.broker.terminate().unwrap();
+    scene.broker.start().unwrap();
+    produce(&scene, 1);
+    let on_disk = OnDisk::now(scene.broker.data_dir(), place).unwrap();
+    let join = async |address: String| {
+        let client = Client::connect(address.as_str()).await.unwrap();
+        let (admin, latest) = (client.admin(), [("share.auto.offset.reset", "latest")]);
+        admin.alter_group_configs("g", &latest, &[]).await.unwrap();
+        let jobs = client.queue("g").topics(["t"]).build().await.unwrap();
+        until("the opening", async || {
+            let queues = admin.describe_queues("g").await.unwrap_or_default();
+            queues.iter().any(|it| matches!(it.state, Ok(Some(_))))
+        })
+        .await;
+        jobs
+    };
+    let joining = join(scene.broker.address().to_string());
+    let leaving = async { joining.await.close().await.unwrap() };
+    scene.runtime.block_on(leaving);
+    scene.broker.kill().unwrap();
+    on_disk.lose_the_rest().unwrap();
+    scene.broker.start().unwrap();
+
+    let new = produce(&scene, 1);
+    scene.runtime.block_on(async {
+        let mut jobs = join(scene.broker.address().to_string()).await;
+        let job = wait_on("a job", jobs.recv()).await.unwrap();
+        assert_eq!(job.record.offset, new[0]);
+    });
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use highwater_controller::{ClusterImage, ClusterView, Topic};
+use highwater_controller::{ClusterImage, ClusterView, Partition, Topic};
 use highwater_coordinator::{Catalog, CatalogTopic};
 use highwater_proto::PartitionIndex;
 use tokio::time::Instant;
@@ -67,13 +67,21 @@ fn catalog_of(image: &ClusterImage) -> Catalog {
         .client_topics()
         .filter_map(|it| it.config.owner.clone());
     let logs = image.client_topics().map(|topic| {
-        let groups = topic.partitions.iter().map(|partition| partition.group.0);
-        (topic.id, groups.collect())
+        let logs = topic.partitions.iter().map(|it| log_of(image, topic, it));
+        (topic.id, logs.collect())
     });
     Catalog::new(image.version(), image.client_topics().map(topic))
         .with_owners(owners.collect())
         .with_logs(logs.collect())
         .with_mixing(image.has_feature(highwater_controller::Feature::MixedGroups))
+}
+
+/// A recovery or a restore makes a new Raft group. A log that caches its writes can also go back
+/// within its group, but not without a new start of one of its brokers.
+fn log_of(image: &ClusterImage, topic: &Topic, partition: &Partition) -> u64 {
+    let caching = (partition.replicas.iter()).filter(|_| topic.config.caches_writes());
+    let runs = caching.filter_map(|it| Some(image.broker(it.broker)?.start.run_id));
+    runs.fold(partition.group.0, u64::wrapping_add)
 }
 
 /// Which of `count` coordinators owns the group. The result never changes, because `count` is

@@ -12,7 +12,7 @@ use highwater_net::ConnectionInfo;
 use highwater_partition::{self as partition, FirstSequence, PartitionRole, PartitionShared};
 use highwater_proto::batch::BatchHeader;
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::queue::{Control, Start};
+use highwater_proto::queue::{Confirmation, Control, Start};
 use highwater_proto::transaction::decode_partition;
 use highwater_proto::v1::{QueueObstacle, QueueState};
 use highwater_proto::{ApiError, Reason, TopicIdPartition};
@@ -51,8 +51,7 @@ pub struct QueueLeaders {
 }
 
 impl QueueLeaders {
-    /// Opens, resets or drops a queue, and returns its generation: the control's, or a higher one
-    /// if that was ignored.
+    /// Opens, resets or drops a queue.
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_ID`; `LIMIT_EXCEEDED` if the partition has too many queues; retriable ones.
@@ -60,11 +59,13 @@ impl QueueLeaders {
         &self,
         target: TopicIdPartition,
         control: &Control,
-    ) -> Result<u64, ApiError> {
+    ) -> Result<Confirmation, ApiError> {
         let there = |mut client: Client, target| async move {
             let control = Some(control.into());
             let answer = client.control_queue(wire::ControlQueueRequest { target, control });
-            Ok(answer.await?.into_inner().generation)
+            let answer = answer.await?.into_inner();
+            let (generation, start) = (answer.generation, answer.start_offset);
+            Ok(Confirmation { generation, start })
         };
         let here = || self.control_here(target, control.clone());
         self.at_leader(target, here, there).await
@@ -166,7 +167,7 @@ impl QueueLeaders {
         &self,
         target: TopicIdPartition,
         mut control: Control,
-    ) -> Result<u64, ApiError> {
+    ) -> Result<Confirmation, ApiError> {
         let here = self.led_here(target).await?;
         if let Some(Start::Time(time_ms)) = control.action.start() {
             let (log, held) = (Arc::clone(&here.log), here.log.committed());
@@ -180,7 +181,7 @@ impl QueueLeaders {
         let command = partition::Command::ControlQueue(control);
         let answer = here.execute(command, CONTROL_BYTES, Instant::now() + ANSWER_LIMIT);
         match answer.await.map_err(api_error::of_replica)? {
-            partition::Response::QueueControlled { generation } => Ok(generation),
+            partition::Response::QueueControlled(confirmation) => Ok(confirmation),
             _ => Err(unexpected()),
         }
     }
@@ -290,8 +291,11 @@ impl QueueLeaderService for QueueLeaders {
     ) -> Result<Response<wire::ControlQueueResponse>, Status> {
         let target = self.checked(&request, request.get_ref().target.as_ref())?;
         let control = Control::decode(request.into_inner().control).map_err(malformed)?;
-        let generation = self.control_here(target, control).await?;
-        Ok(Response::new(wire::ControlQueueResponse { generation }))
+        let confirmation = self.control_here(target, control).await?;
+        Ok(Response::new(wire::ControlQueueResponse {
+            generation: confirmation.generation,
+            start_offset: confirmation.start,
+        }))
     }
 
     async fn read_queue(

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::queue::Start;
+use highwater_proto::queue::{Confirmation, Start};
 use highwater_proto::{TopicId, TopicIdPartition};
 use highwater_topic::ShareConfig;
 
@@ -75,8 +75,8 @@ pub struct Receipt {
 /// What a partition has done with a control.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Its queue has this generation now. One above the control's means that it was ignored.
-    At(u64),
+    /// It has applied or ignored it.
+    At(Confirmation),
     /// It has no queue of this group, and no room for one.
     NoRoom,
 }

@@ -90,7 +90,7 @@ impl<'a> ShareUpdate<'a> {
         self.issue(actions, catalog);
     }
 
-    /// A recovered or restored log may be from before its queue was opened.
+    /// A log that has gone back may be from before its queue was opened.
     fn on_replaced_logs(&self, catalog: &Catalog) -> Actions {
         let queues = self.group().queues.iter();
         let replaced = queues.filter(|(at, queue)| queue.log != catalog.log_of(**at));
@@ -205,12 +205,14 @@ impl<'a> ShareUpdate<'a> {
     /// What an outcome makes of a queue; `None`: it is gone.
     fn answered(&self, queue: Queue, outcome: Outcome) -> Option<Queue> {
         match (outcome, queue.action) {
-            (Outcome::At(theirs), _) if theirs > queue.generation => Some(Queue {
-                generation: self.next_generation().max(theirs.saturating_add(1)),
+            (Outcome::At(theirs), _) if theirs.generation > queue.generation => Some(Queue {
+                generation: (self.next_generation()).max(theirs.generation.saturating_add(1)),
                 ..queue
             }),
             (Outcome::At(_), Action::Drop) => None,
-            (Outcome::At(_), _) => Some(Queue {
+            // A log that lacks the queue gets it at the same offset, and not at a later end.
+            (Outcome::At(theirs), action) => Some(Queue {
+                action: action.starting(Start::Offset(theirs.start)),
                 is_confirmed: true,
                 ..queue
             }),

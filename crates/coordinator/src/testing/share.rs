@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_proto::ProducerId;
-use highwater_proto::queue::Start;
+use highwater_proto::queue::{Confirmation, Start};
 use highwater_testscript as script;
 use highwater_topic::ShareConfig;
 use highwater_topic::config_keys::{Configuration as _, Overrides};
@@ -92,7 +92,10 @@ impl ShareStage {
                     let generation = generation.ok_or("no control is pending")?;
                     let outcome = match line.arguments.contains(&"no-room") {
                         true => Outcome::NoRoom,
-                        false => Outcome::At(number(line, "at").unwrap_or(generation)),
+                        false => Outcome::At(Confirmation {
+                            generation: number(line, "at").unwrap_or(generation),
+                            start: number(line, "start").unwrap_or(0),
+                        }),
                     };
                     receipts.push(Receipt {
                         partition,

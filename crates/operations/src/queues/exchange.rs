@@ -11,6 +11,7 @@ use highwater_machines::{HostedPartition, unknown_topic};
 use highwater_net::access::{Caller, Permission, QuotaKind, Resource};
 use highwater_net::budget::Charge;
 use highwater_partition::queue::{Acknowledgement, Demand, Holder, Supply, Unsettled};
+use highwater_partition::{Watch, Watcher};
 use highwater_proto::{ApiError, Reason, TopicIdPartition};
 use highwater_storage::mutex::lock;
 use highwater_topic::ShareConfig;
@@ -122,6 +123,22 @@ struct Exchanging<'a> {
     charge: Charge,
     /// Whether the client has to act on an error.
     is_urgent: bool,
+    changes: Arc<Changes>,
+    watches: Vec<Watch>,
+}
+
+/// Wakes a request when one of its partitions or their queues change.
+#[derive(Debug, Default)]
+struct Changes(Notify);
+
+impl Watcher for Changes {
+    fn changed(&self, _tag: usize) {
+        self.0.notify_one();
+    }
+
+    fn queues_changed(&self, _tag: usize) {
+        self.0.notify_one();
+    }
 }
 
 impl Queues {
@@ -154,6 +171,10 @@ impl Queues {
         let take = request.take;
         let mut exchanging = Exchanging::open(self, caller, request)?;
         exchanging.await_leaders().await;
+        // Who has nothing to acknowledge is likely to wait, and is spared a second look.
+        if (exchanging.parts.iter()).all(|part| part.acknowledgements.is_empty()) {
+            exchanging.watch();
+        }
         exchanging.ask_all().await;
         if let Some(take) = take {
             exchanging
@@ -211,6 +232,8 @@ impl<'a> Exchanging<'a> {
             parts,
             demand: Arc::new(Mutex::new(demand)),
             charge: nothing.expect("a budget always has no bytes to give"),
+            changes: Arc::default(),
+            watches: Vec::new(),
         })
     }
 
@@ -229,17 +252,11 @@ impl<'a> Exchanging<'a> {
     }
 
     async fn wait_for_records(&mut self, deadline: Instant, interruption: &CancellationToken) {
-        let (changed, stop) = (Arc::new(Notify::new()), &self.queues.reader.stop);
-        let mut watches = Vec::new();
+        let stop = &self.queues.reader.stop;
         while !self.is_answered() && Instant::now() < deadline && !stop.is_cancelled() {
-            if watches.is_empty() {
+            if self.watches.is_empty() && self.watch() {
                 // What changed before this is found by the next look, without a sleep.
-                changed.notify_one();
-                let taking = self.parts.iter().filter(|part| part.takes);
-                for shared in taking.flat_map(|part| &part.here).map(|here| &here.shared) {
-                    watches.push(shared.watch(Arc::clone(&changed)));
-                    watches.push(shared.watch_queues(Arc::clone(&changed)));
-                }
+                self.changes.0.notify_one();
             }
             let due_ms = self.parts.iter().filter_map(|part| part.due_ms).min();
             let pause = due_ms.map(|due_ms| {
@@ -249,7 +266,7 @@ impl<'a> Exchanging<'a> {
             });
             let by = pause.map_or(deadline, |pause| deadline.min(Instant::now() + pause));
             tokio::select! {
-                () = changed.notified(), if !watches.is_empty() => {}
+                () = self.changes.0.notified() => {}
                 () = sleep_until(by) => {}
                 () = stop.cancelled() => {}
                 () = interruption.cancelled() => return,
@@ -258,6 +275,14 @@ impl<'a> Exchanging<'a> {
                 self.ask_all().await;
             }
         }
+    }
+
+    /// Watches the partitions that it takes from, and returns whether there are any.
+    fn watch(&mut self) -> bool {
+        let taking = self.parts.iter().filter(|part| part.takes);
+        let watch = |here: &Arc<HostedPartition>| here.shared.watch_as(self.changes.clone(), 0);
+        self.watches = taking.flat_map(|part| &part.here).map(watch).collect();
+        !self.watches.is_empty()
     }
 
     fn is_answered(&self) -> bool {

@@ -67,13 +67,15 @@ pub(super) struct Served {
     pub(super) charges: Vec<Charge>,
     /// Why no more was taken.
     pub(super) error: Option<ApiError>,
-    /// When a delayed record is due.
+    /// When to ask again, as [`Supply`](highwater_partition::queue::Supply) says it.
     pub(super) due_ms: Option<i64>,
 }
 
 pub(super) struct Feeder {
     supplies: Supplies,
     group: Arc<str>,
+    /// The group's, as of the last draft.
+    config: Arc<ShareConfig>,
     calls: mpsc::Receiver<Call>,
     /// The origin of the deadlines, and the term in which they hold.
     origin: Instant,
@@ -106,6 +108,7 @@ impl Feeder {
                 stock: None,
             },
             group,
+            config: Arc::default(),
             calls,
             origin: Instant::now(),
             term: None,
@@ -178,14 +181,16 @@ impl Feeder {
             let not_leader = Refusal::NotLeader { leader: None };
             return (None, Err(api_error::of_raft(&not_leader)));
         }
-        let (config, all) = (self.config(), here.shared.queues());
+        let cluster = &self.supplies.queues.reader.partitions.cluster;
+        self.config = cluster.image().share_config(&self.group);
+        let (config, all) = (&self.config, here.shared.queues());
         let is_native = all.get(&self.group).is_some_and(|it| it.is_native());
         let moment = Moment {
-            end: queue_end(&here.shared, &config, is_native),
+            end: queue_end(&here.shared, config, is_native),
             now_ms: self.supplies.queues.now_ms(),
             at: self.origin.elapsed(),
         };
-        let draft = Draft::new(&all, &self.group, &config, moment, &mut self.deadlines);
+        let draft = Draft::new(&all, &self.group, config, moment, &mut self.deadlines);
         let Some(mut draft) = draft else {
             self.term = None;
             return (None, Err(no_queue(&here, &self.group)));
@@ -194,7 +199,7 @@ impl Feeder {
         let mut served = Vec::from_iter(calls.iter().filter_map(|call| call.settle(&mut draft)));
         draft.expire();
         let purpose = Purpose {
-            config: Arc::clone(&config),
+            config: Arc::clone(config),
             isolation: match config.reads_committed(is_native) {
                 true => Isolation::Committed,
                 false => Isolation::Uncommitted,
@@ -206,7 +211,8 @@ impl Feeder {
                 let (mut take, to) = (Take::new(asked.holder), (&purpose, moment.end));
                 let serving = (self.supplies).serve(&mut draft, &mut take, &demand, to, served);
                 served.error = serving.await.err();
-                (served.taken.granted, served.due_ms) = (take.granted, take.due_ms);
+                let due_ms = take.due_ms.or(draft.is_resting().then_some(i64::MAX));
+                (served.taken.granted, served.due_ms) = (take.granted, due_ms);
             }
         }
         (draft.finish(), Ok(served))
@@ -221,7 +227,7 @@ impl Feeder {
             return Err(api_error::of_replica(error));
         }
         if let Some(queue) = here.shared.queues().get(&self.group) {
-            let lock = Duration::from_millis(self.config().lock_ms.into());
+            let lock = Duration::from_millis(self.config.lock_ms.into());
             (self.deadlines).applied(grant, queue, self.origin.elapsed() + lock);
         }
         Ok(())
@@ -248,7 +254,7 @@ impl Feeder {
             });
             // The leader's sighting of a delayed record must last until that is due.
             let due_ms = served.as_ref().ok().and_then(|it| it.due_ms);
-            let stay = due_ms.map_or(0, |_| self.config().delay_ms.min(u32::MAX.into()));
+            let stay = due_ms.map_or(0, |_| self.config.delay_ms.min(u32::MAX.into()));
             let until = Instant::now() + LINGER + Duration::from_millis(stay);
             self.stays_until = self.stays_until.max(until);
             if let Err(Ok(unwanted)) = asked.reply.send(served) {
@@ -276,11 +282,6 @@ impl Feeder {
             feeders.remove(&feeder_id(here, &self.group));
         }
         is_done
-    }
-
-    fn config(&self) -> Arc<ShareConfig> {
-        let cluster = &self.supplies.queues.reader.partitions.cluster;
-        cluster.image().share_config(&self.group)
     }
 }
 

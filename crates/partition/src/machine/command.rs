@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use highwater_consensus::machine::Timestamp;
 use highwater_proto::batch::BatchHeader;
-use highwater_proto::queue::Control;
+use highwater_proto::queue::{Confirmation, Control};
 use highwater_proto::transaction::Marker;
 use highwater_storage::Offset;
 
@@ -142,10 +142,7 @@ pub enum Response {
     /// The object is recorded, or never will be. The state says which.
     ObjectSettled,
     /// The control is applied, or was ignored.
-    QueueControlled {
-        /// The queue's generation: the control's, or a higher one.
-        generation: u64,
-    },
+    QueueControlled(Confirmation),
     /// The step is applied.
     QueueStepped,
     /// The applied state.

@@ -1,7 +1,7 @@
 //! The rules for what goes into the log about queues.
 
 use highwater_consensus::machine::{Decision, Timestamp};
-use highwater_proto::queue::{Control, Start};
+use highwater_proto::queue::{Action, Confirmation, Control, Start};
 
 use super::{PartitionMachine, Response, answer_now, propose_events};
 use crate::error::Error;
@@ -18,30 +18,37 @@ impl PartitionMachine {
     ) -> Result<Decision<Response>, Error> {
         let queues = &self.state.queues;
         let generation = queues.generation(&control.group);
+        let present = queues.get(&control.group).map(|queue| queue.start().0);
+        let confirm = |generation, start: Option<u64>| {
+            let start = start.unwrap_or(0);
+            Response::QueueControlled(Confirmation { generation, start })
+        };
         if control.generation <= generation {
             // A group that is founded again can repeat the generation of its drop. Such a control
             // is ignored, which only a higher generation says.
-            let exists = queues.get(&control.group).is_some();
-            let contradicts = exists != control.action.start().is_some();
+            let contradicts = present.is_some() != control.action.start().is_some();
             let is_other = contradicts && control.generation == generation;
             let generation = generation.saturating_add(u64::from(is_other));
-            return Ok(answer_now(Response::QueueControlled { generation }));
+            return Ok(answer_now(confirm(generation, present)));
         }
+        let mut begins = None;
         if let Some(start) = control.action.start() {
             let is_new = |group: &&str| queues.get(group).is_none();
             let opening = self.pending.queues().filter(is_new).count();
-            if is_new(&&*control.group) && queues.count() + opening >= MAX_QUEUES {
+            if present.is_none() && queues.count() + opening >= MAX_QUEUES {
                 return Err(Error::TooManyQueues);
             }
+            let end = self.state.next_offset.0;
             let offset = match start {
                 Start::Offset(offset) => offset,
                 // The caller has looked a time up, and found no later record.
-                Start::Time(_) | Start::Latest => self.state.next_offset.0,
+                Start::Time(_) | Start::Latest => end,
             };
             control.action = control.action.starting(Start::Offset(offset));
+            let kept = present.filter(|_| matches!(control.action, Action::Open(_)));
+            begins = kept.or(Some(offset.min(end)));
         }
-        let (generation, at_ms) = (control.generation, now.0);
-        let response = Response::QueueControlled { generation };
+        let (response, at_ms) = (confirm(control.generation, begins), now.0);
         Ok(propose(Event::Controlled { control, at_ms }, response))
     }
 

@@ -1,4 +1,4 @@
-//! What the leader of a queue keeps in memory only: when its locks end.
+//! What the leader of a queue keeps in memory only: when its locks, pauses and rests end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,6 +14,12 @@ const LOOKS_PER_LOCK: u32 = 100;
 /// Deadlines of locks that have ended are forgotten once there are this many more than four times
 /// the locks.
 const SPARE: u64 = 64;
+/// So many steps may give records back before the queue rests after each. Giving back uses up no
+/// delivery, so without rests one worker could fill the disk with steps.
+const FREE_RETURNS: u64 = 100;
+/// Each finished record allows so many more.
+const RETURNS_PER_RECORD: u64 = 4;
+const REST: Duration = Duration::from_secs(1);
 
 /// The deadlines of one queue in one term, on the leader's monotonic clock. A lock that it does not
 /// know, as after a change of leader, gets its full duration.
@@ -31,6 +37,10 @@ pub struct Deadlines {
     sighting: (Offset, i64),
     /// When it first saw each run, by its bounds, that began a pause under a clock in doubt.
     pauses: BTreeMap<(Offset, Offset), Duration>,
+    /// The steps that have given records back, less those that finished records have made up for.
+    returns: u64,
+    /// Nothing is granted before it.
+    rests_until: Duration,
 }
 
 /// Adjacent records whose lock lasts longer than their grant says.
@@ -50,6 +60,8 @@ impl Default for Deadlines {
             has_taken_over: false,
             sighting: (Offset(0), 0),
             pauses: BTreeMap::new(),
+            returns: 0,
+            rests_until: Duration::ZERO,
         }
     }
 }
@@ -147,18 +159,18 @@ impl Deadlines {
         expired
     }
 
-    /// Those of the `runs`, each with its negative pause, whose pause is over `at` this time. So
+    /// Those of the `runs`, each with its pause, whose pause is over `at` this time. So
     /// retries go on while the time of day is in doubt, as it is after a single broker's long stop.
     pub(super) fn paused<'a>(
         &mut self,
-        runs: impl Iterator<Item = (i64, &'a Run)>,
+        runs: impl Iterator<Item = (u64, &'a Run)>,
         at: Duration,
     ) -> Vec<Run> {
         let (seen, mut over) = (std::mem::take(&mut self.pauses), Vec::new());
         for (pause_ms, run) in runs {
             let bounds = (run.offsets.start, run.offsets.end);
             let since = seen.get(&bounds).copied().unwrap_or(at);
-            if at.saturating_sub(since) >= Duration::from_millis(pause_ms.unsigned_abs()) {
+            if at.saturating_sub(since) >= Duration::from_millis(pause_ms) {
                 over.push(run.clone());
             } else {
                 self.pauses.insert(bounds, since);
@@ -169,6 +181,22 @@ impl Deadlines {
 
     pub(super) fn forget_pauses(&mut self) {
         self.pauses.clear();
+    }
+
+    /// Counts a step that gives records back.
+    pub(super) fn returned(&mut self, at: Duration) {
+        match self.returns < FREE_RETURNS {
+            true => self.returns += 1,
+            false => self.rests_until = at + REST,
+        }
+    }
+
+    pub(super) fn finished(&mut self, records: u64) {
+        self.returns = (self.returns).saturating_sub(records.saturating_mul(RETURNS_PER_RECORD));
+    }
+
+    pub(super) fn is_resting(&self, at: Duration) -> bool {
+        at < self.rests_until
     }
 
     /// When this leader first saw the record at `offset`, or later. The log now goes up to `end`.

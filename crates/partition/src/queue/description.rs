@@ -6,7 +6,7 @@ use highwater_topic::ShareConfig;
 
 use super::Queues;
 use super::progress::Queue;
-use super::run::{Run, Status, count};
+use super::run::{Run, count};
 
 /// What a take may get from a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,16 +30,6 @@ impl Queue {
             false => capacity.saturating_sub(self.weight()),
         }
     }
-
-    /// The record that the first blocked one waits for.
-    fn blocking(&self) -> Option<Offset> {
-        let blocking = |run: &Run| {
-            let first = self.unfinished.first_of(run.state.key)?;
-            (run.state.status == Status::Available && first < run.offsets.start).then_some(first)
-        };
-        let is_any = self.unfinished.counts().blocked > 0;
-        is_any.then(|| self.unfinished.iter().find_map(blocking))?
-    }
 }
 
 impl Queues {
@@ -61,7 +51,7 @@ impl Queues {
             records += counts.blocked;
         }
         let mut due_ms = queue.unfinished.waiting().next().map(|(due_ms, _)| due_ms);
-        if due_ms.is_some_and(|due_ms| due_ms < 0) {
+        if queue.unfinished.paused().next().is_some() {
             // Only the leader's deadlines know when a pause without a time of day is over.
             (records, due_ms) = (records + counts.waiting, Some(i64::MAX));
         } else if due_ms.take_if(|due_ms| Some(*due_ms) <= now_ms()).is_some() {
@@ -99,7 +89,7 @@ impl Queues {
             QueueObstacle::KeyBlocked
         } else if unread > 0 {
             QueueObstacle::QueueFull
-        } else if next_due.is_some() {
+        } else if counts.waiting > due {
             QueueObstacle::BackingOff
         } else {
             QueueObstacle::Unspecified
@@ -119,7 +109,7 @@ impl Queues {
             exhausted: totals.exhausted,
             oldest_delivery_count: oldest.map_or(0, |run| run.state.deliveries),
             obstacle: obstacle.into(),
-            blocking_offset: queue.blocking().map_or(0, |offset| offset.0),
+            blocking_offset: queue.unfinished.blocking().map_or(0, |offset| offset.0),
             next_due_ms: next_due.map(|(due_ms, _)| due_ms),
             reads_committed: config.reads_committed(queue.is_native),
             ..QueueState::default()

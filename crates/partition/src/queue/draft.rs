@@ -38,6 +38,8 @@ pub struct Draft<'a> {
     pub(super) capacity: u64,
     /// Records that it has looked at and not granted.
     pub(super) passed: u64,
+    /// Whether it gives records back.
+    pub(super) returns: bool,
     is_changed: bool,
 }
 
@@ -68,6 +70,7 @@ impl<'a> Draft<'a> {
             deadlines,
             capacity: queues.capacity_of(queue),
             passed: 0,
+            returns: false,
             is_changed: forgets_keys,
         };
         if forgets_keys {
@@ -103,32 +106,21 @@ impl<'a> Draft<'a> {
 
     /// Makes the records available that are due. Nobody needs that but a taker.
     pub fn end_waits(&mut self) {
+        let paused = self.queue.unfinished.paused().take(DUE_AT_ONCE);
         let Some(now_ms) = self.moment.now_ms else {
-            let pauses = self
-                .queue
-                .unfinished
-                .waiting()
-                .take_while(|(due_ms, _)| *due_ms < 0);
-            for run in self
-                .deadlines
-                .paused(pauses.take(DUE_AT_ONCE), self.moment.at)
-            {
+            for run in self.deadlines.paused(paused, self.moment.at) {
                 self.set_status(run, Status::Available);
             }
             return;
         };
         self.deadlines.forget_pauses();
+        for (pause_ms, run) in Vec::from_iter(paused.map(|(ms, run)| (ms, run.clone()))) {
+            self.pause(run, pause_ms);
+        }
         let waiting = self.queue.unfinished.waiting();
-        let due = waiting.take_while(|(due_ms, _)| *due_ms <= now_ms);
-        let due = due
-            .take(DUE_AT_ONCE)
-            .map(|(due_ms, run)| (due_ms, run.clone()));
-        for (due_ms, run) in Vec::from_iter(due) {
-            let status = match due_ms < 0 {
-                true => Status::Waiting(now_ms.saturating_sub(due_ms)),
-                false => Status::Available,
-            };
-            self.set_status(run, status);
+        let due = waiting.map_while(|(due_ms, run)| (due_ms <= now_ms).then(|| run.clone()));
+        for run in Vec::from_iter(due.take(DUE_AT_ONCE)) {
+            self.set_status(run, Status::Available);
         }
     }
 
@@ -166,6 +158,8 @@ impl<'a> Draft<'a> {
         if !self.is_changed {
             self.deadlines.set_taken_over();
         }
+        let totals = self.step.totals;
+        (self.deadlines).finished(totals.accepted + totals.rejected + totals.exhausted);
         self.is_changed.then_some(self.step)
     }
 
@@ -182,6 +176,16 @@ impl<'a> Draft<'a> {
         self.queue.courier = Some(Arc::new(courier));
         self.step.courier.clone_from(&self.queue.courier);
         self.is_changed = true;
+    }
+
+    /// Keeps records from being delivered for so long.
+    pub(super) fn pause(&mut self, run: Run, pause_ms: u64) {
+        let status = match self.moment.now_ms {
+            _ if pause_ms == 0 => Status::Available,
+            Some(now_ms) => Status::Waiting(now_ms.saturating_add_unsigned(pause_ms)),
+            None => Status::Paused(pause_ms),
+        };
+        self.set_status(run, status);
     }
 
     pub(super) fn set_status(&mut self, run: Run, status: Status) {

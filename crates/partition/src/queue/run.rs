@@ -33,9 +33,11 @@ pub enum Status {
     Available,
     /// Its holder's verdict.
     Locked(Lock),
-    /// This time, in milliseconds since the Unix epoch. If negative, a pause of that length that
-    /// began while the clock was in doubt. It counts from when a leader first sees it.
+    /// This time, in milliseconds since the Unix epoch.
     Waiting(i64),
+    /// The end of a pause of so many milliseconds that began while the clock was in doubt. It
+    /// counts from when a leader first sees it.
+    Paused(u64),
     /// Its copy in the dead-letter topic, which will carry this message.
     Dead(Arc<str>),
 }

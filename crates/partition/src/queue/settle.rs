@@ -142,6 +142,9 @@ impl Draft<'_> {
                 self.deadlines.renew(&run, until);
             }
             Verdict::GiveBack => {
+                if !std::mem::replace(&mut self.returns, true) {
+                    self.deadlines.returned(self.moment.at);
+                }
                 let state = RecordState {
                     deliveries: run.state.deliveries.saturating_sub(1),
                     ..run.state.with(Status::Available)
@@ -158,14 +161,8 @@ impl Draft<'_> {
             return self.bury(run, EXHAUSTED);
         }
         let backoff_ms = || self.config.backoff_after_ms(run.state.deliveries);
-        let status = match pause_ms.unwrap_or_else(backoff_ms) {
-            0 => Status::Available,
-            pause_ms => Status::Waiting(match self.moment.now_ms {
-                Some(now_ms) => now_ms.saturating_add_unsigned(pause_ms),
-                None => 0i64.saturating_sub_unsigned(pause_ms),
-            }),
-        };
-        self.set_status(run, status);
+        let pause_ms = pause_ms.unwrap_or_else(backoff_ms);
+        self.pause(run, pause_ms);
     }
 
     fn bury(&mut self, run: Run, message: &str) {

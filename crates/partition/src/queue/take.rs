@@ -147,13 +147,19 @@ impl Take {
 impl Draft<'_> {
     /// The offset that the next offer must begin at or before; `None` if the take is over.
     pub fn wanted(&self, take: &Take) -> Option<Offset> {
-        if take.is_over || self.queue.free_locks(self.config) == 0 {
+        if take.is_over || self.is_resting() || self.queue.free_locks(self.config) == 0 {
             return None;
         }
         let ready = self.queue.unfinished.first_ready();
         let looks_ahead = self.passed < PASSED_AT_ONCE && self.room_ahead() > 0;
         let from = (ready.map(|run| run.offsets.start)).or(looks_ahead.then_some(self.queue.next));
         from.filter(|from| *from < self.moment.end)
+    }
+
+    /// Whether it grants nothing for up to a second, because records were given back far more often
+    /// than any were finished.
+    pub fn is_resting(&self) -> bool {
+        self.deadlines.is_resting(self.moment.at)
     }
 
     /// Grants what it may of an offer, and returns whether that is anything.
@@ -223,7 +229,7 @@ impl Draft<'_> {
             state: RecordState::fresh(offered.key),
         };
         let status = match offered.due_ms {
-            Some(due_ms) if Some(due_ms) > now_ms => Status::Waiting(due_ms.max(0)),
+            Some(due_ms) if Some(due_ms) > now_ms => Status::Waiting(due_ms),
             _ if self.queue.unfinished.first_of(offered.key).is_some() => Status::Available,
             _ => return Some(run),
         };

@@ -3,6 +3,7 @@
 mod bench;
 mod model;
 
+use highwater_proto::queue::Confirmation;
 use highwater_proto::v1::QueueObstacle;
 use highwater_storage::{RaftIndex, SegmentInfo};
 
@@ -206,6 +207,44 @@ fn a_pause_that_begins_while_the_clock_is_in_doubt_is_kept_and_ends() {
     for (time_ms, taken) in [(0, ""), (499, ""), (1, "0x3")] {
         bench.pass_ms(time_ms);
         assert_eq!(bench.take(nat(), 1), taken);
+    }
+}
+
+#[test]
+fn a_queue_rests_when_records_are_only_given_back_and_not_once_some_are_finished() {
+    let mut bench = Bench::new(|_| {});
+    bench.produce_many(2);
+    for _ in 0..=100 {
+        assert_eq!(bench.take(nat(), 1), "0x1");
+        bench.settle(nat(), 0..1, Verdict::GiveBack);
+    }
+    for (time_ms, taken) in [(0, ""), (999, ""), (1, "0-1x1")] {
+        bench.pass_ms(time_ms);
+        assert_eq!(bench.take(nat(), 2), taken);
+    }
+    bench.settle(nat(), 0..1, Verdict::Accept);
+    bench.settle(nat(), 1..2, Verdict::GiveBack);
+    assert_eq!(bench.take(nat(), 1), "1x1");
+}
+
+#[test]
+fn a_control_is_answered_with_the_start_of_its_queue() {
+    let mut bench = Bench::new(|_| {});
+    bench.produce_many(3);
+    let answers = [
+        (2, Action::Open(Start::Latest), 0),
+        (3, Action::Reset(Start::Offset(9)), 3),
+        (4, Action::Drop, 0),
+        (5, Action::Open(Start::Latest), 3),
+    ];
+    for (generation, action, start) in answers {
+        // The second is a repetition.
+        for _ in 0..2 {
+            assert_eq!(
+                bench.confirm(generation, action),
+                Confirmation { generation, start }
+            );
+        }
     }
 }
 

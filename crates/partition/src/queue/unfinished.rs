@@ -15,8 +15,11 @@ pub(super) struct Unfinished {
     runs: RedBlackTreeMapSync<Offset, Run>,
     /// Available, and the first of their key.
     ready: RedBlackTreeSetSync<Offset>,
+    /// Available, behind an earlier record of their key.
+    blocked: RedBlackTreeSetSync<Offset>,
     locked: RedBlackTreeSetSync<Offset>,
     waiting: RedBlackTreeSetSync<(i64, Offset)>,
+    paused: RedBlackTreeSetSync<(u64, Offset)>,
     dead: RedBlackTreeSetSync<Offset>,
     keyed: RedBlackTreeSetSync<(u64, Offset)>,
     counts: Counts,
@@ -26,9 +29,9 @@ pub(super) struct Unfinished {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     pub(super) ready: u64,
-    /// Available, behind an earlier record of their key.
     pub(super) blocked: u64,
     pub(super) locked: u64,
+    /// Also the paused ones.
     pub(super) waiting: u64,
     pub(super) dead: u64,
     pub(super) of_unknown_keys: u64,
@@ -59,6 +62,11 @@ impl Unfinished {
         self.runs.get(self.ready.first()?)
     }
 
+    /// The record that the first blocked one waits for.
+    pub(super) fn blocking(&self) -> Option<Offset> {
+        self.first_of(self.runs.get(self.blocked.first()?)?.state.key)
+    }
+
     pub(super) fn locked(&self) -> impl Iterator<Item = &Run> {
         self.locked.iter().filter_map(|start| self.runs.get(start))
     }
@@ -71,6 +79,12 @@ impl Unfinished {
     pub(super) fn waiting(&self) -> impl Iterator<Item = (i64, &Run)> {
         let run = |(due_ms, start): &(i64, Offset)| Some((*due_ms, self.runs.get(start)?));
         self.waiting.iter().filter_map(run)
+    }
+
+    /// The paused runs with their pauses, shortest first.
+    pub(super) fn paused(&self) -> impl Iterator<Item = (u64, &Run)> {
+        let run = |(pause_ms, start): &(u64, Offset)| Some((*pause_ms, self.runs.get(start)?));
+        self.paused.iter().filter_map(run)
     }
 
     pub(super) fn has_keys(&self) -> bool {
@@ -200,13 +214,20 @@ impl Unfinished {
                 update(&mut self.ready, start, adds);
                 &mut counts.ready
             }
-            Status::Available => &mut counts.blocked,
+            Status::Available => {
+                update(&mut self.blocked, start, adds);
+                &mut counts.blocked
+            }
             Status::Locked(_) => {
                 update(&mut self.locked, start, adds);
                 &mut counts.locked
             }
             Status::Waiting(due_ms) => {
                 update(&mut self.waiting, (*due_ms, start), adds);
+                &mut counts.waiting
+            }
+            Status::Paused(pause_ms) => {
+                update(&mut self.paused, (*pause_ms, start), adds);
                 &mut counts.waiting
             }
             Status::Dead(message) => {

@@ -148,6 +148,7 @@ fn encode_run(offsets: &Range<Offset>, state: Option<&RecordState>) -> wire::Que
             grant: lock.grant,
         })),
         Some(Status::Waiting(due_ms)) => Some(queue_run::Status::WaitingUntilMs(*due_ms)),
+        Some(Status::Paused(pause_ms)) => Some(queue_run::Status::PausedForMs(*pause_ms)),
         Some(Status::Dead(message)) => Some(queue_run::Status::Dead(message.to_string())),
     };
     wire::QueueRun {
@@ -183,6 +184,7 @@ fn decode_run(run: wire::QueueRun) -> Result<(Range<Offset>, Option<RecordState>
             grant: lock.grant,
         })),
         Some(queue_run::Status::WaitingUntilMs(due_ms)) => Some(Status::Waiting(due_ms)),
+        Some(queue_run::Status::PausedForMs(pause_ms)) => Some(Status::Paused(pause_ms)),
         Some(queue_run::Status::Dead(message)) if message.len() > MAX_MESSAGE_BYTES => {
             return Err(format!(
                 "a dead record's message has {} bytes",

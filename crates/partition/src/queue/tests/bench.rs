@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use highwater_consensus::machine::{CommittedEntry, Decision, Timestamp};
 use highwater_proto::batch::{BatchBuilder, Compression, Header, NewRecord, Record, Records};
-use highwater_proto::queue::{Action, Control, Start};
+use highwater_proto::queue::{Action, Confirmation, Control, Start};
 use highwater_proto::v1::QueueState;
 use highwater_proto::{PartitionIndex, ProducerId, Sequence, TopicId, TopicIdPartition};
 use highwater_storage::{Offset, RaftIndex, Term};
@@ -91,6 +91,10 @@ impl Bench {
     }
 
     pub(super) fn control(&mut self, generation: u64, action: Action) -> u64 {
+        self.confirm(generation, action).generation
+    }
+
+    pub(super) fn confirm(&mut self, generation: u64, action: Action) -> Confirmation {
         let control = Control {
             group: GROUP.into(),
             generation,
@@ -98,7 +102,7 @@ impl Bench {
             action,
         };
         match self.execute(Command::ControlQueue(control)) {
-            Response::QueueControlled { generation } => generation,
+            Response::QueueControlled(confirmation) => confirmation,
             other => panic!("{other:?}"),
         }
     }
