@@ -2,8 +2,10 @@
 
 use highwater_client::{ConsumedRecord, Header, NewTopic, Record};
 use highwater_streams::{App, Stream, Topic, at};
+use highwater_streams_plan::headers;
 
 use super::past::{attempt, command, reset};
+use super::savepoints::Savepoint;
 use super::{Cluster, app, in_time};
 use crate::fixture::{minutes, text};
 
@@ -280,4 +282,81 @@ async fn the_records_in_a_dead_topic_that_a_user_has_made_are_not_passed_over() 
     command(&cluster, "topic alter app-dead -c owner=app").await;
     command(&cluster, REPLAY).await;
     assert_eq!(cluster.records("in").await.len(), 2);
+}
+
+/// The bug is behind the moved topic, which holds no watermarks.
+fn counting(has_bug: bool) -> App {
+    let app = app();
+    let events = app.stream(&text("in"));
+    events
+        .key_by(String::clone)
+        .fold(0_u64, move |count, _| {
+            assert!(!has_bug);
+            *count += 1;
+        })
+        .to(&Topic::json("out").publish_watermark(false));
+    app
+}
+
+#[tokio::test]
+async fn equal_events_at_one_offset_of_a_moved_topic_both_go_back_if_a_restore_lies_between() {
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a"]).await;
+    cluster.run(counting(true)).await;
+    let saved = Savepoint::make(&cluster).await;
+    command(&cluster, &saved.line("restore")).await;
+    cluster.send(&["a"]).await;
+    cluster.run(counting(true)).await;
+    let [first, second] = cluster.records("app-dead").await.try_into().unwrap();
+    let offsets = [first, second].map(|dead| {
+        let offset = dead.headers.iter().find(|it| it.key == headers::OFFSET);
+        offset.unwrap().value
+    });
+    assert_eq!(offsets[0], offsets[1]);
+
+    command(&cluster, REPLAY).await;
+    cluster.run(counting(false)).await;
+    assert_eq!(cluster.shown("out").await, "a=2");
+}
+
+/// Lets one record fail, and returns its dead record.
+async fn fail_once(cluster: &Cluster) -> ConsumedRecord {
+    cluster.send(&["a"]).await;
+    let panicking = firsts(|events| events.inspect(|_, _, _| panic!("a bug")));
+    cluster.run(panicking).await;
+    cluster.records("app-dead").await.remove(0)
+}
+
+/// Adds a dead record with the origin and the timestamp of another, as if the input were a new one.
+async fn add_dead(cluster: &Cluster, like: &ConsumedRecord, key: &str, value: &str) {
+    let headers = Vec::from_iter(like.headers.iter());
+    let record = dead_record(like, &headers).key(key).value(value);
+    let producer = cluster.client.producer().override_owner().build().unwrap();
+    producer.send(record).await.unwrap().await.unwrap();
+}
+
+#[tokio::test]
+async fn records_with_one_origin_and_timestamp_are_told_apart_by_key_and_value() {
+    let cluster = Cluster::new(1).await;
+    let dead = fail_once(&cluster).await;
+    for (key, value) in [("a", "b"), ("b", "a"), ("a", "a")] {
+        add_dead(&cluster, &dead, key, value).await;
+    }
+    command(&cluster, REPLAY).await;
+    assert_eq!(cluster.records("in").await.len(), 1 + 3);
+}
+
+#[tokio::test]
+async fn the_copy_of_another_record_with_its_origin_holds_no_record_back_after_a_restore() {
+    let cluster = Cluster::new(1).await;
+    let dead = fail_once(&cluster).await;
+    command(&cluster, REPLAY).await;
+    add_dead(&cluster, &dead, "a", "b").await;
+    let saved = Savepoint::make(&cluster).await;
+    // The second round finds the record's own copy.
+    for _ in 0..2 {
+        command(&cluster, &saved.line("restore")).await;
+        command(&cluster, REPLAY).await;
+        assert_eq!(cluster.records("in").await.len(), 1 + 2);
+    }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use highwater_client::{Client, ConsumedRecord, Error, Isolation, StartOffset};
 use highwater_streams_plan::headers;
@@ -18,11 +19,26 @@ pub(super) fn mark(dead: &ConsumedRecord, origin: &Origin) -> String {
     format!("{}@{}", origin.offset, dead.timestamp_ms)
 }
 
+/// A hash of the key and the value, which a record shares with its dead records and its copies. It
+/// is never stored.
+pub(super) fn digest(record: &ConsumedRecord) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (record.key.as_deref(), record.value.as_deref()).hash(&mut hasher);
+    hasher.finish()
+}
+
 /// The copies in a partition from an offset on.
 pub(super) struct Found {
-    pub(super) marks: BTreeSet<String>,
+    /// The [`mark`] and the [`digest`] of each.
+    marks: BTreeSet<(String, u64)>,
     /// The partition has lost records behind that offset.
     pub(super) is_trimmed: bool,
+}
+
+impl Found {
+    pub(super) fn has_copy_of(&self, dead: &ConsumedRecord, origin: &Origin) -> bool {
+        self.marks.contains(&(mark(dead, origin), digest(dead)))
+    }
 }
 
 /// Reads each partition once for each offset.
@@ -45,7 +61,7 @@ impl Copies {
         let mut reader = rows::reader(client, &place, from, Isolation::Committed).await?;
         let mut marks = BTreeSet::new();
         while let Some(record) = reader.next_until_end().await? {
-            marks.extend(header(&record, headers::REPLAYED));
+            marks.extend(header(&record, headers::REPLAYED).map(|it| (it, digest(&record))));
         }
         let start = admin.find_offset(&place.0, place.1, StartOffset::Earliest);
         let is_trimmed = start.await?.offset.0 > from;

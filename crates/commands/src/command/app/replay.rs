@@ -49,10 +49,21 @@ struct Counts {
 enum Admission {
     Send(Letter),
     Skip(Skip),
-    /// An earlier dead record has the same origin, or the input has its copy.
+    /// An earlier dead record has the same [`Identity`], or the input has its copy.
     Repeated,
     /// It fits its topic only with another codec than that of the producer.
     Needs(Compression),
+}
+
+/// What the failures of one record have in common; it can have several, as after a `flat_map`. The
+/// origin is not enough, because a topic that is created anew uses its offsets again.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Identity {
+    origin: Origin,
+    timestamp_ms: i64,
+    digest: u64,
+    /// The resets and restores that have created its moved topic anew. 0 for any other topic.
+    generation: usize,
 }
 
 /// The work of one transaction.
@@ -73,7 +84,7 @@ struct Replay<'a> {
     /// The compacted outputs, once a record needs them.
     compacted: OnceCell<BTreeSet<String>>,
     targets: BTreeMap<String, Result<Arc<Target>, Skip>>,
-    seen: BTreeSet<(Origin, i64)>,
+    seen: BTreeSet<Identity>,
     copies: Copies,
     /// The offset in the dead topic before which this run has seen all records.
     position: u64,
@@ -260,9 +271,7 @@ impl Replay<'_> {
         if self.is_duplicate(&record, &origin) {
             return Ok(Admission::Skip(Skip::Duplicate));
         }
-        // One record can fail several times, as after a `flat_map`. The timestamp tells it from one
-        // at the same offset of an input that was created anew.
-        let identity = (origin.clone(), record.timestamp_ms);
+        let identity = self.identity(&record, &origin);
         if self.seen.contains(&identity) {
             return Ok(Admission::Repeated);
         }
@@ -303,7 +312,7 @@ impl Replay<'_> {
         };
         let found = self.copies.find(self.client, origin, from).await?;
         let is_hidden = found.is_trimmed || earlier.is_unmarked(record.offset);
-        Ok(if found.marks.contains(&copies::mark(record, origin)) {
+        Ok(if found.has_copy_of(record, origin) {
             Admission::Repeated
         } else if is_hidden && record.offset < earlier.next() {
             Admission::Skip(Skip::MayHaveCopy)
@@ -318,7 +327,20 @@ impl Replay<'_> {
             && !self.is_read_again(record, &origin)
             && !self.is_duplicate(record, &origin)
         {
-            self.seen.insert((origin, record.timestamp_ms));
+            let identity = self.identity(record, &origin);
+            self.seen.insert(identity);
+        }
+    }
+
+    fn identity(&self, record: &ConsumedRecord, origin: &Origin) -> Identity {
+        let is_moved = target::is_moved(&self.app.name, &self.plan, &origin.topic);
+        let rereadings = self.rereadings.iter();
+        let earlier = rereadings.filter(|it| is_moved && it.precedes(record));
+        Identity {
+            origin: origin.clone(),
+            timestamp_ms: record.timestamp_ms,
+            digest: copies::digest(record),
+            generation: earlier.count(),
         }
     }
 

@@ -102,6 +102,10 @@ impl Rereading {
         dead.offset < self.dead_end && is_read_again
     }
 
+    pub(super) fn precedes(&self, dead: &ConsumedRecord) -> bool {
+        self.dead_end <= dead.offset
+    }
+
     /// If this is a restore after the failure: the offset of the input behind which the replays
     /// that it has taken back have put their copies.
     pub(super) fn copies_from(&self, dead: &ConsumedRecord, origin: &Origin) -> Option<u64> {
