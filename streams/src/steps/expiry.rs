@@ -37,15 +37,23 @@ impl<K: Key> Seen<K> {
         })
     }
 
+    /// Forgets a deleted key. One with a newer row still expires, because whoever lets the newest
+    /// time win keeps that row.
+    fn delete(&mut self, pass: &Pass<'_>, key: &K, time: Time) -> Result<()> {
+        if let Some(last) = self.last(pass, key)?.filter(|last| *last <= time) {
+            self.times.replace(pass.store, key, None)?;
+            self.expiry.release(key.clone(), last);
+        }
+        Ok(())
+    }
+
     /// Forgets the next key that has expired, and returns it with the time of that.
     fn forget(&mut self, pass: &mut Pass<'_>) -> Result<Option<(Time, K)>> {
         while let Some((due, key)) = pass.expire(&mut self.expiry) {
-            match self.last(pass, &key)? {
-                Some(last) if !self.expiry.has_expired(last, due) => self.expiry.watch(key, last),
-                _ => {
-                    self.times.replace(pass.store, &key, None)?;
-                    return Ok(Some((due, key)));
-                }
+            let last = self.last(pass, &key)?;
+            if let Some(key) = self.expiry.fired(key, last, due) {
+                self.times.replace(pass.store, &key, None)?;
+                return Ok(Some((due, key)));
             }
         }
         Ok(None)
@@ -94,8 +102,11 @@ struct Expire<K, V>(Seen<K>, PhantomData<V>);
 impl<K: Key, V: Value> Step for Expire<K, V> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let mut changes = pass.take::<K, Option<V>>(0);
-        for change in changes.iter().filter(|change| change.value.is_some()) {
-            self.0.note(pass, &change.key, change.time)?;
+        for change in &changes {
+            match change.value {
+                Some(_) => self.0.note(pass, &change.key, change.time)?,
+                None => self.0.delete(pass, &change.key, change.time)?,
+            }
         }
         // While a task fills, the deletes would not reach all steps that need them.
         while pass.fill.is_none()

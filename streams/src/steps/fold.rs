@@ -137,14 +137,13 @@ impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A
         while let Some(expiry) = &mut self.expiry
             && let Some((due, key)) = pass.expire(expiry)
         {
-            match self.states.get(pass.store, &key)? {
-                Some(((time, _), _)) if !expiry.has_expired(*time, due) => expiry.watch(key, *time),
-                _ => {
-                    self.states.replace(pass.store, &key, None)?;
-                    self.apply.forget(pass.store, &key)?;
-                    self.newest = self.newest.max(due);
-                    expired.push((key, due));
-                }
+            let entry = self.states.get(pass.store, &key)?;
+            let used = entry.map(|((time, _), _)| *time);
+            if let Some(key) = expiry.fired(key, used, due) {
+                self.states.replace(pass.store, &key, None)?;
+                self.apply.forget(pass.store, &key)?;
+                self.newest = self.newest.max(due);
+                expired.push((key, due));
             }
         }
         Ok(expired)
@@ -180,7 +179,10 @@ where
                 self.apply.apply(pass.store, aggregate, entry, &event)?;
                 // As at a commit, a row has the time of its newest event.
                 let time = entry.as_ref().map_or(event.time, |((time, _), _)| *time);
-                entry.take_if(|((_, values), _)| *values <= 0);
+                let emptied = entry.take_if(|((_, values), _)| *values <= 0);
+                if let (Some(expiry), Some(_)) = (&mut self.expiry, emptied) {
+                    expiry.release(event.key.clone(), time);
+                }
                 let finish = || entry.as_ref().map(|(_, state)| aggregate.finish(state));
                 Result::<_>::Ok((time, is_eager.then(finish)))
             })??;

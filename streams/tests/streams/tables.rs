@@ -373,3 +373,53 @@ fn a_float_leaves_the_sum_and_the_mean_of_its_group_without_a_trace() {
         assert_eq!(after, "(1.75, (2, 1.75), 0.875)");
     }
 }
+
+/// The deletes of a row that lives five minutes, after changes at these times. `false` deletes it.
+fn deletes_after(is_regrouped: bool, changes: &[(bool, &str)]) -> usize {
+    let test = Fixture::of(|app| {
+        let rows = app.table(&text("in"));
+        let rows: Table<String, u64> = if is_regrouped {
+            rows.regroup(|key, _| (key.clone(), 1_u64))
+                .aggregate(count())
+        } else {
+            rows.map(|_, _| 1_u64)
+        };
+        rows.expire_after(minutes(5)).changes()
+    });
+    for (has_row, time) in changes {
+        if *has_row {
+            test.send("row", time);
+        } else {
+            test.driver.input(&text("in")).delete("k".into(), at(time));
+        }
+        test.driver.commit();
+    }
+    // Another row moves time on.
+    test.send_to("in", "other", "row", "10:30");
+    test.driver.advance_clock(minutes(10));
+    let mut rows = test.rows();
+    rows.retain(|(key, row)| key == "k" && row.is_none());
+    rows.len()
+}
+
+#[test]
+fn a_row_that_was_deleted_does_not_expire() {
+    for is_regrouped in [false, true] {
+        let changes = [(true, "10:00"), (false, "10:01")];
+        assert_eq!(deletes_after(is_regrouped, &changes), 1);
+    }
+}
+
+#[test]
+fn a_row_that_has_come_back_expires_once() {
+    for is_regrouped in [false, true] {
+        let changes = [(true, "10:00"), (false, "10:01"), (true, "10:02")];
+        assert_eq!(deletes_after(is_regrouped, &changes), 2);
+    }
+}
+
+#[test]
+fn a_row_that_is_newer_than_its_delete_still_expires() {
+    let changes = [(true, "10:01"), (false, "10:00")];
+    assert_eq!(deletes_after(false, &changes), 2);
+}
