@@ -3,6 +3,13 @@
 #![allow(clippy::unwrap_used)]
 
 mod arrivals;
+#[path = "../../../tests/src/backup.rs"]
+#[expect(
+    dead_code,
+    unreachable_pub,
+    reason = "the system tests export all of it"
+)]
+mod backup;
 mod brokers;
 mod examples;
 mod fixture;

@@ -8,11 +8,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use highwater_broker::Broker;
 use highwater_client::{Record, Restore};
-use highwater_kit::eventually;
 use highwater_streams::{App, Backend, Topic, at};
 use serde::{Deserialize, Serialize};
 
 use super::{Cluster, app, bare_word_count, pair, runs, until};
+use crate::backup::take_point;
 use crate::fixture::{minutes, patient, seconds, text};
 
 fn in_folder(folder: &Path) -> App {
@@ -137,14 +137,7 @@ async fn an_app_goes_on_in_a_cluster_that_is_restored_from_its_bucket() {
     old.send(&["a b"]).await;
     old.run(in_folder(state.path())).await;
     old.send(&["c"]).await;
-    let admin = old.client.admin();
-    let point = eventually(async || {
-        let after = admin.request_point().await.unwrap();
-        let newest = async || admin.backup_status().await.unwrap().points.pop();
-        let point = eventually(async || newest().await.filter(|it| it.number > after)).await;
-        point.is_exact.then_some(point)
-    })
-    .await;
+    let point = take_point(&old.client.admin()).await;
     old.send(&["a"]).await;
     old.run(in_folder(state.path())).await;
     old.brokers.remove(0).shutdown().await;
