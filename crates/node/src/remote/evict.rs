@@ -10,7 +10,7 @@ use highwater_cluster::peer::BucketCheck;
 use highwater_cluster::report_lost_chunk;
 use highwater_consensus::{GroupId, ReplicaId, ShardOperation};
 use highwater_machines::{HostedPartition, HostedPartitions};
-use highwater_partition::remote::{Footer, Object, Remote};
+use highwater_partition::remote::{Footer, Object};
 use highwater_partition::retention::{Appended, SegmentAges, new_log_start, should_roll};
 use highwater_partition::{LostObject, PartitionRole};
 use highwater_remote::Error;
@@ -32,7 +32,7 @@ const SHORT_AT_FLOORS: u64 = 2;
 
 /// What shows that a chunk is in the bucket.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Proof {
+enum Proof {
     /// A read of its footer.
     Footer,
     /// Also that this broker has just read it back. For a replica whose records others have too:
@@ -162,12 +162,12 @@ impl Jobs {
         let blocking = blocking.filter(|offsets| offsets.end > from);
         let below = blocking.map_or(below, |offsets| offsets.start.min(below));
         if from < below && (is_urgent || !is_copied(here).await) {
-            let (mut found, remote) = (from, shared.remote());
+            let mut found = from;
             let proof = match here.is_sole_replica {
                 true => Proof::Footer,
                 false => Proof::ReadBack,
             };
-            let outcome = self.find(here, &remote, &mut found, below, proof).await;
+            let outcome = self.find(here, &mut found, below, proof).await;
             if found > from {
                 let (replica, below) = (ReplicaId(here.reader.id().0), found);
                 debug!(partition = ?here, %below, "records are evicted");
@@ -178,17 +178,16 @@ impl Jobs {
         lost.map_or(Ok(()), |lost| Err(Error::Lost(lost)))
     }
 
-    /// Looks for the `recorded` objects from `found` to `below`, and advances `found` over them up
-    /// to the first that fails.
-    pub(super) async fn find(
+    /// Looks for the recorded objects from `found` to `below`, and advances `found` over them up to
+    /// the first that fails.
+    async fn find(
         &self,
         here: &Arc<HostedPartition>,
-        recorded: &Remote,
         found: &mut Offset,
         below: Offset,
         proof: Proof,
     ) -> Result<(), Error> {
-        let mut unread = recorded.objects().to_vec();
+        let mut unread = here.shared.remote().objects().to_vec();
         loop {
             unread.retain(|it| it.span.overlaps(&(*found..below)));
             let Some(first) = unread.first() else {
@@ -289,8 +288,8 @@ impl BucketCheck for Jobs {
             let Some(here) = here.filter(|here| can_evict(&self.parts, here)) else {
                 return Offset(0);
             };
-            let (mut found, remote) = (kept_from(&here), here.shared.remote());
-            let finding = self.find(&here, &remote, &mut found, below, Proof::Footer);
+            let mut found = kept_from(&here);
+            let finding = self.find(&here, &mut found, below, Proof::Footer);
             // Whatever is not found in time is copied.
             drop(tokio::time::timeout(COPY_CHECK, finding).await);
             found.min(below)
