@@ -321,6 +321,26 @@ async fn groups_are_listed_and_deleted_when_nobody_is_in_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_without_groups_has_no_offset_and_no_member() {
+    let broker = TestBroker::start_with(small()).await;
+    broker.create("t", 1).await;
+    let mut request = v1::FetchOffsetsRequest {
+        group_id: "g".to_owned(),
+        partitions: vec![named("t", 0), named("t", 9)],
+        ..Default::default()
+    };
+    let answer = groups(&broker).fetch_offsets(request.clone()).await;
+    let offsets = answer.unwrap().into_inner().offsets.into_iter();
+    let found = Vec::from_iter(offsets.map(|it| (it.offset, it.error.map(|error| error.reason))));
+    let unknown = Some("UNKNOWN_TOPIC_OR_PARTITION".to_owned());
+    assert_eq!(found, [(None, None), (None, unknown)]);
+    (request.member_id, request.member_epoch) = ("m".to_owned(), 1);
+    let refused = groups(&broker).fetch_offsets(request).await.unwrap_err();
+    let refused = ApiError::from_status(&refused);
+    assert_eq!(refused.reason, Reason::UnknownMemberId);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn clients_do_not_see_where_groups_are_kept() {
     let broker = TestBroker::start_with(small()).await;
     broker.create("t", 1).await;

@@ -79,11 +79,11 @@ impl Coordinators {
         self.place_at(&topic, index).await
     }
 
-    /// All coordinators, each as [`place_of`](Self::place_of).
+    /// All coordinators that [`exist`](Self::exist), each as [`place_of`](Self::place_of).
     pub(crate) async fn places(
         &self,
     ) -> Result<Vec<(PartitionIndex, Result<LocalCoordinator, ApiError>)>, ApiError> {
-        if self.can_be_restored().await {
+        if !self.exist().await? {
             return Ok(Vec::new());
         }
         let topic = self.coordinators().await?;
@@ -95,15 +95,18 @@ impl Coordinators {
         Ok(join_all(looked_for).await)
     }
 
-    /// Whether the cluster is empty and has a bucket. A question about groups must not create the
-    /// coordinators then, because a restore brings its own.
-    pub(crate) async fn can_be_restored(&self) -> bool {
-        let is_empty = || self.partitions.cluster.image().topics().next().is_none();
-        if self.config.remote.url.is_empty() || !is_empty() {
-            return false;
+    /// Whether the cluster has coordinators. Without them it has no groups and no transactions. A
+    /// read must not create them: that fixes their number, and rules out a restore of the cluster.
+    ///
+    /// # Errors
+    /// The controller's, if this broker knows of none and cannot make sure. It may have missed them
+    /// and their commits.
+    pub(crate) async fn exist(&self) -> Result<bool, ApiError> {
+        if self.partitions.cluster.image().coordinators().is_some() {
+            return Ok(true);
         }
-        self.controller.catch_up().await;
-        is_empty()
+        let newest = self.controller.read_barrier().await?;
+        Ok(newest.coordinators().is_some())
     }
 
     /// The coordinator of this number, if it exists and is led here.
@@ -112,7 +115,7 @@ impl Coordinators {
         self.place_at(&topic, index).await.ok()
     }
 
-    /// The topic whose partitions are the coordinators. The first request creates it.
+    /// The topic whose partitions are the coordinators. It is created if there is none.
     async fn coordinators(&self) -> Result<Arc<Topic>, ApiError> {
         if let Some(topic) = self.partitions.cluster.image().coordinators() {
             return Ok(Arc::clone(topic));

@@ -7,6 +7,7 @@
 mod administration;
 mod all_commits;
 mod classic;
+mod committed_offsets;
 mod configs;
 mod connections;
 mod identity;
@@ -17,21 +18,18 @@ mod stable_offsets;
 mod tasks;
 mod unchecked_commit;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub use all_commits::CommitSource;
+pub use committed_offsets::FetchedOffsets;
 use connections::MemberConnections;
 use highwater_cluster::api_error;
 use highwater_cluster::{Coordination, MemberOwners, QueueLeaders};
 use highwater_config::GroupsConfig;
 use highwater_controller::Feature;
 pub use highwater_controller::OFFSETS_TOPIC;
-use highwater_coordinator::{
-    self as coordinator, Command, CommittedOffset, Dialect, FetchOffsets, HeartbeatKind,
-    Subscription,
-};
+use highwater_coordinator::{self as coordinator, Command, Dialect, HeartbeatKind, Subscription};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::{Change, audited};
 use highwater_proto::{ApiError, Reason, TopicId, TopicIdPartition};
@@ -131,17 +129,6 @@ pub struct OffsetToCommit<'a> {
     pub offset: u64,
     pub leader_epoch: Option<u64>,
     pub metadata: &'a str,
-}
-
-/// A partition and its committed offset.
-pub(crate) type Committed = (TopicIdPartition, Option<CommittedOffset>);
-
-/// A group's committed offsets.
-pub struct FetchedOffsets {
-    pub offsets: Vec<Result<Committed, ApiError>>,
-    /// Partitions whose offsets an unfinished transaction may replace. A consumer that starts there
-    /// might process records twice.
-    pub unstable: BTreeSet<TopicIdPartition>,
 }
 
 impl Groups {
@@ -360,61 +347,6 @@ impl Groups {
             },
             items,
         ))
-    }
-
-    /// Returns a group's committed offsets for `partitions`, in order, or all of them for `None`.
-    ///
-    /// # Errors
-    /// For the request as a whole: what the coordinator refuses.
-    pub async fn committed(
-        &self,
-        caller: &Caller,
-        asker: Asker<'_>,
-        partitions: Option<&[Named<'_>]>,
-        stability: Stability,
-    ) -> Result<FetchedOffsets, ApiError> {
-        let coordinators = &self.coordinators;
-        let count = partitions.map_or(0, <[_]>::len);
-        intake::check_items(count, &coordinators.config.groups)?;
-        let member = intake::member(asker.member, asker.epoch)?;
-        let group = allowed(caller, asker.group, Permission::Describe)?;
-        let place = coordinators.place_of(&group).await?;
-        let identified =
-            partitions.map(|named| self.identities(caller, Permission::Describe, named));
-        let wanted: Option<Vec<_>> = identified
-            .as_ref()
-            .map(|identified| identified.iter().flatten().copied().collect());
-        // The read must include every commit acknowledged before this call.
-        coordinators.confirm_leadership(&place).await?;
-        let mut unstable = stability
-            .wait(&place.coordinator, &group, wanted.as_deref())
-            .await;
-        let command = Command::FetchOffsets(FetchOffsets {
-            group,
-            member,
-            partitions: wanted,
-        });
-        let response = coordinators.ask(&place, command, asker.bytes).await?;
-        let coordinator::Response::Offsets(found) = response else {
-            return Err(unexpected());
-        };
-        let mut found = found.into_iter();
-        let Some(identified) = identified else {
-            let may_see = |partition: &TopicIdPartition| {
-                let topic = self.topic_name(partition.topic);
-                let topic = Resource::Topic(&topic);
-                caller.can(Permission::Describe, topic)
-            };
-            unstable.retain(may_see);
-            let offsets = found.filter(|one| may_see(&one.0)).map(Ok).collect();
-            return Ok(FetchedOffsets { offsets, unstable });
-        };
-        let answer = |partition: Result<TopicIdPartition, ApiError>| {
-            let partition = partition?;
-            Ok((partition, found.next().and_then(|(_, offset)| offset)))
-        };
-        let offsets = identified.into_iter().map(answer).collect();
-        Ok(FetchedOffsets { offsets, unstable })
     }
 
     /// The name of a topic; empty if it was deleted.

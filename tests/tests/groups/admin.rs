@@ -1,6 +1,6 @@
 //! What an admin sees of a cluster, of a topic, and of the group that reads it.
 
-use highwater_client::{GroupState, Offset};
+use highwater_client::{GROUPS_TOPIC, GroupState, Offset, Reason, TransactionOwner};
 use highwater_kit::until;
 
 use crate::groups::stage::{GROUP, Stage, TOPIC, receive};
@@ -27,6 +27,31 @@ async fn an_admin_sees_the_brokers() {
     assert!(cluster.brokers[0].is_up);
     assert_eq!(cluster.controller, Some(cluster.brokers[0].id));
     assert_eq!(cluster.findings, []);
+}
+
+#[tokio::test]
+async fn no_read_creates_the_coordinators_and_each_answers_as_they_would() {
+    let stage = Stage::new(1).await;
+    let (admin, owner) = (stage.client.admin(), TransactionOwner::Id("x".to_owned()));
+    let read_all = async || {
+        assert!(admin.groups().await.unwrap().is_empty());
+        assert!(admin.transactions().await.unwrap().is_empty());
+        assert!(admin.committed_offsets(GROUP).await.unwrap().is_empty());
+        let refusals = [
+            admin.group(GROUP).await.unwrap_err(),
+            admin.describe_queues(GROUP).await.unwrap_err(),
+            admin.transaction(&owner).await.unwrap_err(),
+        ];
+        refusals.map(|error| (error.reason(), error.to_string()))
+    };
+    let without = read_all().await;
+    let absent = admin.raw().describe_topic(GROUPS_TOPIC).await.unwrap_err();
+    assert_eq!(absent.reason(), Reason::UnknownTopicOrPartition);
+
+    let refused = admin.delete_group(GROUP).await.unwrap_err();
+    assert_eq!(refused.reason(), Reason::GroupIdNotFound);
+    admin.raw().describe_topic(GROUPS_TOPIC).await.unwrap();
+    assert_eq!(read_all().await, without);
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use highwater_broker::Broker;
 use highwater_broker::fs::{Fault, FsOperation, SimFs};
-use highwater_client::{Admin, Client, Moves, Record, TransactionOwner, TransactionState};
+use highwater_client::{Admin, Client, Moves, Reason, Record, TransactionOwner, TransactionState};
 use highwater_kit::PATIENCE;
 use highwater_kit::network::Network;
 use highwater_proto::v1::ReplicaStanding;
@@ -348,9 +348,13 @@ pub(super) async fn create_on(cluster: &Cluster, topic: &str, brokers: &str) {
     .await;
     let place = ["cluster", "move", topic, "0", "--to", brokers, "--wait"];
     insist(&address, &place).await;
-    // This creates the coordinator while all brokers are up.
-    insist(&address, &["transaction", "list"]).await;
     let admin = admin(cluster).await;
+    // This creates the coordinator while all brokers are up.
+    seek(async || {
+        let refused = admin.delete_group("nobody").await.err()?;
+        (refused.reason() == Reason::GroupIdNotFound).then_some(())
+    })
+    .await;
     for broker in admin.raw().metadata(&[]).await.unwrap().brokers {
         seek(async || {
             let described = admin.raw().describe_topic_on(&broker, topic).await.ok()?;

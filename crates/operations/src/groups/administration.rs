@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use highwater_cluster::api_error;
 use highwater_coordinator::{self as coordinator, Command, DeleteOffsets, GroupSummary, GroupView};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::{Change, audited};
@@ -29,12 +30,7 @@ impl Groups {
     /// What the coordinator refuses.
     pub async fn describe(&self, caller: &Caller, group: &str) -> Result<GroupView, ApiError> {
         let group = allowed(caller, group, Permission::Describe)?;
-        if self.coordinators.can_be_restored().await {
-            return Err(highwater_cluster::api_error::of_coordinator(
-                &coordinator::Error::UnknownGroup,
-            ));
-        }
-        let place = self.confirmed_place_of(&group).await?;
+        let place = self.place_to_describe(&group).await?;
         let bytes = group.len();
         let (at, catalog) = (self.coordination.now(), self.coordination.catalog());
         let command = Command::Describe { group, at, catalog };
@@ -42,6 +38,17 @@ impl Groups {
             coordinator::Response::Group(group) => Ok(*group),
             _ => Err(unexpected()),
         }
+    }
+
+    /// As [`confirmed_place_of`](Self::confirmed_place_of), but it creates no coordinators.
+    pub(super) async fn place_to_describe(
+        &self,
+        group: &str,
+    ) -> Result<LocalCoordinator, ApiError> {
+        if !self.coordinators.exist().await? {
+            return Err(api_error::of_coordinator(&coordinator::Error::UnknownGroup));
+        }
+        self.confirmed_place_of(group).await
     }
 
     /// A group's coordinator, once a majority has confirmed it. One that has been replaced would
@@ -58,7 +65,7 @@ impl Groups {
     /// The groups that this broker coordinates, as far as the caller may describe them.
     ///
     /// # Errors
-    /// The controller's error, if the coordinators had to be created first.
+    /// The controller's error, if this broker cannot tell whether there are coordinators.
     pub async fn list(&self, caller: &Caller) -> Result<GroupList, ApiError> {
         let mut list = GroupList::default();
         for (index, place) in self.coordinators.places().await? {

@@ -55,7 +55,7 @@ impl Groups {
     ) -> Result<Vec<Result<DescribedQueue, ApiError>>, ApiError> {
         let group = allowed(caller, group, Permission::Describe)?;
         self.check_partition_count(partitions.map_or(0, <[_]>::len))?;
-        let place = self.confirmed_place_of(&group).await?;
+        let place = self.place_to_describe(&group).await?;
         let listing = self.ask_share_group(&place, &group, Action::ListQueues);
         let Answer::Queues(existing) = listing.await? else {
             return Err(unexpected());

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use highwater_coordinator::transaction::{Action, Answer, Command, Owner, Transaction};
+use highwater_cluster::api_error;
+use highwater_coordinator::transaction::{Action, Answer, Command, Error, Owner, Transaction};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_proto::transaction::Producer;
 use highwater_proto::{ApiError, PartitionIndex, TopicId};
@@ -32,7 +33,8 @@ pub struct WrittenTopic {
 impl Transactions {
     /// The transactions that this broker coordinates and that the caller may describe.
     ///
-    /// # Errors The controller's error, if the coordinators had to be created first.
+    /// # Errors
+    /// The controller's error, if this broker cannot tell whether there are coordinators.
     pub async fn list(&self, caller: &Caller) -> Result<TransactionList, ApiError> {
         let mut list = TransactionList::default();
         for (index, place) in self.groups.coordinators.places().await? {
@@ -62,6 +64,9 @@ impl Transactions {
         owner: OwnerName<'_>,
     ) -> Result<Described, ApiError> {
         let owner = owner.allowed(caller, Permission::Describe)?;
+        if !self.groups.coordinators.exist().await? {
+            return Err(api_error::of_coordinator(&Error::UnknownOwner.into()));
+        }
         self.read_one(&self.place_of(&owner).await?, owner).await
     }
 
