@@ -30,7 +30,7 @@ const COPY_CHECK: Duration = Duration::from_secs(15);
 /// A disk is short once less than this many times its floor is free.
 const SHORT_AT_FLOORS: u64 = 2;
 
-/// What shows that a chunk is in the bucket.
+/// What shows that an object is in the bucket.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Proof {
     /// A read of its footer.
@@ -194,8 +194,8 @@ impl Jobs {
                 return Ok(());
             };
             if first.level > 0 {
-                let page = self.footer(here, first).await?;
-                unread.splice(..1, page.objects);
+                let listed = self.prove(here, first, proof).await?;
+                unread.splice(..1, listed);
                 continue;
             }
             let chunks = unread.iter().take_while(|it| it.level == 0);
@@ -211,17 +211,18 @@ impl Jobs {
         }
     }
 
+    /// Returns the objects that it lists.
     async fn prove(
         &self,
         here: &Arc<HostedPartition>,
-        chunk: &Object,
+        object: &Object,
         proof: Proof,
-    ) -> Result<(), Error> {
-        let is_read_back = lock(&self.read_back).has(&chunk.to_string(), Instant::now());
-        if proof == Proof::ReadBack && is_read_back {
-            return Ok(());
+    ) -> Result<Vec<Object>, Error> {
+        let known = lock(&self.read_back).listed_in(object, Instant::now());
+        match known.filter(|_| proof == Proof::ReadBack) {
+            Some(listed) => Ok(listed),
+            None => Ok(self.footer(here, object).await?.objects),
         }
-        self.footer(here, chunk).await.map(drop)
     }
 
     /// A chunk that is lost is written again if it can be, and noted otherwise.

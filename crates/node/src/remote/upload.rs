@@ -144,6 +144,7 @@ impl Jobs {
             while let Some(run) = here.shared.remote().full_run(PAGE_OBJECTS) {
                 let (page, bytes) = remote::page(names.take(), run);
                 self.bucket.upload(&page, bytes).await?;
+                lock(&self.read_back).note(&page, run.to_vec(), Instant::now());
                 if !record(&here, page).await? {
                     break;
                 }
@@ -239,7 +240,7 @@ impl Jobs {
             return Err(unavailable("the log gives another chunk than the lost one"));
         }
         self.bucket.upload(&chunk, bytes).await?;
-        lock(&self.read_back).note(chunk.to_string(), Instant::now());
+        lock(&self.read_back).note(&chunk, Vec::new(), Instant::now());
         Ok(chunk)
     }
 }
