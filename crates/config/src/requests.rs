@@ -170,10 +170,11 @@ settings! {
         /// requests. Half of it may go to remembering those. 0 turns both off.
         pub session_memory_bytes: u64 = 128 << 20, in 0..=1 << 40;
         /// Share sessions of Kafka's clients on this broker: one for each member of a share group
-        /// that takes records here. Further members wait for a place.
+        /// that takes records here. Further members wait for a place. A user who has logged in gets
+        /// three quarters of what the others leave.
         pub max_share_sessions: usize = 10_000, in 1..=1 << 20;
         /// Memory for share sessions, which take about 500 bytes for each partition. A member whose
-        /// session does not fit waits too.
+        /// session does not fit waits too. It is divided among users in the same way.
         pub share_session_memory_bytes: u64 = 128 << 20, in 0..=1 << 40;
         /// Bytes that a batch may take when the broker decompresses it for a client that wants
         /// plain records.

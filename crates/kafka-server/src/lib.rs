@@ -34,6 +34,7 @@ mod metadata;
 mod offsets_topic;
 mod open_batches;
 mod partitions;
+mod pool;
 mod port;
 mod produce;
 mod reassignments;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use highwater_access::Method;
 use highwater_kafka::messages::{
     AcquiredRecords, ShareAcknowledgeRequest, ShareAcknowledgeResponse,
     ShareAcknowledgeResponsePartition, ShareAcknowledgeTopicResponse, ShareFetchRequest,
@@ -74,7 +75,7 @@ pub(super) async fn fetch(
     let answer = exchange(operations, sessions, call, asked, &interruption).await;
     let is_in_vain = match &answer {
         Ok(answer) => takes && !answer.has_records(),
-        Err(Refusal::NoRoom(_)) => {
+        Err(Refusal::NoRoom(_) | Refusal::NoRoomForUser(_)) => {
             (interruption.run_until_cancelled(sleep_until(deadline))).await;
             true
         }
@@ -201,8 +202,9 @@ fn session_id(
     let group = group.as_deref().unwrap_or_default();
     let member = member.as_deref().unwrap_or_default();
     let (group, member) = Groups::share_member(&call.caller, group, member)?;
+    let login = call.caller.login();
     Ok(SessionId {
-        principal: call.caller.login().principal.clone(),
+        user: (login.method != Method::None).then(|| login.principal.clone()),
         group,
         member,
     })

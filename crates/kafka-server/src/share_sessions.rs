@@ -4,6 +4,8 @@
 //! or with its connection. It belongs to that connection and to its principal, so no other user can
 //! continue it, replace it or settle its records. Whether the member is in the group is not
 //! checked, as in Kafka.
+//!
+//! The places for sessions and their memory are each a [`Pool`], of which no user gets all.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -12,13 +14,13 @@ use std::sync::{Arc, Mutex};
 
 use highwater_access::Principal;
 use highwater_kafka::{ApiKey, ErrorCode};
-use highwater_net::budget::{Budget, Charge};
 use highwater_operations::{Holder, Operations, Queues};
 use highwater_proto::{ApiError, TopicIdPartition};
 use highwater_storage::mutex::lock;
 use uuid::Uuid;
 
 use super::call::Call;
+use super::pool::{Pool, Portion, Shortage};
 
 /// The epochs of the requests that open and close a session.
 pub(super) const INITIAL_EPOCH: i32 = 0;
@@ -29,7 +31,8 @@ const PARTITION_BYTES: usize = 512;
 /// Whose session it is.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct SessionId {
-    pub(super) principal: Principal,
+    /// `None` without a login.
+    pub(super) user: Option<Principal>,
     pub(super) group: Arc<str>,
     pub(super) member: Arc<str>,
 }
@@ -43,6 +46,11 @@ pub(super) enum Refusal {
     WrongEpoch,
     #[error("the broker has no room for the share session: try again later, or raise {0}")]
     NoRoom(&'static str),
+    #[error(
+        "the user's share sessions would take more than three quarters of what other users leave \
+         of {0}: try again when some have ended, or raise it"
+    )]
+    NoRoomForUser(&'static str),
     #[error("{}", .0.message)]
     Request(ApiError),
 }
@@ -54,11 +62,18 @@ impl From<ApiError> for Refusal {
 }
 
 impl Refusal {
+    fn of_shortage(shortage: Shortage, setting: &'static str) -> Self {
+        match shortage {
+            Shortage::OfAll => Self::NoRoom(setting),
+            Shortage::OfUser => Self::NoRoomForUser(setting),
+        }
+    }
+
     pub(super) fn code(&self, call: &Call) -> ErrorCode {
         match self {
             Self::NoSession => ErrorCode::ShareSessionNotFound,
             Self::WrongEpoch => ErrorCode::InvalidShareSessionEpoch,
-            Self::NoRoom(_) => ErrorCode::ShareSessionLimitReached,
+            Self::NoRoom(_) | Self::NoRoomForUser(_) => ErrorCode::ShareSessionLimitReached,
             Self::Request(error) => call.code_of(ApiKey::ShareAcknowledge, error),
         }
     }
@@ -67,9 +82,9 @@ impl Refusal {
 /// The share sessions of a broker.
 pub(super) struct ShareSessions {
     queues: Arc<Queues>,
-    max_sessions: usize,
     max_partitions: usize,
-    budget: Budget,
+    places: Pool,
+    memory: Pool,
     next_connection: AtomicU64,
     by_id: Mutex<HashMap<SessionId, Session>>,
 }
@@ -100,7 +115,8 @@ struct Session {
     next_epoch: i32,
     /// Whether each is fetched from. In one that is forgotten, it may still hold records.
     partitions: BTreeMap<TopicIdPartition, bool>,
-    memory: Option<Charge>,
+    _place: Portion,
+    memory: Portion,
 }
 
 impl ShareSessions {
@@ -108,12 +124,29 @@ impl ShareSessions {
         let fetch = &operations.config.fetch;
         Self {
             queues: Arc::clone(&operations.queues),
-            max_sessions: fetch.max_share_sessions,
             max_partitions: fetch.max_partitions,
-            budget: Budget::new(fetch.share_session_memory_bytes),
+            places: Pool::new(fetch.max_share_sessions as u64),
+            memory: Pool::new(fetch.share_session_memory_bytes),
             next_connection: AtomicU64::default(),
             by_id: Mutex::default(),
         }
+    }
+
+    /// A session without partitions, if there is a place for it.
+    fn admit(&self, id: &SessionId, connection: u64) -> Result<Session, Refusal> {
+        let mut place = self.places.portion(id.user.clone());
+        let placed = place.resize(1);
+        placed.map_err(|it| Refusal::of_shortage(it, "fetch.max_share_sessions"))?;
+        Ok(Session {
+            queues: Arc::clone(&self.queues),
+            group: Arc::clone(&id.group),
+            holder: Holder::session(&Uuid::new_v4().to_string()),
+            connection,
+            next_epoch: INITIAL_EPOCH,
+            partitions: BTreeMap::new(),
+            _place: place,
+            memory: self.memory.portion(id.user.clone()),
+        })
     }
 
     /// Charges a session for its partitions. If they do not fit, the forgotten ones go, and the
@@ -131,15 +164,8 @@ impl ShareSessions {
             return Err(Refusal::NoRoom("fetch.max_partitions"));
         }
         let bytes = (session.group.len() + (count + 1) * PARTITION_BYTES) as u64;
-        if session.memory.as_ref().map(Charge::bytes) != Some(bytes) {
-            // All charges are made under the lock, so no other session takes what is given back.
-            session.memory = None;
-            session.memory = self.budget.try_charge(bytes);
-        }
-        match session.memory {
-            Some(_) => Ok(()),
-            None => Err(Refusal::NoRoom("fetch.share_session_memory_bytes")),
-        }
+        let charged = session.memory.resize(bytes);
+        charged.map_err(|it| Refusal::of_shortage(it, "fetch.share_session_memory_bytes"))
     }
 }
 
@@ -195,19 +221,9 @@ impl OwnSessions {
 
     /// Makes a session that expects its first request. It keeps the locks of one that it replaces.
     fn open(&self, by_id: &mut HashMap<SessionId, Session>, id: &SessionId) -> Result<(), Refusal> {
-        let is_full = by_id.len() >= self.all.max_sessions;
         let session = match by_id.entry(id.clone()) {
             Entry::Occupied(older) => older.into_mut(),
-            Entry::Vacant(_) if is_full => return Err(Refusal::NoRoom("fetch.max_share_sessions")),
-            Entry::Vacant(place) => place.insert(Session {
-                queues: Arc::clone(&self.all.queues),
-                group: Arc::clone(&id.group),
-                holder: Holder::session(&Uuid::new_v4().to_string()),
-                connection: self.connection,
-                next_epoch: INITIAL_EPOCH,
-                partitions: BTreeMap::new(),
-                memory: None,
-            }),
+            Entry::Vacant(vacant) => vacant.insert(self.all.admit(id, self.connection)?),
         };
         (session.connection, session.next_epoch) = (self.connection, INITIAL_EPOCH);
         for is_fetched in session.partitions.values_mut() {

@@ -165,6 +165,20 @@ async fn a_session_without_room_is_refused_after_its_wait() {
     assert_eq!(second.ask(|_| ()).await.error_code, ErrorCode::None);
 }
 
+#[tokio::test]
+async fn clients_without_a_login_get_every_place() {
+    let small = builder().configure(|config| config.fetch.max_share_sessions = 4);
+    let (broker, _kafka) = start(small).await;
+    let (mut workers, mut codes) = (Vec::new(), Vec::new());
+    for member in ["a", "b", "c", "d", "e"] {
+        let mut worker = Worker::at(&broker, member).await;
+        codes.push(worker.ask(|_| ()).await.error_code);
+        workers.push(worker);
+    }
+    assert_eq!(codes[..4], [ErrorCode::None; 4]);
+    assert_eq!(codes[4], ErrorCode::ShareSessionLimitReached);
+}
+
 /// Takes the record from the broker that leads its partition.
 async fn take_anywhere(brokers: &[Broker]) -> (usize, Worker, Acquired) {
     eventually(async || {
