@@ -20,6 +20,8 @@ pub(crate) struct QueueBacklog {
     group: String,
     /// By topic and partition, the offset from which records need not be waited for.
     ends: BTreeMap<(String, u32), u64>,
+    /// Whether the user was told of dead letters that cannot be written.
+    has_told: bool,
 }
 
 impl QueueBacklog {
@@ -36,6 +38,7 @@ impl QueueBacklog {
             admin,
             group: group.to_owned(),
             ends: ends.collect(),
+            has_told: false,
         })
     }
 
@@ -57,14 +60,41 @@ impl QueueBacklog {
             admin,
             group: group.to_owned(),
             ends,
+            has_told: false,
         })
     }
 
     /// Whether they are finished, or nothing is left but the `held` records of this process. So
-    /// retries, delayed records and those of other workers are waited for.
-    pub(crate) async fn is_finished(&self, held: usize) -> Result<bool, Error> {
-        let queues = self.queues().await?;
-        Ok(queues.is_some_and(|queues| self.are_finished(&queues, held)))
+    /// retries, delayed records and those of other workers are waited for. Says once if only dead
+    /// letters hold the end up.
+    pub(crate) async fn is_finished(
+        &mut self,
+        held: usize,
+        context: &CommandContext,
+    ) -> Result<bool, Error> {
+        let Some(queues) = self.queues().await? else {
+            return Ok(false);
+        };
+        if self.are_finished(&queues, held) {
+            return Ok(true);
+        }
+        if !self.has_told
+            && let Some(why) = self.blockage(&queues, held)
+        {
+            context.note(&format!(
+                "waiting for dead letters that cannot be written: {why}"
+            ));
+            self.has_told = true;
+        }
+        Ok(false)
+    }
+
+    /// Waits until they are finished.
+    pub(crate) async fn finished(&mut self, context: &CommandContext) -> Result<(), Error> {
+        while !self.is_finished(0, context).await? {
+            tokio::time::sleep(ASK_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// The group's queues; `None` if they cannot be described yet.
@@ -93,42 +123,19 @@ impl QueueBacklog {
         described == self.ends.len() && (!is_behind || unfinished <= held as u64)
     }
 
-    /// Why dead letters cannot be written, if nothing else is left.
-    fn blockage<'a>(&self, queues: &'a [QueueDescription]) -> Option<&'a str> {
-        let mut why = None;
+    /// Why dead letters cannot be written, if nothing else is waited for but the `held` records.
+    fn blockage<'a>(&self, queues: &'a [QueueDescription], held: usize) -> Option<&'a str> {
+        let (mut why, mut others) = (None, 0);
         for queue in queues {
-            if self
-                .ends
-                .contains_key(&(queue.topic.clone(), queue.partition))
+            if let Some(end) = self.ends.get(&(queue.topic.clone(), queue.partition))
                 && let Ok(Some(state)) = &queue.state
-                && state.lag() > 0
+                && state.start_offset < *end
             {
                 // Records that are blocked by their key may wait for a dead letter.
-                if state.lag() > state.dead.saturating_add(state.blocked) {
-                    return None;
-                }
+                others += state.lag() - state.dead.saturating_add(state.blocked);
                 why = why.or(state.dead_letter_error.as_deref());
             }
         }
-        why
-    }
-
-    /// Waits until they are finished, and says once if only dead letters hold that up.
-    pub(crate) async fn finished(&self, context: &CommandContext) -> Result<(), Error> {
-        let mut has_told = false;
-        loop {
-            if let Some(queues) = self.queues().await? {
-                if self.are_finished(&queues, 0) {
-                    return Ok(());
-                }
-                if !has_told && let Some(why) = self.blockage(&queues) {
-                    context.note(&format!(
-                        "waiting for dead letters that cannot be written: {why}"
-                    ));
-                    has_told = true;
-                }
-            }
-            tokio::time::sleep(ASK_INTERVAL).await;
-        }
+        why.filter(|_| others <= held as u64)
     }
 }

@@ -16,7 +16,7 @@ use highwater_commands::failure::Failure;
 /// A quarter of the locks that a queue has by default: printed records hold theirs too.
 const PREFETCH: usize = 500;
 
-struct Worker {
+struct Worker<'a> {
     jobs: Jobs,
     /// The jobs whose records are not done, in the order in which they came.
     printed: VecDeque<Job>,
@@ -24,6 +24,7 @@ struct Worker {
     remaining: usize,
     backlog: Option<QueueBacklog>,
     asked_at: Instant,
+    context: &'a CommandContext,
 }
 
 /// Joins the group, and prints its records.
@@ -54,11 +55,12 @@ pub(super) async fn run(
         remaining: count.unwrap_or(usize::MAX),
         backlog,
         asked_at: Instant::now(),
+        context,
     };
     consume_group::drain(worker, task, what, context).await
 }
 
-impl Worker {
+impl Worker<'_> {
     /// The jobs, of which no more are taken than `-n` leaves.
     fn limited(&mut self) -> &mut Jobs {
         let beyond_next = self.remaining.saturating_sub(1);
@@ -80,7 +82,7 @@ impl Worker {
     }
 }
 
-impl Source for Worker {
+impl Source for Worker<'_> {
     async fn recv(&mut self) -> Result<ConsumedRecord, Error> {
         let job = self.limited().recv().await?;
         Ok(self.hold(job))
@@ -102,10 +104,10 @@ impl Source for Worker {
 
     async fn is_at_end(&mut self) -> Result<bool, Error> {
         let is_due = self.asked_at.elapsed() >= ASK_INTERVAL;
-        let Some(backlog) = self.backlog.as_ref().filter(|_| is_due) else {
+        let Some(backlog) = self.backlog.as_mut().filter(|_| is_due) else {
             return Ok(false);
         };
-        let is_finished = backlog.is_finished(self.printed.len()).await;
+        let is_finished = backlog.is_finished(self.printed.len(), self.context).await;
         self.asked_at = Instant::now();
         is_finished
     }

@@ -72,16 +72,37 @@ fn a_reader_that_goes_uses_up_no_delivery() {
     assert_eq!(rest(&broker), "0:1\n1:1\n2:1\n");
 }
 
-#[test]
-fn a_worker_says_why_dead_letters_keep_it_from_ending() {
-    let broker = broker_with(1);
+/// Leaves the group `q` with a dead letter for the topic `missing`, which `queue work -e` names.
+fn block_a_dead_letter(broker: &DevBroker) {
     let config = "errors.deadletterqueue.topic.name=missing";
-    run(client(&broker, &["group", "alter", "q", "-c", config]));
+    run(client(broker, &["group", "alter", "q", "-c", config]));
     let words = ["queue", "work", "q", "t", "-e", "--", "sh", "-c", "exit 65"];
-    let mut command = client(&broker, &words);
+    let mut command = client(broker, &words);
     let mut worker = command.stderr(Stdio::piped()).spawn().unwrap();
     let mut notes = BufReader::new(worker.stderr.take().unwrap());
     await_note(&mut notes, "waiting for dead letters");
     interrupt(&worker);
     assert_eq!(worker.wait().unwrap().code(), Some(130));
+}
+
+#[test]
+fn a_worker_says_why_dead_letters_keep_it_from_ending() {
+    block_a_dead_letter(&broker_with(1));
+}
+
+#[test]
+fn consume_says_why_dead_letters_keep_it_from_ending_and_ends_when_they_are_written() {
+    let broker = broker_with(1);
+    block_a_dead_letter(&broker);
+    let mut command = client(&broker, &["consume", "t", "--queue", "q", "-e"]);
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut consumer = command.spawn().unwrap();
+    let mut notes = BufReader::new(consumer.stderr.take().unwrap());
+    await_note(&mut notes, "the dead-letter topic missing does not exist");
+    let config = "errors.deadletterqueue.group.enable=true";
+    run(client(
+        &broker,
+        &["topic", "create", "missing", "-c", config],
+    ));
+    assert!(consumer.wait().unwrap().success());
 }

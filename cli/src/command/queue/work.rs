@@ -82,7 +82,8 @@ async fn work(
     client: &Client,
     context: &CommandContext,
 ) -> Result<(), Failure> {
-    let backlog = QueueBacklog::all(client.admin(), &options.group, &options.topics, what).await?;
+    let mut backlog =
+        QueueBacklog::all(client.admin(), &options.group, &options.topics, what).await?;
     let (report, mut failures) = mpsc::channel(1);
     let program = Arc::new(Program::new(options.command.clone(), report));
     let handler = {
