@@ -123,7 +123,7 @@ pub use health::{Event, Health, Problem, ProblemKind, Statistics};
 pub use highwater_proto::batch::{BatchBuilder, Compression, Header, Headers, NewRecord};
 pub use highwater_proto::{ApiError, FindingReason, Offset, Reason, TopicId, TopicPartition};
 #[doc(hidden)] // For our own tools.
-pub use highwater_proto::{election, lag, whole_name_pattern};
+pub use highwater_proto::{election, lag, queue::DEAD_LETTER_PREFIX, whole_name_pattern};
 pub use identity::Identity;
 pub use named_producer::NamedProducer;
 pub use offsets::{FoundOffset, StartOffset};

@@ -1,8 +1,12 @@
-//! What the coordinator of a share group tells the partitions about its queues.
+//! What the coordinator of a share group tells the partitions about its queues, and how dead
+//! letters are marked.
 
 use std::sync::Arc;
 
 use crate::internal::v1::{self as wire, queue_control};
+
+/// The prefix of the headers that a broker adds to a dead letter, as in KIP-1191.
+pub const DEAD_LETTER_PREFIX: &str = "__dlq.errors.";
 
 /// Opens, resets or drops the queue of a group in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]

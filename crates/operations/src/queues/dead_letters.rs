@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use highwater_machines::HostedPartition;
 use highwater_partition::queue::{Courier, Draft, Queue, Status};
 use highwater_proto::batch::{BatchBuilder, Compression, Header, NewRecord, ProducerStamp, Record};
+use highwater_proto::queue::DEAD_LETTER_PREFIX;
 use highwater_proto::{
     ApiError, PartitionIndex, ProducerEpoch, Reason, Sequence, TopicIdPartition,
 };
@@ -29,8 +30,6 @@ use crate::isolation::Isolation;
 const LETTERS_AT_ONCE: usize = 500;
 const BATCH_BYTES: u64 = 256 << 10;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// The prefix of a dead letter's headers, as in KIP-1191.
-const HEADER_PREFIX: &str = "__dlq.errors.";
 
 /// The dead letters of one feeder. Dropping it ends the errand that is under way.
 pub(super) struct Post {
@@ -318,10 +317,10 @@ impl Origin {
             ("message", message.to_owned()),
         ];
         let own = record.into_iter().flat_map(|it| it.headers.iter());
-        let own = own.filter(|header| !header.key.starts_with(HEADER_PREFIX));
+        let own = own.filter(|header| !header.key.starts_with(DEAD_LETTER_PREFIX));
         let room = highwater_proto::batch::MAX_HEADERS as usize - facts.len();
         let facts = facts.map(|(name, value)| Header {
-            key: format!("{HEADER_PREFIX}{name}"),
+            key: format!("{DEAD_LETTER_PREFIX}{name}"),
             value: Some(Bytes::from(value)),
         });
         own.take(room).chain(facts).collect()

@@ -1,15 +1,8 @@
 //! The headers with which brokers write a dead letter; they are those of KIP-1191.
 
-use highwater_client::{ConsumedRecord, Header};
+use highwater_client::{ConsumedRecord, DEAD_LETTER_PREFIX, Header};
 
 use crate::dead_record::{Origin, header};
-
-const PREFIX: &str = "__dlq.errors.";
-const ORIGIN: [&str; 3] = [
-    "__dlq.errors.topic",
-    "__dlq.errors.partition",
-    "__dlq.errors.offset",
-];
 
 /// A record of a dead-letter topic.
 pub(super) struct Letter {
@@ -20,7 +13,8 @@ pub(super) struct Letter {
 impl Letter {
     /// `None` unless the record is a dead letter of `group`: groups may share a topic.
     pub(super) fn of(record: ConsumedRecord, group: &str) -> Option<Self> {
-        let origin = Origin::in_headers(&record, ORIGIN)?;
+        let names = ["topic", "partition", "offset"].map(header_name);
+        let origin = Origin::in_headers(&record, names.each_ref().map(String::as_str))?;
         let letter = Self { record, origin };
         (letter.fact("group")? == group).then_some(letter)
     }
@@ -37,10 +31,15 @@ impl Letter {
     /// Those of the record that was given up.
     pub(super) fn own_headers(&self) -> Vec<Header> {
         let all = self.record.headers.iter();
-        all.filter(|it| !it.key.starts_with(PREFIX)).collect()
+        all.filter(|it| !it.key.starts_with(DEAD_LETTER_PREFIX))
+            .collect()
     }
 
     fn fact(&self, name: &str) -> Option<String> {
-        header(&self.record, &format!("{PREFIX}{name}"))
+        header(&self.record, &header_name(name))
     }
+}
+
+fn header_name(fact: &str) -> String {
+    format!("{DEAD_LETTER_PREFIX}{fact}")
 }

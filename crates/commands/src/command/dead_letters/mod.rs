@@ -7,14 +7,13 @@ mod replay;
 use clap::Args;
 use futures::future::LocalBoxFuture;
 use highwater_client::{Admin, Reason};
+use highwater_topic::config_keys::group::DEAD_LETTER_TOPIC;
 
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 use crate::group_names;
 
-/// The group config that names the dead-letter topic.
-pub(crate) const TOPIC_CONFIG: &str = "errors.deadletterqueue.topic.name";
 /// The topic config that lets a topic take dead letters.
 pub(crate) const ENABLE_CONFIG: &str = "errors.deadletterqueue.group.enable";
 
@@ -62,14 +61,14 @@ async fn topic_of(admin: &Admin, group: &str, what: &str) -> Result<String, Fail
             .remedy("see which there are: highwater group list"));
     }
     let mut configs = configs.into_iter();
-    let named = configs.find(|config| config.name == TOPIC_CONFIG && !config.value.is_empty());
+    let named = configs.find(|it| it.name == DEAD_LETTER_TOPIC && !it.value.is_empty());
     named.map(|config| config.value).ok_or_else(|| {
         Failure::new(what, "it has no dead-letter topic, so it keeps none")
             .remedy(format!(
                 "create one: highwater topic create {group}-dead -c {ENABLE_CONFIG}=true"
             ))
             .remedy(format!(
-                "and name it: highwater group alter {group} -c {TOPIC_CONFIG}={group}-dead"
+                "and name it: highwater group alter {group} -c {DEAD_LETTER_TOPIC}={group}-dead"
             ))
     })
 }

@@ -6,13 +6,14 @@ use std::time::Duration;
 use clap::Args;
 use highwater_client::{Admin, Error, GroupConfig, GroupKind, Reason};
 use highwater_terminal::Table;
+use highwater_topic::config_keys::group::DEAD_LETTER_TOPIC;
 use serde::Serialize;
 use tokio::time::timeout;
 
 use super::configs::shown;
 use super::kind::kind_of;
 use super::selection::Selection;
-use crate::command::dead_letters::{ENABLE_CONFIG, TOPIC_CONFIG};
+use crate::command::dead_letters::ENABLE_CONFIG;
 use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -78,7 +79,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             }
         }
     }
-    let named = changed.iter().rfind(|change| change.config == TOPIC_CONFIG);
+    let named = changed.iter().rfind(|it| it.config == DEAD_LETTER_TOPIC);
     if let Some(topic) = named.and_then(|change| change.to.as_deref())
         && !topic.is_empty()
     {
