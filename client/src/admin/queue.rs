@@ -1,6 +1,6 @@
 //! The queues of share groups, and the configs of groups.
 
-use highwater_proto::{Offset, v1};
+use highwater_proto::{Offset, lag, v1};
 use v1::queues_service_client::QueuesServiceClient;
 
 use super::Admin;
@@ -105,8 +105,14 @@ impl QueueState {
     /// Number of records that are not done.
     #[must_use]
     pub fn lag(&self) -> u64 {
-        let held_back = [self.locked, self.waiting, self.blocked, self.dead];
-        (held_back.into_iter()).fold(self.available, u64::saturating_add)
+        lag::of_queue(&v1::QueueState {
+            available: self.available,
+            locked: self.locked,
+            waiting: self.waiting,
+            blocked: self.blocked,
+            dead: self.dead,
+            ..v1::QueueState::default()
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use highwater_cluster::{Partitions, queue_state};
 use highwater_net::metrics::Catalog;
+use highwater_proto::lag;
 use highwater_proto::v1::{QueueObstacle, QueueState};
 use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec};
 
@@ -107,7 +108,7 @@ fn outcomes(state: &QueueState) -> [(&'static str, u64); 4] {
 
 /// That of the oldest record which is not done; zero if there is none, or it is from the future.
 fn age(state: &QueueState, now_ms: Option<i64>) -> Option<Duration> {
-    if unfinished(state).iter().all(|(_, count)| *count == 0) {
+    if lag::of_queue(state) == 0 {
         return Some(Duration::ZERO);
     }
     let ms = now_ms?.saturating_sub(state.oldest_timestamp_ms?);
