@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_kafka::messages::AcknowledgementBatch;
-use highwater_operations::{Acknowledgement, Verdict};
+use highwater_partition::queue::{Acknowledgement, Verdict};
 use highwater_proto::ApiError;
 use highwater_storage::Offset;
 

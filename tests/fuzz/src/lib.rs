@@ -7,6 +7,7 @@ pub mod corpus;
 mod credentials;
 mod grpc;
 mod kafka;
+mod letters;
 mod machines;
 mod mirror;
 mod parts;
@@ -24,6 +25,11 @@ mod checkpoint;
 #[allow(dead_code, reason = "only what is read is fuzzed")]
 #[path = "../../../crates/mirror/src/offset_map.rs"]
 mod offset_map;
+
+// The reader of dead letters names this file of `highwater-commands` from the root of its crate.
+#[allow(dead_code, reason = "only what is read is fuzzed")]
+#[path = "../../../crates/commands/src/dead_record.rs"]
+mod dead_record;
 
 pub use streams::is_refusal;
 
@@ -80,6 +86,9 @@ targets! {
     machines::partition_state, partition_seeds, 4;
     machines::controller_state, controller_seeds, 8;
     machines::coordinator_state, coordinator_seeds, 8;
+    machines::acknowledgement, acknowledgement_seeds, 4;
+    machines::due_time, due_time_seeds, 4;
+    letters::dead_letter, seeds, 1;
     credentials::sasl, sasl_seeds, 1;
     credentials::token, token_seeds, 1;
     credentials::certificate, certificate_seeds, 4;

@@ -5,6 +5,7 @@
 
 mod commands;
 mod queues;
+mod workers;
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use highwater_proto::batch::BatchHeader;
 use highwater_storage::{Offset, RaftIndex, Term};
 
 pub(crate) use self::commands::{controller_seeds, coordinator_seeds, partition_seeds};
+pub(crate) use self::workers::{acknowledgement, acknowledgement_seeds, due_time, due_time_seeds};
 use crate::parts;
 
 /// What the three machines have in common.

@@ -188,6 +188,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         &[
             "highwater-auth",
             "highwater-backup",
+            "highwater-client",
             "highwater-consensus",
             "highwater-controller",
             "highwater-coordinator",

@@ -26,7 +26,7 @@ use crate::batch::sample;
 const MOST_QUEUES: usize = 3;
 /// The most offers for one take.
 const MOST_OFFERS: usize = 8;
-const NOW_MS: i64 = 1_000;
+pub(super) const NOW_MS: i64 = 1_000;
 
 /// Makes a step of each queue for each verdict, with configs that change in between. Half of the
 /// locks get no verdict, and end by their time.
@@ -56,18 +56,28 @@ pub(super) fn lead(machine: &mut PartitionMachine) {
                 now_ms: Some(NOW_MS),
                 at: Duration::from_secs(number * 20),
             };
-            step(machine, group, (*config, verdict), moment, &mut deadlines);
+            let work = |draft: &mut Draft<'_>, queue: &Queue| {
+                post(draft, queue);
+                for run in queue.unfinished().step_by(2) {
+                    settle(draft, run, verdict);
+                }
+                draft.expire();
+                take(draft, Holder::native("m"), config, moment.end);
+            };
+            step(machine, group, config, moment, &mut deadlines, work);
         }
     }
 }
 
-fn step(
+/// Describes a queue, lets `work` draft a step, and applies that. Returns whether there was one.
+pub(super) fn step(
     machine: &mut PartitionMachine,
     group: &Arc<str>,
-    (config, verdict): (&ShareConfig, &Verdict),
+    config: &ShareConfig,
     moment: Moment,
     deadlines: &mut Deadlines,
-) {
+    work: impl FnOnce(&mut Draft<'_>, &Queue),
+) -> bool {
     let queues = Arc::clone(&machine.state().queues);
     let queue = queues.get(group).expect("no step drops a queue");
     let state = queues.describe(queue, config, (moment.end, moment.now_ms), true);
@@ -76,14 +86,9 @@ fn step(
     assert!(supply.records <= u64::from(config.max_locks), "{supply:?}");
     let draft = Draft::new(&queues, group, config, moment, deadlines);
     let mut draft = draft.expect("the partition has the queue");
-    post(&mut draft, queue);
-    for run in queue.unfinished().step_by(2) {
-        settle(&mut draft, run, verdict);
-    }
-    draft.expire();
-    take(&mut draft, config, moment.end);
+    work(&mut draft, queue);
     let Some(step) = draft.finish() else {
-        return;
+        return false;
     };
     let (grant, command) = (step.grant(), Command::StepQueue(Box::new(step)));
     let (topic, limits) = (TopicConfig::default(), ProducerBudget::default().limits());
@@ -93,6 +98,7 @@ fn step(
     let queue = machine.state().queues.get(group);
     let until = moment.at + Duration::from_millis(config.lock_ms.into());
     deadlines.applied(grant, queue.expect("no step drops a queue"), until);
+    true
 }
 
 /// Finishes the courier's batch, or gives it the next one.
@@ -119,16 +125,19 @@ fn settle(draft: &mut Draft<'_>, run: &Run, verdict: &Verdict) {
     }
 }
 
-/// Takes from a log in which every fourth offset has no record, and the others have two keys.
-fn take(draft: &mut Draft<'_>, config: &ShareConfig, end: Offset) {
-    let mut take = Take::new(Holder::native("m"));
-    let mut demand = Demand {
+pub(super) fn demand() -> Demand {
+    Demand {
         records: 10,
         bytes: u64::MAX,
         is_empty: true,
         is_of_batches: true,
         ends_batches: true,
-    };
+    }
+}
+
+/// Takes from a log in which every fourth offset has no record, and the others have two keys.
+pub(super) fn take(draft: &mut Draft<'_>, holder: Holder, config: &ShareConfig, end: Offset) {
+    let (mut take, mut demand) = (Take::new(holder), demand());
     let offered = |offset: u64| {
         let record = Record {
             offset: highwater_proto::Offset(offset),
@@ -155,7 +164,7 @@ fn take(draft: &mut Draft<'_>, config: &ShareConfig, end: Offset) {
     }
 }
 
-fn control(group: &str, generation: u64, action: Action) -> Bytes {
+pub(super) fn control(group: &str, generation: u64, action: Action) -> Bytes {
     let control = Control {
         group: group.into(),
         generation,
