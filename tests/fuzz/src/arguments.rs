@@ -90,8 +90,11 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         r"%t/%p@%o %T %k{hex}\t%v{json} %s{base64} %h{json} %h %%\x41\n",
         "cleanup.policy=compact,delete\nretention.ms=60000",
         "share.auto.offset.reset=by_duration:P1DT2H3M4.5S\nqueue.order=key",
+        "errors.deadletterqueue.topic.name=dead\nqueue.delay.header=due",
     ];
     let defaults = config_keys::own().map(|key| format!("{}={}", key.name, key.default_value()));
-    let all = written.map(String::from).into_iter().chain(defaults);
+    let of_groups = ShareConfig::keys().map(|key| format!("{}={}", key.name, key.default_value()));
+    let all = written.map(String::from).into_iter();
+    let all = all.chain(defaults).chain(of_groups);
     all.map(String::into_bytes).collect()
 }

@@ -18,11 +18,23 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(Schema::for_clients);
 /// Decodes a request, and encodes it again.
 type Recode = fn(&[u8]) -> Option<Vec<u8>>;
 
-/// Requests with nested messages, a `oneof`, lists of strings and lists of numbers.
-const METHODS: [(&str, Recode); 3] = [
+/// Requests with nested messages, a `oneof`, lists of strings, lists of numbers and a map.
+const METHODS: [(&str, Recode); 9] = [
     ("ProduceService/Produce", recode::<v1::ProduceRequest>),
     ("FetchService/Subscribe", recode::<v1::SubscribeRequest>),
     ("GroupsService/Heartbeat", recode::<v1::HeartbeatRequest>),
+    (
+        "QueuesService/Heartbeat",
+        recode::<v1::QueueHeartbeatRequest>,
+    ),
+    ("QueuesService/Take", recode::<v1::TakeRequest>),
+    ("QueuesService/Settle", recode::<v1::SettleRequest>),
+    ("QueuesService/Reset", recode::<v1::ResetQueuesRequest>),
+    ("QueuesService/Delete", recode::<v1::DeleteQueuesRequest>),
+    (
+        "QueuesService/AlterConfigs",
+        recode::<v1::AlterGroupConfigsRequest>,
+    ),
 ];
 
 fn recode<M: Message + Default>(bytes: &[u8]) -> Option<Vec<u8>> {
@@ -88,5 +100,64 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         v1::HeartbeatRequest::default().encode_to_vec(),
     ];
     let seed = |(method, request)| [vec![method, 2], request].concat();
+    let requests = requests.into_iter().chain(of_queues());
     (0..).zip(requests).map(seed).collect()
+}
+
+/// In the order of [`METHODS`].
+fn of_queues() -> [Vec<u8>; 6] {
+    let name = || "n".to_owned();
+    let partition = Some(v1::TopicPartition {
+        topic: name(),
+        ..Default::default()
+    });
+    let rejection = v1::Acknowledgement {
+        verdict: v1::Verdict::Reject.into(),
+        retry_after_ms: Some(5),
+        message: name(),
+        ..Default::default()
+    };
+    let partitions = vec![v1::QueuePartitionRequest {
+        partition: partition.clone(),
+        acknowledgements: vec![rejection],
+    }];
+    let heartbeat = v1::QueueHeartbeatRequest {
+        member_epoch: -1,
+        topics: vec![name()],
+        ..Default::default()
+    };
+    let take = v1::TakeRequest {
+        partitions: partitions.clone(),
+        max_records: 10,
+        ..Default::default()
+    };
+    let settle = v1::SettleRequest {
+        group_id: name(),
+        member_id: name(),
+        partitions,
+    };
+    let reset = v1::ResetQueuesRequest {
+        group_id: name(),
+        queues: vec![v1::QueueReset {
+            partition,
+            offset: 5,
+        }],
+    };
+    let delete = v1::DeleteQueuesRequest {
+        group_id: name(),
+        topics: vec![name()],
+    };
+    let alter = v1::AlterGroupConfigsRequest {
+        set: [(name(), name())].into(),
+        unset: vec![name()],
+        ..Default::default()
+    };
+    [
+        heartbeat.encode_to_vec(),
+        take.encode_to_vec(),
+        settle.encode_to_vec(),
+        reset.encode_to_vec(),
+        delete.encode_to_vec(),
+        alter.encode_to_vec(),
+    ]
 }

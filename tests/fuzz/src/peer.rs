@@ -1,4 +1,5 @@
-//! Raft's messages and the entries of log copies, as they come from other brokers.
+//! Raft's messages, the entries of log copies and the controls of queues, as they come from other
+//! brokers.
 //!
 //! The decoders are private to `highwater-cluster`, which needs most of the broker. They depend
 //! on none of that, so their files are compiled here.
@@ -12,8 +13,12 @@ mod wire;
 use bytes::Bytes;
 use highwater_proto::batch::Compression;
 use highwater_proto::internal::v1::{
-    DataRequest, LogEntry, LogEntryKind, RaftMessage, RaftMessageType, RaftSnapshot,
+    ControlQueueRequest, DataRequest, LogEntry, LogEntryKind, QueueTarget, RaftMessage,
+    RaftMessageType, RaftSnapshot,
 };
+use highwater_proto::queue::{Action, Control, Start};
+use highwater_proto::transaction::decode_partition;
+use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
 use prost::Message;
 
 use crate::batch;
@@ -23,8 +28,23 @@ const LIMITS: wire::Limits = wire::Limits {
     snapshot_bytes: 512,
 };
 
-/// The input is a request with messages. A checksum of 0 stands for the right one.
+/// The input is a request with messages, or with a control.
 pub(crate) fn peer_message(input: &[u8]) -> bool {
+    raft_messages(input) | queue_control(input).is_some()
+}
+
+fn queue_control(input: &[u8]) -> Option<()> {
+    let request = ControlQueueRequest::decode(input).ok()?;
+    let partition = decode_partition(request.target?.partition).ok()?;
+    assert_eq!(decode_partition(Some(partition.into())), Ok(partition));
+    let control = Control::decode(request.control).ok()?;
+    let again = Control::decode(Some((&control).into()));
+    assert_eq!(again, Ok(control));
+    Some(())
+}
+
+/// A checksum of 0 stands for the right one.
+fn raft_messages(input: &[u8]) -> bool {
     let Ok(request) = DataRequest::decode(input) else {
         return false;
     };
@@ -78,6 +98,41 @@ fn seal(message: &mut RaftMessage) {
 }
 
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
+    [raft_seeds(), control_seeds()].concat()
+}
+
+fn control_seeds() -> Vec<Vec<u8>> {
+    let partition = TopicIdPartition {
+        topic: TopicId::default(),
+        index: PartitionIndex(1),
+    };
+    let request = |action| {
+        let control = Control {
+            group: "g".into(),
+            generation: 7,
+            is_native: true,
+            action,
+        };
+        let target = QueueTarget {
+            partition: Some(partition.into()),
+            ..QueueTarget::default()
+        };
+        let request = ControlQueueRequest {
+            target: Some(target),
+            control: Some((&control).into()),
+        };
+        request.encode_to_vec()
+    };
+    let actions = [
+        Action::Open(Start::Latest),
+        Action::Open(Start::Time(900)),
+        Action::Reset(Start::Offset(3)),
+        Action::Drop,
+    ];
+    Vec::from(actions.map(request))
+}
+
+fn raft_seeds() -> Vec<Vec<u8>> {
     let message = |kind: RaftMessageType, index| RaftMessage {
         group_id: 3,
         r#type: kind.into(),

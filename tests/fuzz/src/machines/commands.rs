@@ -23,6 +23,7 @@ use super::{Replicated, queues};
 use crate::batch::sample;
 use crate::parts;
 
+const NOW: Timestamp = Timestamp(1_000);
 const TOPIC: TopicId = TopicId(Uuid::from_u128(9));
 const PARTITION: TopicIdPartition = TopicIdPartition {
     topic: TOPIC,
@@ -223,7 +224,7 @@ fn classic_join(member: &str) -> coordinator::Command {
     }))
 }
 
-fn share_join(member: &str) -> coordinator::Command {
+fn share_heartbeat(member: &str, presence: coordinator::HeartbeatKind) -> coordinator::Command {
     let heartbeat = share::Heartbeat {
         member: share::Member {
             id: member.into(),
@@ -233,17 +234,63 @@ fn share_join(member: &str) -> coordinator::Command {
             session_timeout_ms: 30_000,
             topics: ["t".to_owned()].into(),
         },
-        presence: coordinator::HeartbeatKind::Join,
+        presence,
         names_topics: true,
         is_native: true,
         config: Arc::default(),
     };
+    share_request(share::Action::Heartbeat(heartbeat))
+}
+
+fn share_request(action: share::Action) -> coordinator::Command {
     coordinator::Command::from(share::Request {
         group: "s".into(),
-        action: share::Action::Heartbeat(heartbeat),
+        action,
         catalog: catalog(),
         at: Duration::ZERO,
     })
+}
+
+/// Both partitions confirm the group's control with this number, counted from 0.
+fn share_report(number: u64) -> coordinator::Command {
+    let generation = NOW.0.unsigned_abs() + number;
+    let receipt = |index| share::Receipt {
+        partition: TopicIdPartition {
+            index: PartitionIndex(index),
+            ..PARTITION
+        },
+        generation,
+        outcome: share::Outcome::At(generation),
+    };
+    share_request(share::Action::Report(vec![receipt(0), receipt(1)]))
+}
+
+/// A share group from its founding to its end, with every kind of change.
+fn share_seeds() -> Vec<Vec<u8>> {
+    use coordinator::HeartbeatKind::{Join, Leave};
+    let commands = vec![
+        share_heartbeat("e", Join),
+        share_heartbeat("f", Join),
+        share_report(0),
+        share_heartbeat("e", Leave),
+        share_heartbeat("f", Leave),
+        share_request(share::Action::Reset {
+            is_native: true,
+            starts: vec![(PARTITION, highwater_proto::queue::Start::Time(5))],
+        }),
+        coordinator::Command::DeleteGroup { group: "s".into() },
+        share_report(2),
+    ];
+    history(commands, |machine: &CoordinatorReplica, command| {
+        let entries = coordinate(machine, command);
+        assert!(!entries.is_empty(), "a command changes nothing");
+        entries
+    })
+}
+
+fn coordinate(machine: &CoordinatorReplica, command: coordinator::Command) -> Vec<Bytes> {
+    let heard = &mut Default::default();
+    proposed(machine.decide(command, RaftIndex(1), NOW, heard))
 }
 
 pub(crate) fn coordinator_seeds() -> Vec<Vec<u8>> {
@@ -275,8 +322,6 @@ pub(crate) fn coordinator_seeds() -> Vec<Vec<u8>> {
         heartbeat("a", HeartbeatKind::Leave),
         classic_join("c"),
         classic_join("d"),
-        share_join("e"),
-        share_join("f"),
         Command::Expire {
             members: Vec::new(),
             rebalances: vec!["k".into()],
@@ -290,8 +335,5 @@ pub(crate) fn coordinator_seeds() -> Vec<Vec<u8>> {
         act(Action::Enlist(producer, participants)),
         act(Action::End(end)),
     ];
-    history(commands, |machine: &CoordinatorReplica, command| {
-        let heard = &mut Default::default();
-        proposed(machine.decide(command, RaftIndex(1), Timestamp(1_000), heard))
-    })
+    [history(commands, coordinate), share_seeds()].concat()
 }

@@ -215,12 +215,21 @@ pub(super) fn entries() -> Vec<Bytes> {
         run(3, 1, Some(queue_run::Status::WaitingUntilMs(NOW_MS))),
         run(4, 1, Some(queue_run::Status::Done(true))),
         run(5, 2, locked(false)),
+        wire::QueueRun {
+            key: Some(queue_run::Key::Keyless(true)),
+            ..run(7, 2, None)
+        },
     ];
     let step = wire::QueueStep {
         courier: Some(wire::QueueCourier {
             topic_id: Bytes::from_static(&[9; 16]),
             offsets: vec![0],
             ..wire::QueueCourier::default()
+        }),
+        totals: Some(wire::QueueTotals {
+            accepted: 1,
+            rejected: 1,
+            ..wire::QueueTotals::default()
         }),
         ..first_step("g", runs)
     };
