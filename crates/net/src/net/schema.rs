@@ -230,7 +230,7 @@ impl Scanner {
     /// Takes the next bytes of the message.
     ///
     /// # Errors
-    /// [`Malformed`]: decoding would fail as well.
+    /// [`Malformed`]: no encoder writes that.
     pub(crate) fn push(&mut self, schema: &Schema, mut bytes: &[u8]) -> Result<(), Malformed> {
         while !bytes.is_empty() {
             let used = match self.state {
@@ -279,15 +279,15 @@ impl Scanner {
     fn after_key(&self, schema: &Schema, key: u64) -> Result<State, Malformed> {
         let number =
             u32::try_from(key >> 3).map_err(|_| Malformed("a field number is too large"))?;
+        let (message, _) = *self.open.last().expect("a key stands inside a message");
+        let field = schema.field(message, number);
         match key & 7 {
+            // The decoder would read the entry of a map all the same, and nobody would count it.
+            0 | 1 | 5 if field.is_some() => Err(Malformed("a field has the wrong wire type")),
             0 => Ok(State::Number(Varint::default())),
             1 => Ok(State::Skip(self.at + 8)),
             5 => Ok(State::Skip(self.at + 4)),
-            2 => {
-                let (message, _) = *self.open.last().expect("a key stands inside a message");
-                let field = schema.field(message, number);
-                Ok(State::Length(Varint::default(), field))
-            }
+            2 => Ok(State::Length(Varint::default(), field)),
             _ => Err(Malformed("a field has an unknown wire type")),
         }
     }
@@ -430,6 +430,7 @@ mod tests {
             (&[0x0a, 0x05, 0x00][..], too_long),
             (&[0x0a], "a field is cut short"),
             (&[0x0b], "a field has an unknown wire type"),
+            (&[0x08, 0x00], "a field has the wrong wire type"),
             (&[0xff; 11], "a number has more than 10 bytes"),
             // a partition of 2 bytes with a topic of 4
             (&[0x0a, 0x02, 0x0a, 0x04, 0, 0, 0, 0], too_long),
