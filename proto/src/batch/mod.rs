@@ -55,7 +55,7 @@ pub use record::{
     RecordView,
 };
 pub use sparse::{KeyedRecord, Retained};
-pub use validate::{Limits, validate, validate_with_gaps};
+pub use validate::{Limits, check_intact, validate, validate_with_gaps};
 
 #[cfg(test)]
 mod interoperability;

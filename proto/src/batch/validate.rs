@@ -64,6 +64,17 @@ pub fn validate(batch: &[u8], limits: &Limits) -> Result<BatchHeader, Error> {
     Ok(header)
 }
 
+/// Returns the header of a batch that another broker has built, if it has arrived as it was sent.
+///
+/// # Errors
+/// What is wrong with its header, its length or its checksum.
+pub fn check_intact(batch: &[u8]) -> Result<BatchHeader, Error> {
+    let header = BatchHeader::parse(batch)?;
+    check_length(&header, batch)?;
+    check_checksum(&header, batch)?;
+    Ok(header)
+}
+
 /// As [`validate`] and [`check_readable`](super::check_readable) together, for a batch that may
 /// have offsets without records: before any of its records, or instead of all. Returns its header
 /// and the number of its records' headers. Holds all that is decompressed.
@@ -286,6 +297,16 @@ mod tests {
             builder.append(&record).unwrap();
         }
         builder.finish(codec, None).unwrap().to_vec()
+    }
+
+    #[test]
+    fn a_batch_that_was_cut_or_changed_on_its_way_is_not_intact() {
+        let mut sent = batch(Compression::None);
+        assert_eq!(check_intact(&sent).unwrap().record_count, 3);
+        let last = sent.len() - 1;
+        assert!(check_intact(&sent[..last]).is_err());
+        sent[last] ^= 1;
+        assert!(check_intact(&sent).is_err());
     }
 
     fn reseal(batch: &mut [u8]) {

@@ -10,7 +10,7 @@ use highwater_controller::wire::encode_cluster_id;
 use highwater_machines::{self as replica, HostedPartition, PartitionName, unknown_topic_id};
 use highwater_net::ConnectionInfo;
 use highwater_partition::{self as partition, FirstSequence, PartitionRole, PartitionShared};
-use highwater_proto::batch::BatchHeader;
+use highwater_proto::batch;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::queue::{Confirmation, Control, Start};
 use highwater_proto::transaction::decode_partition;
@@ -202,7 +202,7 @@ impl QueueLeaders {
 
     async fn append_here(&self, target: TopicIdPartition, batch: Bytes) -> Result<(), ApiError> {
         let here = self.led_here(target).await?;
-        let header = BatchHeader::parse(&batch).map_err(|it| ApiError::from(&it))?;
+        let header = batch::check_intact(&batch).map_err(|it| ApiError::from(&it))?;
         let min_in_sync = here.shared.config().min_insync_replicas as usize;
         let (bytes, (reply, answer)) = (batch.len(), Reply::once());
         let command = partition::Command::Produce {

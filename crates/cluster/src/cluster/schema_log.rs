@@ -229,7 +229,7 @@ impl SchemaLog {
     }
 
     async fn append_here(&self, offset: u64, batch: Bytes) -> Result<bool, ApiError> {
-        let header = batch::BatchHeader::parse(&batch).map_err(|it| ApiError::from(&it))?;
+        let header = batch::check_intact(&batch).map_err(|it| ApiError::from(&it))?;
         let (bytes, offset) = (batch.len(), Offset(offset));
         let command = partition::Command::ProduceAt {
             batch,
