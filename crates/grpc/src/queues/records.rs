@@ -6,10 +6,9 @@ use highwater_net::access::Caller;
 use highwater_net::budget::Charge;
 use highwater_operations::{
     Acknowledgement, Exchange, Exchanged, Holder, Operations, PartOutcome, QueuePart, TakeForm,
-    TakeLimits, Taken, Verdict,
+    TakeLimits, Taken,
 };
 use highwater_proto::{ApiError, v1};
-use highwater_storage::Offset;
 use tokio::time::Instant;
 
 use crate::decode::{invalid, partition};
@@ -111,24 +110,13 @@ fn decode<'a>(
 }
 
 fn acknowledgement(one: &v1::Acknowledgement) -> Result<Acknowledgement, ApiError> {
-    let verdict = match one.verdict() {
-        v1::Verdict::Accept => Verdict::Accept,
-        v1::Verdict::Release => Verdict::Release(one.retry_after_ms),
-        v1::Verdict::Reject => Verdict::Reject(one.message.as_str().into()),
-        v1::Verdict::Renew => Verdict::Renew,
-        v1::Verdict::GiveBack => Verdict::GiveBack,
-        v1::Verdict::Unspecified => {
-            let verdict = one.verdict;
-            return Err(invalid(format!(
-                "`verdict` is {verdict}, which is not a known value"
-            )));
-        }
+    let verdict = one.verdict;
+    let unknown = || {
+        invalid(format!(
+            "`verdict` is {verdict}, which is not a known value"
+        ))
     };
-    Ok(Acknowledgement {
-        offsets: Offset(one.offset)..Offset(one.offset.saturating_add(one.count.max(1).into())),
-        grant: Some(one.grant),
-        verdict,
-    })
+    Acknowledgement::decode(one).ok_or_else(unknown)
 }
 
 /// The partitions of which there is something to say.

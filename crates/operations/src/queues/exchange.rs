@@ -473,9 +473,7 @@ impl Part {
 fn check(all: &[Acknowledgement]) -> Result<(), ApiError> {
     let problem = if all.len() > MAX_ACKNOWLEDGEMENTS {
         format!("are more than {MAX_ACKNOWLEDGEMENTS}: send them in several requests")
-    } else if all.iter().any(|one| one.offsets.is_empty())
-        || !all.is_sorted_by(|one, next| one.offsets.end <= next.offsets.start)
-    {
+    } else if !Acknowledgement::are_in_order(all) {
         "overlap, or are not in the order of their offsets: sort them".to_owned()
     } else {
         return Ok(());

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use highwater_proto::v1;
 use highwater_storage::Offset;
 
 use super::draft::Draft;
@@ -59,9 +60,35 @@ pub enum Unsettled {
     NoRenewal,
 }
 
+impl Acknowledgement {
+    /// That of a native member; `None` if its verdict is not known.
+    pub fn decode(sent: &v1::Acknowledgement) -> Option<Self> {
+        let end = sent.offset.saturating_add(sent.count.max(1).into());
+        Some(Self {
+            offsets: Offset(sent.offset)..Offset(end),
+            grant: Some(sent.grant),
+            verdict: match sent.verdict() {
+                v1::Verdict::Accept => Verdict::Accept,
+                v1::Verdict::Release => Verdict::Release(sent.retry_after_ms),
+                v1::Verdict::Reject => Verdict::Reject(sent.message.as_str().into()),
+                v1::Verdict::Renew => Verdict::Renew,
+                v1::Verdict::GiveBack => Verdict::GiveBack,
+                v1::Verdict::Unspecified => return None,
+            },
+        })
+    }
+
+    /// Whether each has records, and comes after those before it.
+    pub fn are_in_order(all: &[Self]) -> bool {
+        all.iter().all(|one| !one.offsets.is_empty())
+            && all.is_sorted_by(|one, next| one.offsets.end <= next.offsets.start)
+    }
+}
+
 impl Draft<'_> {
-    /// Applies acknowledgements that do not overlap, and returns those that fail by their places.
-    /// Those of a session apply together or not at all, as in Kafka.
+    /// Applies acknowledgements that [are in order](Acknowledgement::are_in_order), and returns
+    /// those that fail by their places. Those of a session apply together or not at all, as in
+    /// Kafka.
     pub fn settle(&mut self, holder: Holder, all: &[Acknowledgement]) -> Vec<(usize, Unsettled)> {
         let held = Vec::from_iter(all.iter().map(|one| self.held(holder, one)));
         let failure =

@@ -153,30 +153,18 @@ fn check_decoded(batches: &[AcknowledgementBatch], all: &[Acknowledgement]) {
 
 /// A native member can name any offsets, grant, pause and message.
 fn of_grpc(input: &[u8]) -> Option<bool> {
-    let one = |sent: v1::Acknowledgement| {
-        Some(Acknowledgement {
-            offsets: Offset(sent.offset)..Offset(sent.offset.saturating_add(sent.count.into())),
-            grant: Some(sent.grant),
-            verdict: match sent.verdict() {
-                v1::Verdict::Accept => Verdict::Accept,
-                v1::Verdict::Release => Verdict::Release(sent.retry_after_ms),
-                v1::Verdict::Reject => Verdict::Reject(sent.message.as_str().into()),
-                v1::Verdict::Renew => Verdict::Renew,
-                v1::Verdict::GiveBack => Verdict::GiveBack,
-                v1::Verdict::Unspecified => return None,
-            },
-        })
-    };
     let sent = v1::QueuePartitionRequest::decode(input).ok()?;
-    let all: Option<Vec<_>> = sent.acknowledgements.into_iter().map(one).collect();
+    let all: Option<Vec<_>> = sent
+        .acknowledgements
+        .iter()
+        .map(Acknowledgement::decode)
+        .collect();
     Some(settle(native(), &all?))
 }
 
 /// Returns whether there are some, and all apply. A queue gets only those that are in order.
 fn settle(holder: Holder, all: &[Acknowledgement]) -> bool {
-    let is_in_order = all.iter().all(|one| !one.offsets.is_empty())
-        && all.is_sorted_by(|one, next| one.offsets.end <= next.offsets.start);
-    if all.is_empty() || !is_in_order {
+    if all.is_empty() || !Acknowledgement::are_in_order(all) {
         return false;
     }
     let is_of_other = |run: &Run| run.lock().is_some_and(|lock| lock.holder != holder);
