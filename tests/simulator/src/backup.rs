@@ -2,11 +2,13 @@
 //!
 //! Two directors compete, and ask any replica that believes that it leads. The collector works with
 //! a list of points that may be old. The bucket fails in the middle of their work. `judge` restores
-//! the points.
+//! the points. Where partitions are recovered, one director asks the controller, and `hold` judges
+//! what the recoveries leave in the bucket.
 //!
-//! Left out: the controller's log, claims, holds, and brokers that begin with a seed.
+//! Left out: claims, other holds than that of a recovery, and brokers that begin with a seed.
 
 mod director;
+mod hold;
 mod judge;
 
 use std::collections::BTreeMap;
@@ -23,6 +25,7 @@ use highwater_partition::remote::SimBucket;
 use highwater_storage::Offset;
 use uuid::Uuid;
 
+use self::hold::OnlyCopies;
 use self::judge::Due;
 use super::bug::Bug;
 use super::counts::Counter;
@@ -37,14 +40,19 @@ pub(super) const CLUSTER: Uuid = Uuid::nil();
 /// What a run knows of its backup.
 #[derive(Debug, Default)]
 pub(super) struct Backups {
-    /// What the controller would have.
+    /// Whether the controller runs, and has the state in its log.
+    is_logged: bool,
+    /// What the controller has, or would have.
     state: Backup,
+    /// The first Raft group id that it has not used.
+    next_group: Option<GroupId>,
     /// `remote.points_kept`.
     window: u64,
     /// What each point must hold, by its number.
     due: BTreeMap<u64, Due>,
     /// The highest log start of each partition in any point.
     log_starts: BTreeMap<GroupId, Offset>,
+    only_copies: OnlyCopies,
 }
 
 impl Backups {
@@ -94,15 +102,27 @@ impl Objects for Failing {
 }
 
 impl World {
-    pub(super) fn begin_backups(&mut self) {
+    pub(super) fn begin_backups(&mut self, is_logged: bool) {
         let link = &self.actors.link;
         self.backups.window = *link.chance().pick(&[1, 2, 4, 14]);
-        let actors: Vec<Actor> = vec![
-            Box::pin(director::direct(link.clone(), self.bug, SECOND)),
-            Box::pin(director::direct(link.clone(), self.bug, 6 * SECOND)),
-            Box::pin(collect(link.clone())),
-        ];
+        self.backups.is_logged = is_logged;
+        let mut actors: Vec<Actor> = Vec::new();
+        if is_logged {
+            actors.push(Box::pin(hold::direct_and_release(link.clone(), self.bug)));
+        } else {
+            for interval in [SECOND, 6 * SECOND] {
+                actors.push(Box::pin(director::direct(link.clone(), self.bug, interval)));
+            }
+        }
+        actors.push(Box::pin(collect(link.clone())));
         self.spawn("the backup has no exact point of the end", actors);
+    }
+
+    /// The bucket for a judge, which ends its outage.
+    fn working_bucket(&self) -> Arc<SimBucket> {
+        let bucket = self.tiering.bucket();
+        bucket.set_down(false);
+        bucket
     }
 
     fn failing_bucket(&self) -> Failing {
@@ -127,7 +147,8 @@ impl World {
             }
             _ => {}
         }
-        let outcome = collector::collect(&self.failing_bucket(), CLUSTER, &known, || (), || false);
+        let (bucket, is_held) = (self.failing_bucket(), self.backups.state.hold.is_some());
+        let outcome = collector::collect(&bucket, CLUSTER, &known, || (), || is_held);
         self.note(format_args!("the collector ends with {outcome:?}"));
         match outcome {
             Ok(Outcome::Done(done)) if done.absent.is_empty() || !is_current => {
@@ -138,6 +159,7 @@ impl World {
             Ok(Outcome::Shared(_)) | Err(Error::Lost { .. }) if !is_current => {}
             other => return broken(Check::PointsStay, format!("the collector met {other:?}")),
         }
+        self.check_only_copies()?;
         let kept = &self.backups.state.kept;
         let drawn = self.actors.link.chance().place(kept.len());
         let point = kept.get(drawn).copied();
@@ -157,7 +179,11 @@ async fn collect(link: Link) -> Checked {
         let most = *link.chance().pick(&[MS, 3 * SECOND]);
         let delay = link.chance().within(0..=most);
         link.sleep(delay).await;
-        link.once(|world| world.collect(known)).await?;
+        let pass = link.once(|world| match world.backups.may_collect() {
+            true => world.collect(known),
+            false => Ok(()),
+        });
+        pass.await?;
         link.sleep(SECOND).await;
     }
     Ok(())

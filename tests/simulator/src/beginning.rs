@@ -137,7 +137,7 @@ impl World {
         world.begin_queues();
         world.begin_tiering();
         if options.backs_up {
-            world.begin_backups();
+            world.begin_backups(options.recovered);
         }
         if options.asks_for_ends {
             world.begin_asking_for_ends();

@@ -126,6 +126,8 @@ bugs! {
     CollectedByNewestPoint,
     /// The collector takes a point that it cannot read for one that names nothing.
     UnreadPointTakenForEmpty,
+    /// The recovery of a partition leaves no hold.
+    NoHoldAfterRecovery,
     /// A feeder answers its workers when it proposes their step.
     AnswerBeforeCommit,
     /// A replica's snapshot lacks the queues.

@@ -82,6 +82,8 @@ counters! {
     AbortedByRestore: "open transactions that a restore aborted, in each partition",
     ReusedPieces: "restores of a compacted log that several points have written",
     CollectedObjects: "objects that the collector deleted",
+    OnlyCopies: "chunks and points with records that a recovery gave up",
+    ReleasedHolds: "holds that the operator ended, and after which the collector ran",
     AcceptedRecords: "accepts that queues confirmed",
     Redeliveries: "records that queues delivered again",
     CommittedDeliveries: "records of transactions that queues delivered as committed",

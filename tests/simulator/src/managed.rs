@@ -25,8 +25,11 @@ use std::time::Duration;
 pub(crate) use agent::Agent;
 pub use cost::{Costs, compare_costs};
 use highwater_consensus::{GroupId, Members, ReplicaId};
+use highwater_controller::backup::BackupCommand;
 use highwater_controller::reconcile::Location;
-use highwater_controller::{CONTROLLER_GROUP, ClusterImage, Command, FIRST_PARTITION_GROUP};
+use highwater_controller::{
+    CONTROLLER_GROUP, ClusterImage, Command, FIRST_PARTITION_GROUP, Feature,
+};
 use highwater_proto::BrokerId;
 use highwater_storage::RaftIndex;
 use operator::Deed;
@@ -138,6 +141,9 @@ impl Management {
         }
         if options.recovered {
             management.add_recoveries(plan);
+            if options.backs_up {
+                management.spare_survivors();
+            }
         }
         management
     }
@@ -150,6 +156,14 @@ impl Management {
         self.deeds
             .retain(|deed| !matches!(deed, Deed::Death | Deed::Join));
         self.deeds.extend([Deed::LoseMajority; 3]);
+    }
+
+    /// Lets one majority be lost at a time, and no other broker be down for long. Then most
+    /// recoveries give up records.
+    fn spare_survivors(&mut self) {
+        self.recoveries.next_loss_at = Some(Time::default());
+        self.deeds
+            .retain(|deed| !matches!(deed, Deed::Outage | Deed::RackOutage));
     }
 
     /// Whether a broker's process must not start now.
@@ -180,6 +194,23 @@ impl World {
             let asking = Event::Ask(to, Box::new(command.clone()));
             self.schedule.after(delay, asking);
         }
+    }
+
+    /// The controller's own broker hands it a command, and first raises the feature level.
+    pub(crate) fn ask_about_backup(&mut self, command: BackupCommand) {
+        let Some((leader, _)) = self.controller() else {
+            return;
+        };
+        if !self.management.newest.has_feature(Feature::Backup) {
+            let level = Feature::Backup.level();
+            self.management.programs.note_use(level);
+            let raise = Command::RaiseFeatureLevel {
+                level,
+                capable_runs: Vec::new(),
+            };
+            self.execute(leader, raise);
+        }
+        self.execute(leader, command.into());
     }
 
     /// Hands a command to a broker's replica of the controller.

@@ -68,6 +68,7 @@ impl Options {
                 | Bug::CollectedByNewestPoint
                 | Bug::UnreadPointTakenForEmpty,
             ) => options.backs_up = true,
+            Some(Bug::NoHoldAfterRecovery) => (options.backs_up, options.recovered) = (true, true),
             Some(
                 Bug::AnswerBeforeCommit
                 | Bug::QueuesNotInSnapshot

@@ -158,6 +158,7 @@ impl World {
             let most = *chance.pick(&[MS, MS, 3 * LOOK]);
             let delay = chance.within(0..=most);
             self.note(format_args!("{id} has written {object}"));
+            self.backups.note_upload(&object);
             let record = Step::Record(Box::new(object));
             self.schedule.after(delay, Event::Tier(id, record));
         }

@@ -89,6 +89,9 @@ pub enum Check {
     PointsRestore,
     /// The bucket has every object that a kept point names.
     PointsStay,
+    /// What the bucket has of the records that a recovery gives up stays there, in chunks and in a
+    /// kept point, until an operator releases it.
+    OnlyCopyStays,
     /// Each record of a queue is accepted, rejected or exhausted in the end, or is counted as lost.
     NoRecordSkipped,
     /// A record whose accept or reject was confirmed is not delivered again.
@@ -149,6 +152,7 @@ impl fmt::Display for Check {
             Self::SchemaChangesHold => "acknowledged changes of schemas hold",
             Self::PointsRestore => "a point restores what was committed",
             Self::PointsStay => "kept points stay whole",
+            Self::OnlyCopyStays => "the bucket keeps what a recovery gives up",
             Self::NoRecordSkipped => "a queue skips no record",
             Self::SettledStaysDone => "an accepted or rejected record does not come again",
             Self::OneHolder => "a record has one holder",

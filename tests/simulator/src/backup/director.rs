@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use highwater_backup::{Capture, Captured, Draft, Writer, order};
+use highwater_backup::{Capture, Captured, Draft, Root, Writer, order};
 use highwater_consensus::{GroupId, ShardOperation};
-use highwater_controller::backup::PointId;
+use highwater_controller::backup::{BackupCommand, KeptPoint, PointId};
 use highwater_coordinator::{self as coordinator, PointStep};
 use highwater_machines::Response;
 use highwater_partition::{self as partition, PartitionRole};
@@ -51,7 +51,7 @@ pub(super) async fn direct(link: Link, bug: Option<Bug>, interval: u64) -> Check
         let Some(draft) = link.once(|it| it.write_captures(draft, captures)).await else {
             continue;
         };
-        if link.once(|world| world.complete_point(draft)).await? && is_last {
+        if keep(&link, draft).await? && is_last {
             return Ok(());
         }
     }
@@ -62,7 +62,7 @@ async fn capture_all(
     bug: Option<Bug>,
     tenure: u64,
 ) -> Option<(Draft, Vec<(Leader, Captured)>)> {
-    let (mut draft, groups) = link.once(move |world| world.begin_point(tenure)).await;
+    let (mut draft, groups) = begin(link, tenure).await?;
     let pauses = bug != Some(Bug::CommitsNotPaused);
     let mut captures: Vec<(Leader, Captured)> = Vec::new();
     let mut paused: Option<(std::time::Duration, bool)> = None;
@@ -103,6 +103,33 @@ async fn capture_all(
         }
     }
     (!confirmed.is_empty()).then_some((draft, confirmed))
+}
+
+/// Waits until the next point has its number.
+async fn begin(link: &Link, tenure: u64) -> Option<(Draft, Vec<GroupId>)> {
+    let mut before: Option<u64> = None;
+    let beginning = link.until(move |world| {
+        let last = *before.get_or_insert_with(|| world.begin_point(tenure));
+        world.draft_after(last, tenure)
+    });
+    beginning.await
+}
+
+/// Whether the point is kept, and exact.
+async fn keep(link: &Link, draft: Draft) -> Checked<bool> {
+    let mut draft = Some(draft);
+    let mut written: Option<Root> = None;
+    let keeping = link.until(move |world| {
+        if let Some(draft) = draft.take() {
+            written = world.complete_point(draft);
+        }
+        let Some(root) = &written else {
+            return Some(Ok(false));
+        };
+        let point = *world.backups.state.point(root.id.number)?;
+        Some(world.check_kept(point, root).map(|()| point.is_exact))
+    });
+    keeping.await.unwrap_or(Ok(false))
 }
 
 /// Since when commits wait, and whether those that were under way have ended.
@@ -200,28 +227,43 @@ impl World {
         all.get(self.actors.link.chance().place(all.len())).copied()
     }
 
-    fn begin_point(&mut self, tenure: u64) -> (Draft, Vec<GroupId>) {
+    /// Returns the number of the point before.
+    fn begin_point(&mut self, tenure: u64) -> u64 {
+        let last = self.backups.state.begun;
+        match self.backups.is_logged {
+            true => self.ask_about_backup(BackupCommand::BeginPoint { tenure }),
+            false => self.backups.state.begin(tenure),
+        }
+        last
+    }
+
+    /// `None` until this tenure has begun a point after the one with the number `last`.
+    fn draft_after(&mut self, last: u64, tenure: u64) -> Option<(Draft, Vec<GroupId>)> {
+        let state = &self.backups.state;
+        let id = PointId {
+            cluster: CLUSTER,
+            number: state.begun,
+            tenure,
+        };
+        if id.number <= last || !state.owns(id) {
+            return None;
+        }
         let groups = Vec::from_iter(self.plan.all_groups().map(|it| it.group));
-        let (due, state) = (self.due_now(), &mut self.backups.state);
-        state.begin(tenure);
-        self.backups.due.insert(state.begun, due);
+        let (due, previous) = (self.due_now(), state.kept.last().map(|it| it.id));
+        self.backups.due.insert(id.number, due);
         let named = |group: &GroupId| (partition_of(*group), format!("group {}", group.0));
         let draft = Draft {
-            id: PointId {
-                cluster: CLUSTER,
-                number: state.begun,
-                tenure,
-            },
+            id,
             time_ms: 0,
             interval_ms: 0,
-            previous: state.kept.last().map(|it| it.id),
+            previous,
             image: Bytes::from_static(b"no controller runs"),
-            next_group: GroupId(u64::MAX),
+            next_group: self.backups.next_group.unwrap_or(GroupId(u64::MAX)),
             parts: Vec::new(),
             missing: BTreeMap::from_iter(groups.iter().map(named)),
             flaws: Vec::new(),
         };
-        (draft, groups)
+        Some((draft, groups))
     }
 
     fn write_captures(&mut self, mut draft: Draft, all: Vec<(Leader, Captured)>) -> Option<Draft> {
@@ -243,22 +285,29 @@ impl World {
         Some(draft)
     }
 
-    /// Whether the point is kept, and exact.
-    fn complete_point(&mut self, draft: Draft) -> Checked<bool> {
+    /// Writes the root, and has the point kept unless another was begun meanwhile.
+    fn complete_point(&mut self, draft: Draft) -> Option<Root> {
         let root = draft.complete(&self.failing_bucket(), 1 << 10, self.actors.link.new_id());
-        let state = &mut self.backups.state;
-        let Some(root) = root.ok().filter(|root| root.id.number == state.begun) else {
-            return Ok(false);
-        };
-        let (point, dropped) = state.keeping(root.kept(), self.backups.window);
-        state.keep(point, &dropped);
+        let begun = self.backups.state.begun;
+        let root = root.ok().filter(|root| root.id.number == begun)?;
+        let (point, window) = (root.kept(), self.backups.window);
+        if self.backups.is_logged {
+            self.ask_about_backup(BackupCommand::KeepPoint { point, window });
+        } else {
+            let (point, dropped) = self.backups.state.keeping(point, window);
+            self.backups.state.keep(point, &dropped);
+        }
+        Some(root)
+    }
+
+    fn check_kept(&mut self, point: KeptPoint, root: &Root) -> Checked {
         self.note(format_args!("{} is kept: {:?}", root.id, root.flaws));
         let counter = match point.is_exact {
             true => Counter::ExactPoints,
             false => Counter::InexactPoints,
         };
         self.counts.add(counter, 1);
-        self.check_point(point).map(|()| point.is_exact)
+        self.check_point(point)
     }
 }
 

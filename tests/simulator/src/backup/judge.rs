@@ -51,8 +51,7 @@ impl World {
     }
 
     fn restore(&mut self, point: KeptPoint) -> Checked {
-        let bucket = self.tiering.bucket();
-        bucket.set_down(false);
+        let bucket = self.working_bucket();
         let root = Root::read(&*bucket, point.id).map_err(lost)?;
         let (mut found, mut offsets) = (Vec::new(), BTreeSet::new());
         for entry in root.entries(&*bucket, |_| true).map_err(lost)?.values() {

@@ -10,9 +10,11 @@ use highwater_coordinator::{self as coordinator, KafkaCommit, transaction};
 use highwater_machines::{Command, Error, GroupMachine, Response};
 use highwater_partition as partition;
 use highwater_proto::ProducerId;
+use highwater_proto::internal::v1 as wire;
 use highwater_proto::queue::Action;
 use highwater_proto::transaction::Outcome;
 use highwater_storage::Offset;
+use prost::Message;
 
 use super::Bug;
 
@@ -81,6 +83,10 @@ impl InMachine {
                 Some(Bug::OpenOverwrites),
                 Command::Partition(partition::Command::ControlQueue(control)),
             ) => control.action = control.action.start().map_or(Action::Drop, Action::Reset),
+            (
+                Some(Bug::NoHoldAfterRecovery),
+                Command::Controller(controller::Command::RecoverPartition(_)),
+            ) => return decide(command).map(without_hold),
             (Some(bug), Command::Controller(command)) => self.twist_for_controller(bug, command),
             _ => {}
         }
@@ -174,4 +180,23 @@ impl InMachine {
     pub(crate) fn role_changed(&self) {
         self.is_loading.set(true);
     }
+}
+
+/// Makes the entry that begins a hold also end it.
+fn without_hold(mut decision: Decision<Response>) -> Decision<Response> {
+    if let Decision::Propose { entries, .. } = &mut decision
+        && let Some(entry) = entries.last_mut()
+    {
+        let release = wire::backup_event::Event::HoldReleased(wire::HoldReleased::default());
+        let event = wire::controller_event::Event::Backup(wire::BackupEvent {
+            event: Some(release),
+        });
+        let more = wire::ControllerEvents {
+            version: controller::Feature::Backup.level(),
+            events: vec![wire::ControllerEvent { event: Some(event) }],
+        };
+        // Two messages in a row are read as one, with the events of both.
+        entry.data = [entry.data.to_vec(), more.encode_to_vec()].concat().into();
+    }
+    decision
 }

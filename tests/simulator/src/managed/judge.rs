@@ -31,6 +31,7 @@ impl World {
         self.witness_level(image)?;
         if self.management.recovers {
             self.witness_recoveries(image)?;
+            self.backups.follow(image);
         }
         let management = &mut self.management;
         (management.newest, management.changed_at) = (Arc::clone(image), self.schedule.now());

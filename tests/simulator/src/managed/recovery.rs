@@ -28,7 +28,7 @@ use crate::counts::Counter;
 use crate::durable;
 use crate::node::Placed;
 use crate::plan::NodeId;
-use crate::schedule::SECOND;
+use crate::schedule::{SECOND, Time};
 use crate::violation::{Check, Checked, broken};
 use crate::world::{Event, World};
 
@@ -50,6 +50,8 @@ pub(super) struct Recoveries {
     begun: BTreeSet<GroupId>,
     /// Those that were reported to the controller.
     reported: BTreeSet<GroupId>,
+    /// When the next majority may be lost, in the runs that lose one at a time.
+    pub(super) next_loss_at: Option<Time>,
 }
 
 #[derive(Debug, Default)]
@@ -72,6 +74,9 @@ impl World {
     /// One replica of some partition is cut off from the others, whose brokers then go down for
     /// long.
     pub(super) fn lose_majority(&mut self) {
+        if Some(self.now()) < self.management.recoveries.next_loss_at {
+            return;
+        }
         let group = self.fate.pick(&self.placed).group;
         let holders = self.placed.iter().filter(|placed| placed.group == group);
         let mut holders = Vec::from_iter(holders.map(|placed| placed.node));
@@ -88,6 +93,9 @@ impl World {
             self.network.cut(node, survivor);
             let until = self.now().plus(self.fate.within(8 * SECOND..=25 * SECOND));
             self.schedule.after(apart, Event::SwitchOff(node, until));
+            if let Some(next) = &mut self.management.recoveries.next_loss_at {
+                *next = until.max(*next);
+            }
         }
         self.schedule.after(apart, Event::Repair);
     }
@@ -202,9 +210,9 @@ impl World {
                     return broken(Check::OnlyLostAbandoned, detail);
                 }
             }
-            let lost = self
-                .ledger
-                .recover(before.group, now.group, inspection.agreed_end);
+            let agreed_end = inspection.agreed_end;
+            let lost = self.ledger.recover(before.group, now.group, agreed_end);
+            self.note_only_copies(before.group, agreed_end);
             self.counts.add(Counter::Recoveries, 1);
             (self.counts).add(
                 Counter::RecoveriesAmidMoves,

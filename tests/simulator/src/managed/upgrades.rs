@@ -45,6 +45,11 @@ pub(super) struct Programs {
 }
 
 impl Programs {
+    /// A client uses a feature of this level.
+    pub(super) fn note_use(&mut self, level: u32) {
+        self.used = level.max(self.used);
+    }
+
     /// The machines whose program is not the latest.
     fn outdated(&self) -> Vec<NodeId> {
         let outdated = self
@@ -238,7 +243,7 @@ impl Session {
         }
         let (id, level, image) = (self.node, feature.level(), self.newest_image().await?);
         let asking = self.until(move |world| {
-            world.management.programs.used = level.max(world.management.programs.used);
+            world.management.programs.note_use(level);
             let reached = image
                 .expected_brokers()
                 .filter(|it| world.reaches(id, node_of(it.id)));

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
 
+mod held;
 mod planted;
 mod queued;
 
@@ -131,7 +132,8 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
     ] {
         reach(&mut counts, counter, options);
     }
-    let is_covered = |it: &Counter| counts[*it] > 0 || queued::COUNTERS.contains(it);
+    let elsewhere = [&queued::COUNTERS[..], &held::COUNTERS[..]].concat();
+    let is_covered = |it: &Counter| counts[*it] > 0 || elsewhere.contains(it);
     assert!(Counter::ALL.iter().all(is_covered), "{counts}");
     assert!(counts[Counter::Handovers] > 80, "{counts}");
 }
