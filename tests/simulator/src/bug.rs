@@ -120,6 +120,8 @@ bugs! {
     CommitsNotPaused,
     /// A point has only the records that its partitions have uploaded.
     TailLeftOut,
+    /// An entry that a point takes over from the one before has only the uploaded records.
+    StaleWithoutTail,
     /// A restore knows only the aborted transactions that compaction has left in the state.
     AbortedNotRebuilt,
     /// The collector keeps only what the newest exact point names.

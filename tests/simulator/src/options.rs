@@ -64,6 +64,7 @@ impl Options {
             Some(
                 Bug::CommitsNotPaused
                 | Bug::TailLeftOut
+                | Bug::StaleWithoutTail
                 | Bug::AbortedNotRebuilt
                 | Bug::CollectedByNewestPoint
                 | Bug::UnreadPointTakenForEmpty,

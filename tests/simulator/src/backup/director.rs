@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use highwater_backup::{Capture, Captured, Draft, Root, Writer, order};
+use highwater_backup::{Capture, Captured, Contents, Draft, Entry, Root, Writer, order};
 use highwater_consensus::{GroupId, ShardOperation};
 use highwater_controller::backup::{BackupCommand, KeptPoint, PointId};
 use highwater_coordinator::{self as coordinator, PointStep};
@@ -268,12 +268,15 @@ impl World {
 
     fn write_captures(&mut self, mut draft: Draft, all: Vec<(Leader, Captured)>) -> Option<Draft> {
         let living = all.into_iter().filter(|(it, _)| it.hosted(self).is_some());
-        let captures = Vec::from_iter(living.map(|(Leader { group, .. }, held)| Capture {
+        let mut captures = Vec::from_iter(living.map(|(Leader { group, .. }, held)| Capture {
             partition: partition_of(group),
             group,
             epoch: 0,
             held,
         }));
+        if self.bug == Some(Bug::StaleWithoutTail) {
+            self.add_stale_without_tails(&mut draft, &mut captures);
+        }
         let (bucket, link) = (self.failing_bucket(), &self.actors.link);
         let chunk_bytes = *link.chance().pick(&[1 << 10, 8 << 10, 256 << 10]);
         let writer = Writer::new(&bucket, draft.id, chunk_bytes, link.new_id());
@@ -283,6 +286,28 @@ impl World {
             draft.missing.remove(&partition_of(group));
         }
         Some(draft)
+    }
+
+    /// Takes only the state of each partition that was not captured from the point before.
+    fn add_stale_without_tails(&self, draft: &mut Draft, all: &mut Vec<Capture>) -> Option<()> {
+        let bucket = self.tiering.bucket();
+        let root = Root::read(&*bucket, draft.previous?).ok()?;
+        let is_stale = |entry: &Entry| all.iter().all(|it| it.group != entry.group);
+        let stale = root.entries(&*bucket, is_stale).ok()?;
+        for entry in stale.into_values() {
+            if let Contents::Records(records) = entry.contents {
+                draft
+                    .flaws
+                    .push(format!("group {} is stale", entry.group.0));
+                all.push(Capture {
+                    partition: entry.partition,
+                    group: entry.group,
+                    epoch: entry.epoch,
+                    held: Captured::LeftOut(Box::new(records.state)),
+                });
+            }
+        }
+        Some(())
     }
 
     /// Writes the root, and has the point kept unless another was begun meanwhile.

@@ -58,6 +58,7 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::CopiedWithGap, Check::KeptForItsTime, 25),
     (Bug::CommitsNotPaused, Check::PointsRestore, 1),
     (Bug::TailLeftOut, Check::PointsRestore, 1),
+    (Bug::StaleWithoutTail, Check::PointsRestore, 1),
     (Bug::AbortedNotRebuilt, Check::PointsRestore, 3),
     (Bug::CollectedByNewestPoint, Check::PointsStay, 1),
     (Bug::UnreadPointTakenForEmpty, Check::PointsStay, 31),
