@@ -63,6 +63,7 @@ impl World {
             }
             if options.queued {
                 plan.add_queues(&mut chance.split());
+                plan.resets_queues = seed % 3 == 1;
             }
             if seed % 8 == 7 {
                 plan.add_backlogs();

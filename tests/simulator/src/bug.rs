@@ -136,6 +136,10 @@ bugs! {
     QueuesNotInSnapshot,
     /// Opening a queue that exists replaces it.
     OpenOverwrites,
+    /// A reset goes to the first record, whatever start it names.
+    ResetFromEarliest,
+    /// A control of an earlier generation passes for the newest.
+    LateControlObeyed,
     /// A batch of dead letters has no producer and no sequence.
     LetterWithoutSequence,
 }

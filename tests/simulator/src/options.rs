@@ -74,6 +74,8 @@ impl Options {
                 Bug::AnswerBeforeCommit
                 | Bug::QueuesNotInSnapshot
                 | Bug::OpenOverwrites
+                | Bug::ResetFromEarliest
+                | Bug::LateControlObeyed
                 | Bug::LetterWithoutSequence,
             ) => options.queued = true,
             _ => {}

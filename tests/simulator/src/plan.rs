@@ -138,6 +138,8 @@ pub(super) struct Plan {
     pub(super) schemas: Option<GroupPlan>,
     /// The partition of dead letters, in the runs with queues.
     pub(super) dead_letters: Option<GroupPlan>,
+    /// Whether the queues are reset and dropped.
+    pub(super) resets_queues: bool,
     pub(super) producers_per_group: usize,
     pub(super) readers: usize,
     /// Longest pause between two batches of a producer in microseconds.
@@ -182,6 +184,7 @@ impl Plan {
             cached: None,
             schemas: None,
             dead_letters: None,
+            resets_queues: false,
             producers_per_group: chance.place(3) + 1,
             readers: chance.place(3) + 1,
             think_time: chance.within(10..=400) * MS,

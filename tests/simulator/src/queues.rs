@@ -4,11 +4,14 @@
 //! Each `worker` calls the `feeder` of a broker that believes that it leads. That drafts steps with
 //! the product's rules, and its `post` sends dead letters to a partition of their own. `judge`
 //! compares what the workers are told, with a `story` for each record. When the trouble is over
-//! the workers accept all that is left, and `drain` accounts for every record.
+//! the workers accept all that is left, and `drain` accounts for every record. `controls` opens the
+//! queue, and in some runs resets and drops it, which begins another of its `eras`.
 //!
-//! Left out: the coordinator of the group, resets and drops, and configs that change.
+//! Left out: the coordinator of the group, and configs that change.
 
+mod controls;
 mod drain;
+mod eras;
 mod feeder;
 mod judge;
 mod post;
@@ -22,18 +25,17 @@ use std::rc::Rc;
 use highwater_consensus::GroupId;
 use highwater_consensus::machine::Refusal;
 use highwater_machines::Error;
-use highwater_partition::{self as partition, Command};
-use highwater_proto::queue::{Action, Control, Start};
+use highwater_partition as partition;
 use highwater_topic::ShareConfig;
 
+use self::controls::Controls;
+use self::eras::Eras;
 use self::feeder::Feeder;
-use self::judge::Judge;
 use self::story::Rules;
 use self::worker::Worker;
 use super::bug::Bug;
 use super::chance::Chance;
-use super::counts::Counter;
-use super::link::{Actor, Link, Step};
+use super::link::{Actor, Link};
 use super::node::TrueClock;
 use super::plan::{NodeId, is_plain};
 use super::schedule::{MS, SECOND};
@@ -60,7 +62,11 @@ struct Work {
     transactions: Option<Transactions>,
     /// One for each broker.
     feeders: RefCell<Vec<Feeder>>,
-    judge: RefCell<Judge>,
+    eras: RefCell<Eras>,
+    /// Whether the queue is reset and dropped at times.
+    resets: bool,
+    /// Whether that is under way.
+    is_changing: Cell<bool>,
     is_drained: Cell<bool>,
 }
 
@@ -75,7 +81,7 @@ impl World {
             let config = &work.rules.config;
             self.note(format_args!("group {} gets a queue: {config:?}", source.0));
             let mut actors: Vec<Actor> = vec![
-                Box::pin(Rc::clone(&work).open()),
+                Box::pin(Controls::new(Rc::clone(&work)).run()),
                 Box::pin(Rc::clone(&work).feed()),
                 Box::pin(Rc::clone(&work).drain()),
             ];
@@ -97,42 +103,16 @@ impl World {
             bug: self.bug,
             transactions: reads_transactions.then(|| Rc::clone(&self.transactions)),
             feeders: RefCell::new((0..self.plan.nodes).map(|_| Feeder::default()).collect()),
-            judge: RefCell::new(Judge::new(rules.clone(), self.plan.compacts)),
+            eras: RefCell::new(Eras::new(rules.clone(), self.plan.compacts)),
             rules,
+            resets: self.plan.resets_queues,
+            is_changing: Cell::new(false),
             is_drained: Cell::new(false),
         }
     }
 }
 
 impl Work {
-    /// Opens the queue again and again, as a coordinator does that is not sure, or that has a newer
-    /// generation and another start. The link adds late copies.
-    async fn open(self: Rc<Self>) -> Checked {
-        let (link, mut generation, mut start) = (&self.link, 1, Start::EARLIEST);
-        while !self.is_drained.get() {
-            let open = Command::ControlQueue(Control {
-                group: GROUP.into(),
-                generation,
-                is_native: false,
-                action: Action::Open(start),
-            });
-            let Some(Ok(_)) = link.send(Step::Partition(self.source, open)).await else {
-                link.pause().await;
-                continue;
-            };
-            if generation > 1 {
-                link.count(Counter::RepeatedOpens);
-            }
-            let pause = link.chance().within(MS..=SECOND);
-            link.sleep(pause).await;
-            if self.is_unlucky(50) {
-                generation += 1;
-                start = *link.chance().pick(&[Start::EARLIEST, Start::Latest]);
-            }
-        }
-        Ok(())
-    }
-
     /// Gives each feeder a turn after each poll.
     async fn feed(self: Rc<Self>) -> Checked {
         while !self.is_drained.get() {

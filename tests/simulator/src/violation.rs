@@ -94,8 +94,12 @@ pub enum Check {
     OnlyCopyStays,
     /// Each record of a queue is accepted, rejected or exhausted in the end, or is counted as lost.
     NoRecordSkipped,
-    /// A record whose accept or reject was confirmed is not delivered again.
+    /// A record whose accept or reject was confirmed is not delivered again until its queue is
+    /// reset or dropped.
     SettledStaysDone,
+    /// A queue delivers nothing below the start that it was given, and nothing once its reset or
+    /// drop is confirmed. No late control takes the place of the newest.
+    ControlsHold,
     /// A record has at most one holder while its lock lasts, and only that one changes it.
     OneHolder,
     /// A record's count rises with each delivery that is not given back, up to the limit.
@@ -155,6 +159,7 @@ impl fmt::Display for Check {
             Self::OnlyCopyStays => "the bucket keeps what a recovery gives up",
             Self::NoRecordSkipped => "a queue skips no record",
             Self::SettledStaysDone => "an accepted or rejected record does not come again",
+            Self::ControlsHold => "a queue follows its newest control",
             Self::OneHolder => "a record has one holder",
             Self::DeliveriesCounted => "each delivery counts",
             Self::KeysKeepOrder => "no key is overtaken",

@@ -11,7 +11,7 @@ use highwater_machines::{Command, Error, GroupMachine, Response};
 use highwater_partition as partition;
 use highwater_proto::ProducerId;
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::queue::Action;
+use highwater_proto::queue::{Action, Control, Start};
 use highwater_proto::transaction::Outcome;
 use highwater_storage::Offset;
 use prost::Message;
@@ -32,6 +32,8 @@ pub(crate) struct InMachine {
     is_loading: Cell<bool>,
     /// The run ids of the brokers that have registered here.
     runs: RefCell<BTreeSet<u64>>,
+    /// The highest generation of a queue's control that has come here.
+    generation: Cell<u64>,
 }
 
 impl InMachine {
@@ -79,10 +81,9 @@ impl InMachine {
                     transaction: None,
                 });
             }
-            (
-                Some(Bug::OpenOverwrites),
-                Command::Partition(partition::Command::ControlQueue(control)),
-            ) => control.action = control.action.start().map_or(Action::Drop, Action::Reset),
+            (Some(bug), Command::Partition(partition::Command::ControlQueue(control))) => {
+                self.twist_control(bug, control);
+            }
             (
                 Some(Bug::NoHoldAfterRecovery),
                 Command::Controller(controller::Command::RecoverPartition(_)),
@@ -91,6 +92,21 @@ impl InMachine {
             _ => {}
         }
         decide(command)
+    }
+
+    fn twist_control(&self, bug: Bug, control: &mut Control) {
+        let highest = self.generation.get().max(control.generation);
+        self.generation.set(highest);
+        match (bug, control.action) {
+            (Bug::OpenOverwrites, Action::Open(start)) => control.action = Action::Reset(start),
+            (Bug::ResetFromEarliest, Action::Reset(_)) => {
+                control.action = Action::Reset(Start::EARLIEST);
+            }
+            (Bug::LateControlObeyed, _) if control.generation < highest => {
+                control.generation = highest + 1;
+            }
+            _ => {}
+        }
     }
 
     fn twist_for_controller(&self, bug: Bug, command: &mut controller::Command) {

@@ -1,10 +1,10 @@
 //! The end of a queue: it must finish all that its log had when the trouble ended, and each of
-//! those records must be accounted for.
+//! those records must be accounted for. Before a reset or a drop, those that it is done with must.
 
 use std::rc::Rc;
 
 use highwater_consensus::GroupId;
-use highwater_partition::queue::Totals;
+use highwater_partition::queue::{Queue, Totals};
 use highwater_proto::batch::BatchHeader;
 use highwater_storage::Offset;
 use highwater_topic::ShareConfig;
@@ -26,11 +26,12 @@ struct Remains {
     /// Those below its start, as far as the ledger knows that they were there until then.
     trimmed: Vec<Offset>,
     totals: Totals,
+    version: u64,
 }
 
 impl Work {
     pub(super) async fn drain(self: Rc<Self>) -> Checked {
-        while !self.link.is_calm() {
+        while !self.link.is_calm() || self.is_changing.get() {
             self.link.pause().await;
         }
         // Nothing becomes due at a leader whose clock stays wrong.
@@ -42,19 +43,39 @@ impl Work {
         let remains = self.at_leader(self.source, move |work, world, hosted| {
             work.remains(world, hosted, end)
         });
-        let Remains {
-            kept,
-            trimmed,
-            totals,
-        } = remains.await?;
+        let remains = remains.await?;
+        let totals = remains.totals;
         let letters = self.at_leader(DEAD_LETTER_GROUP, Self::letters).await?;
         self.is_drained.set(true);
         self.link.add(Counter::LostRecords, totals.lost);
         self.link.add(Counter::ExhaustedRecords, totals.exhausted);
         self.link.add(Counter::DeadLetters, letters.len() as u64);
-        let mut judge = self.judge.borrow_mut();
-        judge.check_letters(&letters)?;
-        judge.check_done(&kept, &trimmed, totals.lost)
+        self.eras.borrow_mut().check_letters(&letters)?;
+        self.check_done(&remains)
+    }
+
+    /// Accounts for the records below the queue's start at some leader, and returns an offset that
+    /// the log has reached. Which of them compaction has left for the queue is known only in the
+    /// end.
+    pub(super) fn take_stock(&self, world: &World) -> Checked<Offset> {
+        let replicas = (0..world.plan.nodes).filter_map(|at| world.hosted_at(at, self.source));
+        let leaders = replicas.filter(|it| it.shared.role().is_serving());
+        let Some(hosted) = leaders.max_by_key(|it| it.shared.high_watermark()) else {
+            return Ok(Offset(0));
+        };
+        let start = hosted.shared.queues().get(GROUP).map(Queue::start);
+        if let Some(end) = start.filter(|_| !world.plan.compacts)
+            && let Some(remains) = self.remains(world, hosted, end)?
+        {
+            self.check_done(&remains)?;
+        }
+        Ok(hosted.shared.high_watermark())
+    }
+
+    fn check_done(&self, remains: &Remains) -> Checked {
+        let mut eras = self.eras.borrow_mut();
+        let judge = eras.judge(remains.version);
+        judge.check_done(&remains.kept, &remains.trimmed, remains.totals.lost)
     }
 
     /// Looks at a leader of `group` that a majority has confirmed, until `look` finds something.
@@ -83,14 +104,17 @@ impl Work {
         let Some(queue) = queues.get(GROUP).filter(|queue| queue.start() >= end) else {
             return Ok(None);
         };
+        let log = hosted.shared.log_start()..hosted.shared.high_watermark();
+        self.eras.borrow_mut().seen(queue.version(), log);
         let (config, compacts) = (&self.rules.config, world.plan.compacts);
         let config = ShareConfig {
             read_committed: Some(compacts || config.reads_committed(false)),
             ..config.clone()
         };
-        let Some(found) = Stock::new(world, hosted, &config).read_all(start..end)? else {
+        let Some(mut found) = Stock::new(world, hosted, &config).read_all(start..end)? else {
             return Ok(None);
         };
+        found.retain(|offset, _| *offset < end.0);
         let kept = match compacts {
             true => last_offsets(found, end),
             false => found.into_keys().collect(),
@@ -104,11 +128,12 @@ impl Work {
             kept: kept.into_iter().map(Offset).collect(),
             trimmed,
             totals: queue.totals(),
+            version: queue.version(),
         }))
     }
 
-    /// The records of this queue that have dead letters, once for each letter.
-    fn letters(&self, world: &World, hosted: &Hosted) -> Checked<Option<Vec<Offset>>> {
+    /// The records of this queue that have dead letters, with their eras, once for each letter.
+    fn letters(&self, world: &World, hosted: &Hosted) -> Checked<Option<Vec<(u64, Offset)>>> {
         let stock = Stock::new(world, hosted, &self.rules.config);
         let Some(all) = stock.read_all(Offset(0)..hosted.shared.high_watermark())? else {
             return Ok(None);

@@ -149,7 +149,8 @@ impl Feeder {
             log_start: hosted.shared.log_start(),
             is_trusted: moment.now_ms.is_some(),
         };
-        work.judge.borrow_mut().opened(stamp.log_start);
+        let log = stamp.log_start..hosted.shared.high_watermark();
+        work.eras.borrow_mut().seen(stamp.version, log);
         let (report, calls) = (self.post.turn(queue, work)?, mem::take(&mut self.calls));
         let is_due = self.deadlines.earliest().is_some_and(|it| it <= moment.at);
         if !is_due && report.is_none() && calls.is_empty() && self.closed.is_empty() {
@@ -185,7 +186,10 @@ impl Feeder {
                 true => stock.serve(&mut draft, call.holder, call.records, moment.end)?,
                 false => Vec::new(),
             };
-            work.judge.borrow_mut().drafted(&jobs);
+            let mut eras = work.eras.borrow_mut();
+            let judge = eras.judge(stamp.version);
+            judge.said(call.holder, &call.acknowledgements);
+            judge.drafted(&jobs);
             let answer = Answer {
                 stamp,
                 unsettled,

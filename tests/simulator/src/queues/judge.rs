@@ -9,10 +9,10 @@ use highwater_proto::batch::Record;
 use highwater_storage::Offset;
 
 use super::stock::Job;
-use super::story::{Confirmed, Delivery, Receipt, Rules, Said, Story};
+use super::story::{Confirmed, Delivery, Receipt, Rules, Said, Story, is_final};
 use crate::violation::{Check, Checked, broken};
 
-/// Remembers all that the workers of one queue have said and were told.
+/// Remembers all that the workers of a queue have said and were told in one era.
 pub(super) struct Judge {
     rules: Rules,
     /// Whether a later record of a key can remove an earlier one from the log.
@@ -38,9 +38,9 @@ impl Judge {
         }
     }
 
-    /// A leader has the queue, and a log with this start.
-    pub(super) fn opened(&mut self, log_start: Offset) {
-        self.start = self.start.or(Some(log_start));
+    /// A leader has the queue, which began at `start` or earlier.
+    pub(super) fn opened(&mut self, start: Offset) {
+        self.start = self.start.or(Some(start));
     }
 
     /// A feeder grants these in a step that may fail.
@@ -50,7 +50,7 @@ impl Judge {
         }
     }
 
-    /// A worker sends acknowledgements of one record each.
+    /// A feeder gets acknowledgements of one record each.
     pub(super) fn said(&mut self, holder: Holder, all: &[Acknowledgement]) {
         for one in all {
             self.story(one.offsets.start).said.push(Said {
@@ -77,6 +77,12 @@ impl Judge {
     pub(super) fn confirmed(&mut self, offset: Offset, confirmed: Confirmed) -> Checked {
         self.story(offset).confirmed.push(confirmed);
         self.check_story(offset)
+    }
+
+    /// Whether a record's accept or reject was confirmed.
+    pub(super) fn is_settled(&self, offset: Offset) -> bool {
+        let story = self.stories.get(&offset);
+        story.is_some_and(|it| it.confirmed.iter().any(|one| is_final(&one.verdict)))
     }
 
     pub(super) fn delivered(&mut self, job: &Job, receipt: Receipt) -> Checked {
@@ -201,7 +207,7 @@ impl Judge {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use highwater_partition::queue::Verdict;
     use highwater_proto::batch::Headers;
     use highwater_topic::ShareConfig;
@@ -219,7 +225,7 @@ mod tests {
     }
 
     /// Of a call in this second, which is also the queue's version.
-    fn receipt(second: u64) -> Receipt {
+    pub(in crate::queues) fn receipt(second: u64) -> Receipt {
         Receipt {
             holder: Holder::native("nat"),
             asked_at: Time(second * SECOND),
@@ -233,11 +239,11 @@ mod tests {
         }
     }
 
-    fn check(checked: Checked) -> Option<Check> {
+    pub(in crate::queues) fn check(checked: Checked) -> Option<Check> {
         checked.err().map(|violation| violation.check)
     }
 
-    fn deliver(judge: &mut Judge, offset: u64, deliveries: u32, second: u64) -> Option<Check> {
+    pub(in crate::queues) fn job(offset: u64, deliveries: u32) -> Job {
         let record = Record {
             offset: highwater_proto::Offset(offset),
             timestamp_ms: 0,
@@ -245,7 +251,11 @@ mod tests {
             value: None,
             headers: Headers::default(),
         };
-        let jobs = [Job { record, deliveries }];
+        Job { record, deliveries }
+    }
+
+    fn deliver(judge: &mut Judge, offset: u64, deliveries: u32, second: u64) -> Option<Check> {
+        let jobs = [job(offset, deliveries)];
         judge.drafted(&jobs);
         check(judge.delivered(&jobs[0], receipt(second)))
     }

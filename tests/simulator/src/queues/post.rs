@@ -1,7 +1,8 @@
 //! Sends dead letters in the two errands of the product: a step logs the courier with its next
 //! batch, and another finishes the records once that is stored.
 //!
-//! A letter has the partition of its queue as its key, and the record's offset as its timestamp.
+//! A letter has the sum of its queue's partition and era as its key, and the record's offset as its
+//! timestamp.
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use highwater_proto::{
 };
 use highwater_storage::Offset;
 
+use super::eras::era_of;
 use super::{DEAD_LETTER_GROUP, Work, refusal};
 use crate::bug::Bug;
 use crate::counts::Counter;
@@ -36,6 +38,7 @@ pub(super) struct Post(Option<Errand>);
 /// A batch that is on its way.
 struct Errand {
     call: u64,
+    era: u64,
     courier: Arc<Courier>,
     by: Time,
 }
@@ -57,7 +60,8 @@ impl Post {
         };
         match work.link.answered(errand.call) {
             Some(Ok(_) | Err(Error::Partition(partition::Error::DuplicateSequence { .. }))) => {
-                if !work.judge.borrow_mut().posted(&errand.courier.offsets) {
+                let mut eras = work.eras.borrow_mut();
+                if !eras.judge(errand.era).posted(&errand.courier.offsets) {
                     work.link.count(Counter::RepeatedLetters);
                 }
                 return Ok(Some(Report::Posted(errand.courier)));
@@ -75,9 +79,15 @@ impl Post {
         }
         let before = queue.courier().cloned();
         if let Some(courier) = before.clone().filter(|it| !it.offsets.is_empty()) {
-            let step = Step::Partition(DEAD_LETTER_GROUP, append(&courier, work));
+            let era = era_of(queue.version());
+            let step = Step::Partition(DEAD_LETTER_GROUP, append(&courier, era, work));
             let (call, by) = (work.link.post(step), work.link.now().plus(PATIENCE));
-            self.0 = Some(Errand { call, courier, by });
+            self.0 = Some(Errand {
+                call,
+                era,
+                courier,
+                by,
+            });
             return None;
         }
         let (producer, sequence) = match &before {
@@ -106,14 +116,15 @@ impl Report {
     }
 }
 
-/// The offset of the record that a letter is about, if that is one of `source`.
-pub(super) fn subject(letter: &Record, source: GroupId) -> Option<Offset> {
-    let is_of_source = letter.key.as_deref() == Some(&source.0.to_be_bytes()[..]);
-    is_of_source.then_some(Offset(letter.timestamp_ms.unsigned_abs()))
+/// The era and the offset of the record that a letter is about, if that is one of `source`.
+pub(super) fn subject(letter: &Record, source: GroupId) -> Option<(u64, Offset)> {
+    let key = u64::from_be_bytes(letter.key.as_deref()?.try_into().ok()?);
+    let (era, offset) = (era_of(key), Offset(letter.timestamp_ms.unsigned_abs()));
+    (key == era + source.0).then_some((era, offset))
 }
 
-fn append(courier: &Courier, work: &Work) -> Command {
-    let (mut builder, key) = (BatchBuilder::new(), work.source.0.to_be_bytes());
+fn append(courier: &Courier, era: u64, work: &Work) -> Command {
+    let (mut builder, key) = (BatchBuilder::new(), (era + work.source.0).to_be_bytes());
     for offset in &courier.offsets {
         let letter = NewRecord {
             timestamp_ms: offset.0.cast_signed(),

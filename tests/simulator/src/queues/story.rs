@@ -41,8 +41,8 @@ pub(super) struct Receipt {
     pub(super) stamp: Stamp,
 }
 
-/// A verdict that was sent. It may apply whatever its worker hears, and if it names no grant to
-/// any delivery to that worker.
+/// A verdict that has reached a feeder. It may apply whatever its worker hears, and if it names no
+/// grant to any delivery to that worker.
 #[derive(Debug)]
 pub(super) struct Said {
     pub(super) holder: Holder,
@@ -207,6 +207,7 @@ impl Story {
     }
 }
 
-fn is_final(verdict: &Verdict) -> bool {
+/// Whether a verdict ends a record's deliveries.
+pub(super) fn is_final(verdict: &Verdict) -> bool {
     matches!(verdict, Verdict::Accept | Verdict::Reject(_))
 }

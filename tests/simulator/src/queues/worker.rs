@@ -9,6 +9,7 @@ use highwater_storage::Offset;
 use tokio::sync::oneshot;
 
 use super::Work;
+use super::eras::era_of;
 use super::feeder::{Answer, Call};
 use super::story::{Confirmed, Receipt};
 use crate::counts::Counter;
@@ -81,7 +82,7 @@ impl Worker {
     fn die(&mut self, leader: usize) {
         let (work, holder) = (Rc::clone(&self.work), self.holder);
         if holder.in_session {
-            work.judge.borrow_mut().closed(holder);
+            work.eras.borrow_mut().closed(holder);
             work.feeders.borrow_mut()[leader].closed.push(holder);
         }
         *self = Self::new(work, holder.in_session);
@@ -90,7 +91,6 @@ impl Worker {
     /// Sends its verdicts, and asks for more records.
     async fn exchange(&mut self, leader: usize) -> Checked {
         let (work, acknowledgements) = (Rc::clone(&self.work), self.decide());
-        work.judge.borrow_mut().said(self.holder, &acknowledgements);
         let records = match work.link.is_calm() {
             true => MANY,
             false => work.link.chance().within(0..=FEW),
@@ -134,7 +134,7 @@ impl Worker {
 
     fn hear(&mut self, said: Vec<Acknowledgement>, answer: Answer, asked_at: Time) -> Checked {
         let (work, holder) = (&self.work, self.holder);
-        let (link, mut judge) = (&work.link, work.judge.borrow_mut());
+        let (link, mut eras) = (&work.link, work.eras.borrow_mut());
         let receipt = Receipt {
             holder,
             asked_at,
@@ -144,6 +144,9 @@ impl Worker {
         for (at, one) in said.into_iter().enumerate() {
             let (offset, verdict) = (one.offsets.start, one.verdict);
             let Held { grant, .. } = self.held.remove(&offset).expect("it said what it held");
+            if era_of(grant) != era_of(answer.stamp.version) {
+                link.count(Counter::VerdictsAcrossResets);
+            }
             // The verdicts of a session apply together or not at all.
             if (answer.unsettled.iter()).any(|(failed, _)| *failed == at || holder.in_session) {
                 link.count(Counter::RefusedVerdicts);
@@ -160,10 +163,13 @@ impl Worker {
                 grant,
                 verdict,
             };
-            judge.confirmed(offset, confirmed)?;
+            eras.confirmed(offset, confirmed)?;
         }
         for job in answer.jobs {
-            judge.delivered(&job, receipt)?;
+            eras.delivered(&job, receipt)?;
+            if eras.was_settled(job.offset(), answer.stamp.version) {
+                link.count(Counter::DeliveriesAfterResets);
+            }
             if let Some(known) = &work.transactions {
                 let id = job.record.timestamp_ms.unsigned_abs();
                 known.borrow_mut().shown(id, "a queue")?;

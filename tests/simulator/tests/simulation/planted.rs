@@ -66,6 +66,8 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::AnswerBeforeCommit, Check::OneHolder, 2),
     (Bug::QueuesNotInSnapshot, Check::StateFollowsLog, 0),
     (Bug::OpenOverwrites, Check::SettledStaysDone, 2),
+    (Bug::ResetFromEarliest, Check::ControlsHold, 1),
+    (Bug::LateControlObeyed, Check::ControlsHold, 1),
     (Bug::LetterWithoutSequence, Check::DeadLetterOnce, 11),
 ];
 

@@ -8,7 +8,7 @@ use super::{clean, reach, seeds, with};
 const RARE: [u64; 2] = [6, 12];
 
 /// What only runs with queues count.
-pub(super) const COUNTERS: [Counter; 15] = [
+pub(super) const COUNTERS: [Counter; 21] = [
     Counter::AcceptedRecords,
     Counter::Redeliveries,
     Counter::CommittedDeliveries,
@@ -18,6 +18,12 @@ pub(super) const COUNTERS: [Counter; 15] = [
     Counter::DeadLetters,
     Counter::RepeatedLetters,
     Counter::RepeatedOpens,
+    Counter::ResetQueues,
+    Counter::ReopenedQueues,
+    Counter::DeliveriesAfterResets,
+    Counter::VerdictsAcrossResets,
+    Counter::LateControls,
+    Counter::LateControlsAfterDrops,
     Counter::StepsBehindOpens,
     Counter::IndefiniteSteps,
     Counter::InheritedLocks,
@@ -44,6 +50,7 @@ fn no_queue_breaks_a_promise_and_each_rare_state_is_reached() {
 #[test]
 fn a_seed_with_queues_does_the_same_again() {
     let queued = with(|it| it.queued = true);
-    let [first, second] = [(); 2].map(|()| sim::run(0, &queued).unwrap());
+    // This one also resets and drops them.
+    let [first, second] = [(); 2].map(|()| sim::run(1, &queued).unwrap());
     assert_eq!(first, second);
 }
