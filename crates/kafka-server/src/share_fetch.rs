@@ -232,9 +232,11 @@ fn take_limits(
         other => return Err(invalid_request(format!("there is no acquire mode {other}"))),
     };
     let takes = request.max_records > 0 && request.share_session_epoch != FINAL_EPOCH;
+    // As in Kafka, a fetch of no bytes waits, and gets nothing.
+    let max_bytes = u32::try_from(request.max_bytes).unwrap_or(0);
     Ok(takes.then_some(TakeLimits {
-        max_records: request.max_records.unsigned_abs(),
-        max_bytes: request.max_bytes.max(1).unsigned_abs(),
+        max_records: request.max_records.unsigned_abs() * u32::from(max_bytes > 0),
+        max_bytes,
         form,
         deadline,
     }))

@@ -118,6 +118,10 @@ impl Draft<'_> {
             return Err(Unsettled::NoRenewal);
         }
         let Range { mut start, end } = one.offsets;
+        // A leader that was replaced, or a log that has gone back, knows nothing of later grants.
+        if one.grant.is_some_and(|grant| grant >= self.queue.version) {
+            return Err(Unsettled::NotHeld(start));
+        }
         if end > self.queue.next {
             return Err(Unsettled::NeverDelivered(start.max(self.queue.next)));
         }

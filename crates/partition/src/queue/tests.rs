@@ -91,6 +91,13 @@ fn a_grant_fences_an_earlier_delivery_and_an_accept_may_be_repeated() {
     assert_eq!((bench.state().accepted, bench.state().locked), (1, 2));
     let lost = Some(Unsettled::NotHeld(Offset(2)));
     assert_eq!(bench.settle(nat(), 2..3, Verdict::Renew), lost);
+
+    let unknown = Acknowledgement {
+        grant: Some(bench.queue().version()),
+        ..acknowledge(2..3, ACCEPT)
+    };
+    let failed = bench.step(|draft| draft.settle(nat(), &[unknown]));
+    assert_eq!(failed, [(0, Unsettled::NotHeld(Offset(2)))]);
 }
 
 #[test]

@@ -97,7 +97,9 @@ impl Eras {
     /// record. A session names no grant, so it may have held the record there too.
     pub(super) fn confirmed(&mut self, offset: Offset, confirmed: Confirmed) -> Checked {
         let Receipt { holder, stamp, .. } = confirmed.receipt;
-        if era_of(confirmed.grant) == era_of(stamp.version) || is_final(&confirmed.verdict) {
+        let (granted, answered) = (era_of(confirmed.grant), era_of(stamp.version));
+        let may_be_done = is_final(&confirmed.verdict) && (granted < answered || holder.in_session);
+        if granted == answered || may_be_done {
             return self.judge(stamp.version).confirmed(offset, confirmed);
         }
         if holder.in_session {
