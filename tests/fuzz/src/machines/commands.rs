@@ -13,6 +13,7 @@ use highwater_coordinator::{self as coordinator, Catalog, CoordinatorReplica, cl
 use highwater_partition::PartitionMachine;
 use highwater_proto::batch::{self, BatchHeader, Compression};
 use highwater_proto::internal::v1::{self as wire, partition_event::Event};
+use highwater_proto::queue::Confirmation;
 use highwater_proto::transaction::{Marker, Outcome, Producer};
 use highwater_proto::{BrokerId, PartitionIndex, ProducerId, TopicId, TopicIdPartition};
 use highwater_storage::RaftIndex;
@@ -260,7 +261,10 @@ fn share_report(number: u64) -> coordinator::Command {
             ..PARTITION
         },
         generation,
-        outcome: share::Outcome::At(generation),
+        outcome: share::Outcome::At(Confirmation {
+            generation,
+            start: 0,
+        }),
     };
     share_request(share::Action::Report(vec![receipt(0), receipt(1)]))
 }

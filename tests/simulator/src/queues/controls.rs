@@ -108,10 +108,13 @@ impl Controls {
     /// Sends the newest control until it is confirmed. False if the queue is drained first.
     async fn deliver(&self) -> Checked<bool> {
         let (link, generation) = (&self.work.link, self.control.generation);
-        let expected = partition::Response::QueueControlled { generation };
+        let confirms = |answer: &partition::Response| match answer {
+            partition::Response::QueueControlled(it) => it.generation == generation,
+            _ => false,
+        };
         while !self.work.is_drained.get() {
             match link.send(self.step(&self.control)).await {
-                Some(Ok(Response::Partition(answer))) if answer == expected => return Ok(true),
+                Some(Ok(Response::Partition(answer))) if confirms(&answer) => return Ok(true),
                 Some(Ok(other)) => {
                     let detail = format!("{:?} is the newest, and gets {other:?}", self.control);
                     return broken(Check::ControlsHold, detail);
