@@ -3110,7 +3110,7 @@ pub struct QueueState {
     /// Records that a worker holds.
     #[prost(uint64, tag = "4")]
     pub locked: u64,
-    /// Records that wait for their back-off or due time.
+    /// Records that wait for their back-off or due time, or for the end of an open transaction.
     #[prost(uint64, tag = "5")]
     pub waiting: u64,
     /// Records that wait for an earlier one of their key.

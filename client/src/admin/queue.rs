@@ -34,7 +34,7 @@ pub struct QueueState {
     pub available: u64,
     /// Records that a worker holds.
     pub locked: u64,
-    /// Records that wait for their back-off or due time.
+    /// Records that wait for their back-off or due time, or for the end of an open transaction.
     pub waiting: u64,
     /// Records that wait for an earlier one of their key.
     pub blocked: u64,

@@ -129,7 +129,7 @@ pub enum Error {
     ChangingProtocol,
     /// The group has members.
     #[error(
-        "the group has {members} {}",
+        "the group has {members} {}; one that was killed leaves when its session times out",
         if *members == 1 { "member: stop it first" } else { "members: stop them first" }
     )]
     NotEmpty {

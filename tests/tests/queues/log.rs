@@ -53,6 +53,25 @@ async fn aborted_records_and_markers_are_passed() {
 }
 
 #[tokio::test]
+async fn records_behind_an_open_transaction_count_as_waiting() {
+    let stage = Stage::new(&[]).await;
+    let producer = stage.client.producer().transactional("t").await.unwrap();
+    let transaction = producer.transaction().await.unwrap();
+    transaction.send(record()).await.unwrap().await.unwrap();
+    stage.fill(2).await;
+    let mut jobs = stage.jobs().await;
+    let state = stage.state().await;
+    assert_eq!((state.available, state.waiting, state.lag()), (0, 3, 3));
+    assert!(state.oldest_timestamp_ms.is_some());
+
+    transaction.commit().await.unwrap();
+    for offset in 0..3 {
+        expect(&mut jobs, offset, 1).await.accept().await.unwrap();
+    }
+    assert_eq!(stage.finished().await.accepted, 3);
+}
+
+#[tokio::test]
 async fn offsets_that_compaction_has_emptied_are_passed() {
     let topic = NewTopic::new(TOPIC).config("cleanup.policy", "compact");
     let stage = Stage::with(topic.config("max.compaction.lag.ms", 1), &[]).await;

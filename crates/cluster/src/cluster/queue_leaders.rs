@@ -259,8 +259,15 @@ pub fn queue_state(
     if let PartitionRole::Serving { term } = shared.role() {
         state.leader_epoch = term.0;
     }
-    let most = MAX_QUEUE_MESSAGE_BYTES;
-    let oldest = (queue.start() < end).then(|| log.record_time(queue.start()..end, most));
+    // An open transaction holds back all that lies between the two.
+    let (left, most) = (
+        queue.start()..shared.high_watermark(),
+        MAX_QUEUE_MESSAGE_BYTES,
+    );
+    if state.reads_committed && shared.last_stable_offset() < left.end {
+        state.waiting += left.end.0.saturating_sub(end.max(queue.next()).0);
+    }
+    let oldest = (!left.is_empty()).then(|| log.record_time(left, most));
     let oldest = oldest.and_then(|found| found.ok()?);
     state.oldest_timestamp_ms = oldest.map(|(_, time_ms)| time_ms).filter(|it| *it >= 0);
     // A delay has no state: the records wait from the first on that is too young.

@@ -39,8 +39,8 @@ impl Queues {
             records: catalog.gauges(
                 "highwater_queue_records",
                 "Records that are not done, by state: available, locked (a worker holds them), \
-                 waiting (for their back-off or due time), blocked (by an earlier one of their \
-                 key) or dead (until they are in the dead-letter topic)",
+                 waiting (for their back-off, due time or an open transaction), blocked (by an \
+                 earlier one of their key) or dead (until they are in the dead-letter topic)",
                 &["group", "topic", "partition", "state"],
             ),
             outcomes: catalog.counters(

@@ -62,7 +62,7 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::AbortedNotRebuilt, Check::PointsRestore, 3),
     (Bug::CollectedByNewestPoint, Check::PointsStay, 1),
     (Bug::UnreadPointTakenForEmpty, Check::PointsStay, 31),
-    (Bug::NoHoldAfterRecovery, Check::OnlyCopyStays, 2),
+    (Bug::NoHoldAfterRecovery, Check::OnlyCopyStays, 1),
     (Bug::AnswerBeforeCommit, Check::OneHolder, 2),
     (Bug::QueuesNotInSnapshot, Check::StateFollowsLog, 0),
     (Bug::OpenOverwrites, Check::SettledStaysDone, 2),

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use highwater_client::{Client, Error, StartOffset};
+use highwater_client::{Client, Error, Reason, StartOffset};
 use highwater_terminal::Table;
 use serde::Serialize;
 
-use super::Options;
 use super::letter::Letter;
-use crate::context::{CommandContext, explain_topic};
+use super::{Options, creation_of};
+use crate::context::CommandContext;
 use crate::dead_record::{Origin, base64_unless_text, lossy, short};
+use crate::explain::explain;
 use crate::failure::Failure;
 
 /// A dead letter, as JSON.
@@ -54,7 +55,12 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let (last, total) = match read_last(client, options, topic).await {
         Ok(found) => found,
-        Err(error) => return Err(explain_topic(&client.admin(), what, topic, &error).await),
+        Err(error) if error.reason() == Reason::UnknownTopicOrPartition => {
+            let why = format!("its dead-letter topic \"{topic}\" does not exist");
+            let creation = format!("create it: {}", creation_of(topic));
+            return Err(Failure::new(what, why).because(&error).remedy(creation));
+        }
+        Err(error) => return Err(explain(what, &error)),
     };
     if total > last.len() {
         context.note(&format!("the last {} of {total}; more with -n", last.len()));

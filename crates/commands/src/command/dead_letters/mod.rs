@@ -32,6 +32,11 @@ pub struct Options {
     /// topic see it again too
     #[arg(long, conflicts_with = "count")]
     replay: bool,
+
+    /// Pass over the letters from partitions in which the group has no queue. No later replay sends
+    /// them
+    #[arg(long, requires = "replay")]
+    skip_orphans: bool,
 }
 
 /// Runs the command. Boxed, so that it is compiled in this crate.
@@ -43,10 +48,14 @@ pub fn run(options: Options, context: &CommandContext) -> LocalBoxFuture<'_, Res
         let client = context.connect(&what).await?;
         let topic = topic_of(&client.admin(), group, &what).await?;
         match options.replay {
-            true => replay::run(&client, group, &topic, &what, context).await,
+            true => replay::run(&client, &options, &topic, &what, context).await,
             false => list::run(&client, &options, &topic, &what, context).await,
         }
     })
+}
+
+fn creation_of(topic: &str) -> String {
+    format!("highwater topic create {topic} -c {ENABLE_CONFIG}=true")
 }
 
 async fn topic_of(admin: &Admin, group: &str, what: &str) -> Result<String, Failure> {
@@ -65,7 +74,8 @@ async fn topic_of(admin: &Admin, group: &str, what: &str) -> Result<String, Fail
     named.map(|config| config.value).ok_or_else(|| {
         Failure::new(what, "it has no dead-letter topic, so it keeps none")
             .remedy(format!(
-                "create one: highwater topic create {group}-dead -c {ENABLE_CONFIG}=true"
+                "create one: {}",
+                creation_of(&format!("{group}-dead"))
             ))
             .remedy(format!(
                 "and name it: highwater group alter {group} -c {DEAD_LETTER_TOPIC}={group}-dead"

@@ -12,6 +12,7 @@ use highwater_client::{
 use highwater_terminal::counted;
 use serde::Serialize;
 
+use super::Options;
 use super::letter::Letter;
 use crate::context::CommandContext;
 use crate::dead_record::Origin;
@@ -44,6 +45,9 @@ struct Replay<'a> {
     progress: String,
     /// Whoever may write the dead-letter topic can name any origin, so only these get records.
     queues: BTreeSet<(String, u32)>,
+    skips_orphans: bool,
+    /// The origin of a letter without a queue at which a partition's replay has stopped.
+    orphan: Option<Origin>,
     /// The number of records that went back to each topic.
     replayed: BTreeMap<String, u64>,
     /// For each cause, the number of letters that did not, and the first of them.
@@ -52,11 +56,12 @@ struct Replay<'a> {
 
 pub(super) async fn run(
     client: &Client,
-    group: &str,
+    options: &Options,
     topic: &str,
     what: &str,
     context: &CommandContext,
 ) -> Result<(), Failure> {
+    let group = &options.group;
     // Workers may give the copies up again, behind these ends.
     let ends = positions::find(&client.admin(), what, topic, &[], OffsetSpec::End).await?;
     let queues = client.admin().describe_queues(group).await;
@@ -67,6 +72,8 @@ pub(super) async fn run(
         topic,
         progress: format!("{group}{PROGRESS_SUFFIX}"),
         queues: queues.map(|it| (it.topic, it.partition)).collect(),
+        skips_orphans: options.skip_orphans,
+        orphan: None,
         replayed: BTreeMap::new(),
         skipped: BTreeMap::new(),
     };
@@ -83,6 +90,12 @@ pub(super) async fn run(
                 replay.progress
             )),
     })?;
+    if let Some(origin) = replay.orphan {
+        let why = format!("the next is from {origin}, where the group has no queue");
+        return Err(Failure::new(what, why)
+            .remedy("let a worker join the group with that topic, and run the command again")
+            .remedy("or give such letters up: add --skip-orphans"));
+    }
     let counts = Counts {
         replayed: replay.replayed.values().sum(),
         skipped: replay.skipped.values().map(|(count, _)| count).sum(),
@@ -132,7 +145,17 @@ impl Replay<'_> {
         {
             let next = record.offset + 1;
             bytes += record.value.as_ref().map_or(0, |value| value.len());
-            letters.extend(Letter::of(record, self.group));
+            let letter = Letter::of(record, self.group);
+            let is_orphan = |it: &&Letter| self.objection(it) == Some(NO_QUEUE);
+            if let Some(orphan) = letter
+                .as_ref()
+                .filter(is_orphan)
+                .filter(|_| !self.skips_orphans)
+            {
+                self.orphan = Some(orphan.origin.clone());
+                return self.commit(producer, &letters, of, next - 1).await;
+            }
+            letters.extend(letter);
             if letters.len() == RECORDS_PER_TRANSACTION || bytes >= BYTES_PER_TRANSACTION {
                 self.commit(producer, &letters, of, next).await?;
                 (letters, bytes) = (Vec::new(), 0);
