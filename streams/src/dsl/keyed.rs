@@ -47,8 +47,8 @@ impl<K: Key, V: Value + Stored> Stream<K, V> {
         self.aggregate(Fold(initial, add)).named("fold")
     }
 
-    /// Keeps the first event of a key, and drops those that are less than `span` newer. To go by
-    /// an id in the value, make that the key.
+    /// Drops an event if one of its key has passed that is less than `span` older or newer. So of
+    /// duplicates the first to arrive is kept. To go by an id in the value, make that the key.
     pub fn deduplicate(&self, span: Duration) -> Self {
         self.add(expiry::deduplicate::<K, V>(self.movable(false), span))
     }

@@ -186,18 +186,25 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     }
 
     /// Deletes a row when the watermark is `time_to_live` past its last change, also from the steps
-    /// that keep the table's rows. In a backlog, lookups find it for up to 1,024 further records.
+    /// that keep the table's rows. In a backlog that can be long after newer events have come: the
+    /// watermark waits for each input, a table too, and lookups find the row for up to 1,024 more.
     ///
     /// Directly after `count`, `aggregate`, `reduce` or `fold` it deletes their state, for all
-    /// steps that use the table. A key also begins anew with an event that is that much newer.
+    /// steps that use the table. An event that comes before that goes on with the old state. For a
+    /// key to begin anew after exactly that long without one, put [`Stream::sort_by_time`] first.
     pub fn expire_after(&self, time_to_live: Duration) -> Self {
-        {
-            let node = &mut self.updates.graph.lock().nodes[self.updates.subject];
-            if node.rows == Rows::Aggregates && self.parts.is_empty() {
-                (node.time_to_live, node.uses_time) = (Some(time_to_live), true);
-                return self.clone();
-            }
+        let mut graph = self.updates.graph.lock();
+        let node = &mut graph.nodes[self.updates.subject];
+        if node.rows == Rows::Aggregates && self.parts.is_empty() {
+            node.uses_time = true;
+            let differs = *node.time_to_live.get_or_insert(time_to_live) != time_to_live;
+            drop(graph);
+            let problem = "an aggregate has `expire_after` with two spans, and only one state: \
+                           aggregate the events once for each";
+            (self.updates.graph).refuse(differs.then(|| problem.to_owned()));
+            return self.clone();
         }
+        drop(graph);
         let problem = || "a versioned table cannot have `expire_after`".to_owned();
         (self.updates.graph).refuse(self.versions.is_some().then(problem));
         let node = expiry::rows::<K, V>(self.updates.movable(true), time_to_live);

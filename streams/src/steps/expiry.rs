@@ -60,33 +60,75 @@ impl<K: Key> Seen<K> {
     }
 }
 
-/// Passes on an event unless it has passed on one of its key less than `span` before.
+/// Passes on an event unless it has passed on one of its key that is less than `span` away.
 pub(crate) fn deduplicate<K: Key, V: Value>(input: Edge, span: Duration) -> Node {
-    let open =
-        move |setup: &Setup<'_>| Ok(Deduplicate::<K, V>(Seen::open(setup, span)?, PhantomData));
+    let open = move |setup: &Setup<'_>| {
+        Ok(Deduplicate::<K, V> {
+            seen: Seen::open(setup, span)?,
+            older: Cache::new(setup, 1),
+            values: PhantomData,
+        })
+    };
     Node::step("deduplicate", vec![input], open).timed()
 }
 
-struct Deduplicate<K, V>(Seen<K>, PhantomData<V>);
+struct Deduplicate<K, V> {
+    /// The newest event that has passed.
+    seen: Seen<K>,
+    /// The times of the others, in order, while events near them may still come. Behind a moved
+    /// topic these can be far behind the newest.
+    older: Cache<K, Vec<Time>, ()>,
+    values: PhantomData<V>,
+}
+
+impl<K: Key, V> Deduplicate<K, V> {
+    /// Whether an event passes, which is then noted.
+    fn admits(&mut self, pass: &Pass<'_>, key: &K, time: Time) -> Result<bool> {
+        if let Some(last) = self.seen.last(pass, key)? {
+            let expiry = &self.seen.expiry;
+            let is_near = |it: &Time| !expiry.has_expired(time.min(*it), time.max(*it));
+            if is_near(&last) {
+                return Ok(false);
+            }
+            let older = self.older.get(pass.store, key)?;
+            let older = older.map_or(&[][..], |(times, ())| times);
+            let (before, after) = older.split_at(older.partition_point(|it| *it < time));
+            if before.last().into_iter().chain(after.first()).any(is_near) {
+                return Ok(false);
+            }
+            let (further, closed) = (time.min(last), pass.closed(Duration::ZERO));
+            self.older.update(pass.store, key, |entry| {
+                let (times, ()) = entry.get_or_insert_default();
+                times.insert(times.partition_point(|it| *it < further), further);
+                times.drain(..times.partition_point(|it| expiry.has_expired(*it, closed)));
+                entry.take_if(|(times, ())| times.is_empty());
+            })?;
+        }
+        self.seen.note(pass, key, time)?;
+        Ok(true)
+    }
+}
 
 impl<K: Key, V: Value> Step for Deduplicate<K, V> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let (seen, mut out) = (&mut self.0, Vec::new());
+        let mut out = Vec::new();
         for event in pass.take::<K, V>(0) {
-            let last = seen.last(pass, &event.key)?;
-            if last.is_none_or(|last| seen.expiry.has_expired(last, event.time)) {
-                seen.note(pass, &event.key, event.time)?;
+            if self.admits(pass, &event.key, event.time)? {
                 out.push(event);
             }
         }
-        while seen.forget(pass)?.is_some() {}
+        while let Some((_, key)) = self.seen.forget(pass)? {
+            if self.older.get(pass.store, &key)?.is_some() {
+                self.older.replace(pass.store, &key, None)?;
+            }
+        }
         pass.holds_from = Time::MAX;
         pass.put(RESULTS, out);
         Ok(())
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.0.times]
+        vec![&mut self.seen.times, &mut self.older]
     }
 }
 

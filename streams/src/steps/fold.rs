@@ -26,11 +26,6 @@ pub(crate) trait Apply<K, E, A, S>: Send + 'static {
         event: &Event<K, E>,
     ) -> Result<()>;
 
-    /// The entry of `key` has expired.
-    fn forget(&mut self, _store: &Store, _key: &K) -> Result<()> {
-        Ok(())
-    }
-
     /// What it keeps beside the entries.
     fn cache(&mut self) -> Option<&mut dyn Persist> {
         None
@@ -93,6 +88,16 @@ pub(crate) fn node<K: Key, E: Value, V: Value, A: Aggregate<V>, F: Apply<K, E, A
     node.keyed().with_rows(Rows::Aggregates)
 }
 
+/// For each event, from the last to the first, a time that neither it nor a later one is behind.
+/// Its own time will not do: behind a moved topic, far older ones of its key may follow.
+fn oldest_to_come<K, E>(events: &[Event<K, E>], watermark: Time) -> Vec<Time> {
+    let lower = |oldest: &mut Time, event: &Event<K, E>| {
+        *oldest = event.time.min(*oldest);
+        Some(*oldest)
+    };
+    events.iter().rev().scan(watermark, lower).collect()
+}
+
 struct Fold<K, E, V, A: Aggregate<V>, F> {
     aggregate: Arc<A>,
     apply: F,
@@ -141,7 +146,6 @@ impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A
             let used = entry.map(|((time, _), _)| *time);
             if let Some(key) = expiry.fired(key, used, due) {
                 self.states.replace(pass.store, &key, None)?;
-                self.apply.forget(pass.store, &key)?;
                 self.newest = self.newest.max(due);
                 expired.push((key, due));
             }
@@ -163,15 +167,19 @@ where
             pass.step().node.needs_every_change,
         );
         let aggregate = &*aggregate;
-        let mut out = Vec::new();
-        for event in pass.take::<K, E>(0) {
+        let (events, mut out) = (pass.take::<K, E>(0), Vec::new());
+        let expires = self.expiry.is_some();
+        let mut reached = expires.then(|| oldest_to_come(&events, pass.watermark));
+        for event in events {
             pass.begin(event.origin);
+            let reached = reached.as_mut().and_then(Vec::pop).unwrap_or(Time::MIN);
             let (time, result) = self.states.update(pass.store, &event.key, |entry| {
                 match (&mut self.expiry, &*entry) {
                     (Some(expiry), None) => expiry.watch(event.key.clone(), event.time),
-                    (Some(expiry), Some(((time, _), _)))
-                        if expiry.has_expired(*time, event.time) =>
-                    {
+                    (Some(expiry), Some(((time, _), _))) if expiry.has_expired(*time, reached) => {
+                        let (time, origin) = (*time + expiry.time_to_live, event.origin);
+                        let delete = || Event::computed(event.key.clone(), None, time);
+                        out.extend(is_eager.then(|| Event { origin, ..delete() }));
                         *entry = None;
                     }
                     _ => {}
@@ -179,10 +187,7 @@ where
                 self.apply.apply(pass.store, aggregate, entry, &event)?;
                 // As at a commit, a row has the time of its newest event.
                 let time = entry.as_ref().map_or(event.time, |((time, _), _)| *time);
-                let emptied = entry.take_if(|((_, values), _)| *values <= 0);
-                if let (Some(expiry), Some(_)) = (&mut self.expiry, emptied) {
-                    expiry.release(event.key.clone(), time);
-                }
+                entry.take_if(|((_, values), _)| *values <= 0);
                 let finish = || entry.as_ref().map(|(_, state)| aggregate.finish(state));
                 Result::<_>::Ok((time, is_eager.then(finish)))
             })??;

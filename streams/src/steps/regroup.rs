@@ -92,11 +92,6 @@ impl<J: Key, W, A: Retract<W>> Apply<J, Exchange<W>, A, A::State> for Exchanges<
         })
     }
 
-    fn forget(&mut self, store: &Store, key: &J) -> Result<()> {
-        let mut caches = self.sums.iter_mut();
-        caches.try_for_each(|sums| sums.update(store, key, |stored| *stored = None))
-    }
-
     fn cache(&mut self) -> Option<&mut dyn Persist> {
         Some(self.sums.as_mut()?)
     }

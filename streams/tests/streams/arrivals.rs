@@ -2,6 +2,7 @@
 //! calculation, and an event is late only if it broke the stated disorder.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use highwater_kit::setting;
@@ -39,6 +40,7 @@ enum Program {
     AsOf,
     Absence,
     SortedPairs,
+    Deduplicated,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -67,9 +69,26 @@ fn pair(left: &Event, right: Option<&Event>) -> Vec<i64> {
     vec![left.id.into(), right.map_or(-1, |right| right.id.into())]
 }
 
+/// The counts of windows of this size that begin so often.
+fn windows(events: &[&Event], size: i64, every: i64) -> Vec<Vec<i64>> {
+    let mut counts = BTreeMap::<i64, i64>::new();
+    for event in events {
+        for back in 0..size / every {
+            *counts
+                .entry((event.time / every - back) * every)
+                .or_default() += 1;
+        }
+    }
+    Vec::from_iter(
+        counts
+            .into_iter()
+            .map(|(at, count)| vec![at, at + size, count]),
+    )
+}
+
 impl Program {
     /// For the first three, a late event is as if it had not been sent.
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::Tumbling,
         Self::LeftJoin,
         Self::MergedTumbling,
@@ -79,6 +98,7 @@ impl Program {
         Self::AsOf,
         Self::Absence,
         Self::SortedPairs,
+        Self::Deduplicated,
     ];
 
     fn build(self, left: &Events, right: &Events) -> Stream<u32, Vec<i64>> {
@@ -110,27 +130,13 @@ impl Program {
             Self::SortedPairs => (left.sort_by_time())
                 .window_by_count(2, (count(), sum(|event: &Event| i64::from(event.id))))
                 .map(|(_, ids)| vec![ids]),
+            Self::Deduplicated => (left.merge(left).deduplicate(Duration::from_millis(1)))
+                .map(|event| pair(&event, None)),
         }
     }
 
     /// The events of one key, each side in the order of time.
     fn calculate(self, left: &[&Event], right: &[&Event]) -> Vec<Vec<i64>> {
-        let windows = |events: &[&Event], size: i64, every: i64| {
-            let mut counts = BTreeMap::<i64, i64>::new();
-            for (event, back) in events
-                .iter()
-                .flat_map(|it| (0..size / every).map(move |n| (it, n)))
-            {
-                *counts
-                    .entry((event.time / every - back) * every)
-                    .or_default() += 1;
-            }
-            Vec::from_iter(
-                counts
-                    .into_iter()
-                    .map(|(at, count)| vec![at, at + size, count]),
-            )
-        };
         let near = |of: &Event, range: std::ops::RangeInclusive<i64>| {
             Vec::from_iter(
                 right
@@ -144,6 +150,7 @@ impl Program {
             Self::MergedTumbling => windows(&[left, right].concat(), SPAN, SPAN),
             Self::Sliding => windows(left, 2 * SPAN, SPAN),
             Self::WindowOverWindows => windows(left, 3 * SPAN, 3 * SPAN),
+            Self::Deduplicated => each.map(|event| pair(event, None)).collect(),
             Self::Sessions => (left.chunk_by(|one, next| next.time - one.time < SPAN))
                 .map(|it| {
                     vec![
@@ -189,7 +196,8 @@ impl Case {
     fn new(seed: u64) -> Self {
         use Arrival::{LeftThenRight, Live, LoadedFirst, LoadedLater, RightThenLeft};
         let mut chance = StdRng::seed_from_u64(seed);
-        let (program, disorder) = (chance.random_range(0..9), chance.random_range(0..15_000));
+        let program = chance.random_range(0..Program::ALL.len());
+        let disorder = chance.random_range(0..15_000);
         let arrivals = [LoadedFirst, LoadedLater, LeftThenRight, RightThenLeft, Live];
         let arrival = *arrivals.choose(&mut chance).unwrap();
         let (mut events, mut stragglers, mut now) = (Vec::new(), BTreeSet::new(), 0);
@@ -229,6 +237,18 @@ impl Case {
             events,
             stragglers,
         }
+    }
+
+    fn inputs(&mut self, app: &App) -> ([Topic<u32, Event>; 2], [Events; 2]) {
+        let topics = ["left", "right"].map(|name| {
+            let topic = Topic::<u32, Event>::json(name).partitions(self.chance.random_range(1..5));
+            topic.disorder(Duration::from_millis(self.disorder.unsigned_abs()))
+        });
+        let streams = [0, 1].map(|side| match self.keys[side] {
+            0 => app.stream(&topics[side]),
+            _ => app.stream(&topics[side]).key_by(|event| event.keys[1]),
+        });
+        (topics, streams)
     }
 
     fn feed(&mut self, driver: &TestDriver, topics: &[Topic<u32, Event>; 2]) {
@@ -278,15 +298,8 @@ impl Case {
 
 fn check(seed: u64) {
     let mut case = Case::new(seed);
-    let topics = ["left", "right"].map(|name| {
-        let topic = Topic::<u32, Event>::json(name).partitions(case.chance.random_range(1..5));
-        topic.disorder(Duration::from_millis(case.disorder.unsigned_abs()))
-    });
     let (app, out) = (App::new("app"), Topic::json("out"));
-    let [left, right] = [0, 1].map(|side| match case.keys[side] {
-        0 => app.stream(&topics[side]),
-        _ => app.stream(&topics[side]).key_by(|event| event.keys[1]),
-    });
+    let (topics, [left, right]) = case.inputs(&app);
     case.program.build(&left, &right).to(&out);
     let driver = app.test();
     case.feed(&driver, &topics);
@@ -307,5 +320,43 @@ fn check(seed: u64) {
 
 #[test]
 fn results_do_not_depend_on_how_or_when_the_input_arrives() {
-    (0..setting("HIGHWATER_STREAMS_SEEDS", 400)).for_each(check);
+    (0..setting("HIGHWATER_STREAMS_SEEDS", 450)).for_each(check);
+}
+
+/// A commit shows only a key's last row, so the fold itself says which events it has put together.
+fn check_expiry(seed: u64) {
+    let (mut case, app) = (Case::new(seed), App::new("app"));
+    (case.events).retain(|(_, event)| !case.stragglers.contains(&event.id));
+    let (topics, [left, right]) = case.inputs(&app);
+    let states = Arc::<Mutex<BTreeSet<BTreeSet<i64>>>>::default();
+    let noted = Arc::clone(&states);
+    let add = move |times: &mut BTreeSet<i64>, event: &Event| {
+        times.insert(event.time);
+        noted.lock().unwrap().insert(times.clone());
+    };
+    let (events, is_sorted) = (left.merge(&right), seed.is_multiple_of(2));
+    let events = if is_sorted {
+        events.sort_by_time()
+    } else {
+        events
+    };
+    let rows = events.fold(BTreeSet::new(), add);
+    rows.expire_after(span()).to(&Topic::json("out"));
+    case.feed(&app.test(), &topics);
+
+    let key_and_time = |(_, event): &(i64, Event)| (event.keys[case.keys[event.side]], event.time);
+    let events = Vec::from_iter(BTreeSet::from_iter(case.events.iter().map(key_and_time)));
+    let runs = events.chunk_by(|one, next| one.0 == next.0 && next.1 - one.1 < SPAN);
+    let runs = BTreeSet::from_iter(runs.map(|run| BTreeSet::from_iter(run.iter().map(|it| it.1))));
+    let states = states.lock().unwrap();
+    let is_whole = |run: &BTreeSet<i64>| states.iter().any(|state| run.is_subset(state));
+    assert!(runs.iter().all(is_whole), "seed {seed}: a run was split");
+    let is_of_one_run = |state: &BTreeSet<i64>| runs.iter().any(|run| state.is_subset(run));
+    let are_apart = !is_sorted || states.iter().all(is_of_one_run);
+    assert!(are_apart, "seed {seed}: runs were mixed");
+}
+
+#[test]
+fn an_aggregate_never_expires_early_and_with_sorted_events_never_late() {
+    (0..setting("HIGHWATER_STREAMS_SEEDS", 450) / 4).for_each(check_expiry);
 }

@@ -89,6 +89,50 @@ fn duplicates_are_dropped_within_the_span() {
 }
 
 #[test]
+fn an_older_event_is_a_duplicate_only_of_one_that_is_near_it() {
+    let test = Fixture::new(|events| events.deduplicate(minutes(5)));
+    let test = test.with(TestDriver::manual_watermarks);
+    send_all(&test, &[("a", "10:00"), ("b", "12:00"), ("c", "11:00")]);
+    test.restart();
+    let near = ["10:04", "10:56", "11:04", "11:56"];
+    send_all(&test, &near.map(|time| ("again", time)));
+    test.send("d", "10:55");
+    assert_eq!(test.take(), ["a", "b", "c", "d"]);
+}
+
+#[test]
+fn a_count_does_not_begin_anew_while_an_event_can_bridge_the_gap() {
+    let test = Fixture::new(|events| events.count().expire_after(minutes(5)).changes());
+    let test = test.with(TestDriver::manual_watermarks);
+    send_all(&test, &[("x", "10:00"), ("x", "10:06"), ("x", "10:03")]);
+    assert_eq!(test.take(), [Some(1), Some(2), Some(3)]);
+}
+
+#[test]
+fn a_versioned_count_has_no_row_between_its_expiry_and_its_next_event() {
+    let test = Fixture::of(|app| {
+        let counts = app.stream(&text("in")).count().expire_after(minutes(1));
+        let asking = app.stream(&text("asks"));
+        asking.with_table(&counts.versioned(minutes(60)), |_, row| Some(row.copied()))
+    });
+    for time in ["10:00:30", "10:05", "10:09:30"] {
+        test.send_to("asks", "k", "x", time);
+    }
+    send_all(&test, &[("x", "10:00"), ("x", "10:00:01"), ("x", "10:09")]);
+    assert_eq!(test.finish(), [Some(2), None, Some(1)]);
+}
+
+#[test]
+#[should_panic(expected = "`expire_after` with two spans")]
+fn two_spans_for_one_aggregate_are_refused() {
+    let test = Fixture::new(|events| {
+        let counts = events.count().expire_after(minutes(1));
+        counts.expire_after(minutes(60)).changes()
+    });
+    test.take();
+}
+
+#[test]
 fn events_are_sorted_and_counted_off() {
     let test = Fixture::new(|events| {
         let sorted = events.sort_by_time();
