@@ -58,6 +58,20 @@ pub fn may_remove_voters(partition: &Partition, answers: &BTreeMap<BrokerId, boo
         && 2 * target.iter().filter(runs).count() > target.len()
 }
 
+/// Whether each voter that is waited for knows of the members that the entry at `since` has made.
+/// Until then, no replica that has left may be deleted.
+pub fn all_know(
+    since: RaftIndex,
+    followers: &[FollowerStatus],
+    lost: &BTreeSet<ReplicaId>,
+) -> bool {
+    let voters = followers.iter().filter(|other| !other.is_learner);
+    let unaware = Vec::from_iter(voters.clone().filter(|it| it.committed < since));
+    // The leader is a voter too.
+    let is_minority = 2 * unaware.len() <= voters.count();
+    (unaware.iter()).all(|it| lost.contains(&it.replica) || is_minority && !it.is_in_sync)
+}
+
 /// The next step for each of the partitions that one broker leads. At most `at_once` of them copy
 /// their records. The brokers in `away` have been silent for [`AWAY_AFTER`](crate::AWAY_AFTER).
 /// Moves to them are counted apart, so that they hold up no others.
@@ -123,7 +137,7 @@ fn decide(role: &ReassignmentView<'_>) -> Step {
     }
     let target: BTreeSet<_> = moving.target.iter().map(|replica| replica.id).collect();
     if role.are(&target) {
-        return if role.all_know() {
+        return if all_know(role.members_since, role.followers, &partition.lost) {
             Step::Report
         } else {
             Step::Wait
@@ -176,16 +190,6 @@ impl ReassignmentView<'_> {
     fn has_begun(&self) -> bool {
         let mut adding = self.partition.adding();
         adding.any(|replica| self.members.learners.contains(&replica.id))
-    }
-
-    /// Whether every other voter that is waited for knows that these are the members.
-    fn all_know(&self) -> bool {
-        let voters = self.followers.iter().filter(|other| !other.is_learner);
-        let unaware = Vec::from_iter(voters.filter(|it| it.committed < self.members_since));
-        let is_minority = 2 * unaware.len() < self.members.voters.len();
-        unaware.iter().all(|voter| {
-            self.partition.lost.contains(&voter.replica) || is_minority && !voter.is_in_sync
-        })
     }
 
     /// Whether most of these members are in sync. Otherwise a change to them would stop the group,

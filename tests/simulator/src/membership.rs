@@ -1,7 +1,11 @@
 //! Replicas that move: a new one, under a new id, joins as a learner and copies the log; when it is
-//! there, one joint change makes it a voter and takes an old one out; what is out is deleted.
+//! there, one joint change makes it a voter and takes an old one out. What is out is deleted when
+//! the voters know of that, by the rule that brokers go by.
+
+use std::collections::BTreeSet;
 
 use highwater_consensus::{GroupId, MemberChange, Members, ReplicaId, ShardOperation};
+use highwater_controller::reassignment::all_know;
 use highwater_partition::PartitionRole;
 use tokio::sync::oneshot;
 
@@ -95,7 +99,6 @@ impl World {
                 continue;
             };
             match stage(&moving, &members) {
-                Stage::Unknown => {}
                 Stage::Change(changes) => {
                     // What came of it is seen by looking at the members.
                     let (answer, _) = oneshot::channel();
@@ -110,7 +113,8 @@ impl World {
                         self.plan_turn(leader);
                     }
                 }
-                Stage::Over => self.end_move(moving),
+                Stage::Over if self.voters_know(leader, moving.group) => self.end_move(moving),
+                Stage::Over | Stage::Unknown => {}
             }
         }
         if !self.moves.is_empty() {
@@ -131,6 +135,12 @@ impl World {
                 self.plan_turn(node);
             }
         }
+    }
+
+    fn voters_know(&self, leader: NodeId, group: GroupId) -> bool {
+        let process = self.nodes[leader.0].process.as_ref();
+        let status = process.and_then(|process| process.shard.status(group));
+        status.is_some_and(|it| all_know(it.members_since, &it.followers, &BTreeSet::new()))
     }
 
     fn end_move(&mut self, moving: Move) {

@@ -25,8 +25,9 @@ const KEPT_SCHEMAS: [u64; 2] = [20, 728];
 const KEPT_ENDS: [u64; 2] = [119, 235];
 /// In this the only voter of a group started after its producers were done.
 const KEPT_RECOVERED: u64 = 309;
-/// In this a point had a committed record of a compacted log that no client had seen.
-const KEPT_BACKED_UP: u64 = 40;
+/// In these a point had a committed record of a compacted log that no client had seen, and a move
+/// deleted its old replica before the other voters knew of the change.
+const KEPT_BACKED_UP: [u64; 2] = [40, 1945];
 /// In these a proposal is overruled before Raft has handed it over, unless the replica does so.
 const OVERRULING: [u64; 2] = [7, 23];
 /// Seeds that reach what few do. Others may do so after a change of the simulator.
@@ -114,7 +115,7 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
         &with(|it| (it.tiers, it.recovered) = (true, true)),
     );
     let backed_up = with(|it| it.backs_up = true);
-    counts += clean(seeds(3, 10).chain([KEPT_BACKED_UP]), &backed_up);
+    counts += clean(seeds(3, 10).chain(KEPT_BACKED_UP), &backed_up);
     // Few seeds get there, and which ones changes with the simulator.
     for (counter, options) in [
         (Counter::RepairedWhileFilling, &usual),
