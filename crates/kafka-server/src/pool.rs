@@ -1,12 +1,13 @@
 //! A limited amount, divided among users.
 //!
-//! A user gets three quarters of what the others leave, so that none can keep all others out.
-//! Clients without a login cannot be told apart, and may use all of it. Nothing is taken back.
+//! A user gets a [`fair_share`]. Clients without a login cannot be told apart, and may use all of
+//! it. Nothing is taken back.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use highwater_access::Principal;
+use highwater_net::fair_share;
 use highwater_storage::mutex::lock;
 
 /// What portions are taken from.
@@ -64,9 +65,7 @@ impl Portion {
         if after > left {
             return Err(Shortage::OfAll);
         }
-        // The last one goes to a user who has none.
-        let most = (left - left.div_ceil(4)).max(1);
-        if self.user.is_some() && after > before.max(most) {
+        if self.user.is_some() && after > before.max(fair_share(left)) {
             return Err(Shortage::OfUser);
         }
         (ledger.free, self.amount) = (left - after, amount);

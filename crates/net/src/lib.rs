@@ -8,6 +8,7 @@ pub mod access;
 pub mod audit;
 pub mod budget;
 pub mod clients;
+mod fair_share;
 pub mod health;
 pub mod http1;
 pub mod login;
@@ -17,4 +18,5 @@ pub mod open_files;
 pub mod recent_log;
 pub mod tls;
 
+pub use fair_share::fair_share;
 pub use net::*;

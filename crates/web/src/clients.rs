@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use highwater_access::{Login, Method};
 use highwater_client::{Client, Producer, Reason, TopicId};
 use highwater_cluster::Relay;
-use highwater_net::WebClient;
+use highwater_net::{WebClient, fair_share};
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use tokio::sync::{Mutex, OnceCell};
@@ -112,7 +112,8 @@ impl Clients {
         // Clients without a login cannot be told apart.
         let is_own = |at: &usize| entries[*at].login.principal == login.principal;
         let own = Vec::from_iter((0..entries.len()).filter(is_own));
-        let rivals = if login.method != Method::None && own.len() >= self.most - self.most / 4 {
+        let has_its_share = own.len() as u64 >= fair_share(self.most as u64);
+        let rivals = if login.method != Method::None && has_its_share {
             Some(own)
         } else {
             (entries.len() >= self.most).then(|| Vec::from_iter(0..entries.len()))

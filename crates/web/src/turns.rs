@@ -1,13 +1,14 @@
 //! A limit on what runs at once, divided among users.
 //!
-//! A user gets three quarters of what the others leave, and a free turn goes to the waiting user
-//! who has the fewest. That is not enough where there are fewer turns than users whom a quota
-//! delays, so a user who has none recalls one.
+//! A user gets a [`fair_share`], and a free turn goes to the waiting user who has the fewest. That
+//! is not enough where there are fewer turns than users whom a quota delays, so a user who has none
+//! recalls one.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use highwater_net::fair_share;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -136,12 +137,8 @@ impl Pool {
 
 impl Ticket {
     fn may_take_of(&self, free: usize) -> bool {
-        let held = self.of_user.get();
-        let left_to_others = match self.leaves_some && held > 0 {
-            true => (held + free).div_ceil(4),
-            false => 0,
-        };
-        free > left_to_others
+        let (held, free) = (self.of_user.get() as u64, free as u64);
+        free > 0 && (!self.leaves_some || held < fair_share(held + free))
     }
 }
 
