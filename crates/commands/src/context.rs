@@ -325,14 +325,17 @@ pub async fn explain_topic(
     name: &str,
     error: &Error,
 ) -> Failure {
-    if error.reason() != Reason::UnknownTopicOrPartition {
+    if !is_topic_missing(admin, name, error).await {
         return explain(what, error);
     }
-    match known_topics(admin).await {
-        // It is a partition that is missing.
-        known if known.iter().any(|known| known == name) => explain(what, error),
-        known => unknown_topic(what, name, known.iter().map(String::as_str)),
-    }
+    let known = known_topics(admin).await;
+    unknown_topic(what, name, known.iter().map(String::as_str))
+}
+
+/// Whether `error` is about the topic `name` itself, and not about a partition that it lacks.
+pub(crate) async fn is_topic_missing(admin: &Admin, name: &str, error: &Error) -> bool {
+    error.reason() == Reason::UnknownTopicOrPartition
+        && !known_topics(admin).await.iter().any(|known| known == name)
 }
 
 /// The failure to do `what`, which needs `permission`, because there is no topic `name` for this

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use highwater_client::{Client, Error, Reason, StartOffset};
+use highwater_client::{Client, Error, StartOffset};
 use highwater_terminal::Table;
 use serde::Serialize;
 
 use super::letter::Letter;
 use super::{Options, creation_of};
-use crate::context::CommandContext;
+use crate::context::{CommandContext, is_topic_missing};
 use crate::dead_record::{Origin, base64_unless_text, lossy, short};
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -55,7 +55,7 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let (last, total) = match read_last(client, options, topic).await {
         Ok(found) => found,
-        Err(error) if error.reason() == Reason::UnknownTopicOrPartition => {
+        Err(error) if is_topic_missing(&client.admin(), topic, &error).await => {
             let why = format!("its dead-letter topic \"{topic}\" does not exist");
             let creation = format!("create it: {}", creation_of(topic));
             return Err(Failure::new(what, why).because(&error).remedy(creation));

@@ -146,11 +146,9 @@ impl Replay<'_> {
             let next = record.offset + 1;
             bytes += record.value.as_ref().map_or(0, |value| value.len());
             let letter = Letter::of(record, self.group);
-            let is_orphan = |it: &&Letter| self.objection(it) == Some(NO_QUEUE);
-            if let Some(orphan) = letter
-                .as_ref()
-                .filter(is_orphan)
-                .filter(|_| !self.skips_orphans)
+            if let Some(orphan) = &letter
+                && !self.skips_orphans
+                && !self.has_queue(orphan)
             {
                 self.orphan = Some(orphan.origin.clone());
                 return self.commit(producer, &letters, of, next - 1).await;
@@ -198,12 +196,17 @@ impl Replay<'_> {
         Ok(())
     }
 
-    /// Why a letter does not go back.
-    fn objection(&self, Letter { record, origin }: &Letter) -> Option<&'static str> {
+    fn has_queue(&self, Letter { origin, .. }: &Letter) -> bool {
         let source = (origin.topic.clone(), origin.partition);
-        if !self.queues.contains(&source) {
+        self.queues.contains(&source)
+    }
+
+    /// Why a letter does not go back.
+    fn objection(&self, letter: &Letter) -> Option<&'static str> {
+        if !self.has_queue(letter) {
             return Some(NO_QUEUE);
         }
+        let record = &letter.record;
         (record.key.is_none() && record.value.is_none()).then_some(EMPTY)
     }
 
