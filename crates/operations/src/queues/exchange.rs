@@ -171,10 +171,6 @@ impl Queues {
         let take = request.take;
         let mut exchanging = Exchanging::open(self, caller, request)?;
         exchanging.await_leaders().await;
-        // Who has nothing to acknowledge is likely to wait, and is spared a second look.
-        if (exchanging.parts.iter()).all(|part| part.acknowledgements.is_empty()) {
-            exchanging.watch();
-        }
         exchanging.ask_all().await;
         if let Some(take) = take {
             exchanging
