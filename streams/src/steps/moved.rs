@@ -192,11 +192,10 @@ impl<K: Key, V: Value + Stored> Step for Sender<K, V> {
             self.sent = vec![None; pass.writer(pass.target()).1 as usize];
         }
         self.send_events(pass)?;
-        if pass.watermark != Time::MAX {
-            self.watermark = pass.watermark;
-        } else if pass.step().is_direct {
-            self.watermark = pass.reached;
-        }
+        self.watermark = match pass.watermark {
+            Time::MAX => pass.reached,
+            watermark => watermark,
+        };
         self.frontier = pass.frontier;
         if matches!(pass.occasion, Occasion::Commit(what) if what != Announce::Nothing) {
             self.announce(pass)

@@ -17,6 +17,7 @@ impl Pass<'_> {
 
     /// Subtracts a grace period from the watermark of the next steps, and returns the result.
     pub(crate) fn hold_back(&mut self, grace: Duration) -> Time {
+        self.reached = self.reached.held_back(grace);
         self.forward = self.watermark.held_back(grace);
         self.forward
     }

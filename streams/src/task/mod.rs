@@ -188,6 +188,7 @@ impl Task {
                 watermark: Time::MIN,
                 complete_until: Time::MIN,
                 is_idle: false,
+                reached: Time::MIN,
                 history_start: Time::MIN,
             });
         }
@@ -316,6 +317,7 @@ impl Task {
         for (outlet, step) in self.outlets.iter_mut().zip(planned) {
             if step.node.reading().is_some() {
                 (outlet.watermark, outlet.is_idle) = (watermark, is_idle);
+                outlet.reached = self.watermark;
             }
         }
         for input in &mut self.inputs {
@@ -368,7 +370,7 @@ impl Task {
                 complete_until: complete_until.min().unwrap_or(Time::MIN),
                 holds_from: if node.is_keyed { Time::MIN } else { Time::MAX },
                 is_idle: sources().all(|source| source.is_idle),
-                reached: self.watermark,
+                reached: sources().map(|it| it.reached).min().unwrap_or(Time::MIN),
                 frontier,
                 lookups_from,
                 fill: self.fill.map(|epoch| planned[open.index].fills[&epoch]),

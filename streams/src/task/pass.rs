@@ -32,6 +32,8 @@ pub(super) struct Outlet {
     /// See [`Pass::complete_until`].
     pub(super) complete_until: Time,
     pub(super) is_idle: bool,
+    /// See [`Pass::reached`].
+    pub(super) reached: Time,
     /// See [`Pass::history_start`].
     pub(super) history_start: Time,
 }
@@ -55,7 +57,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) holds_from: Time,
     /// No input is active, and no step up to here waits for the watermark.
     pub(crate) is_idle: bool,
-    /// The task's watermark, which the end of a bounded run does not raise.
+    /// The task's watermark, which the end of a bounded run does not raise, less the grace periods
+    /// of the steps up to here.
     pub(crate) reached: Time,
     /// The task has read all records older than this, of those that were there when it started.
     /// A step may lower it for the next ones.
@@ -275,6 +278,11 @@ impl<'a> Pass<'a> {
         }
         let outlet = &mut self.outlets[self.index];
         (outlet.watermark, outlet.is_idle) = (outlet.watermark.max(self.forward), self.is_idle);
+        // After an upgrade to a longer grace period, the step has handed on more than that.
+        outlet.reached = match outlet.watermark {
+            Time::MAX => self.reached.max(outlet.reached),
+            handed_on => self.reached.max(handed_on),
+        };
     }
 
     pub(crate) fn count_mark(&mut self) {

@@ -129,6 +129,20 @@ async fn a_run_to_the_end_expires_what_its_last_events_have_passed() {
 }
 
 #[tokio::test]
+async fn a_run_to_the_end_hands_its_time_on_through_a_table() {
+    let (cluster, app) = (Cluster::new(1).await, app());
+    for (key, time) in [("old", "10:00"), ("new", "10:01"), ("new", "10:06")] {
+        cluster.send_to("in", key, "v", at(time)).await;
+    }
+    let changes = app.table(&text("in")).changes();
+    let rows = changes.rekey(|key, _| key.clone()).count();
+    let rows = rows.expire_after(minutes(6)).map(|_, _| 1);
+    rows.to(&Topic::json("out"));
+    cluster.run(app).await;
+    assert_eq!(cluster.shown("out").await, "new=1");
+}
+
+#[tokio::test]
 async fn an_empty_partition_that_holds_time_back_is_named_with_the_setting() {
     let (cluster, app) = (Cluster::new(1).await, app());
     app.stream(&patient("in")).sort_by_time();

@@ -472,3 +472,23 @@ fn a_change_that_a_commit_releases_drops_no_version_of_a_waiting_event() {
     });
     assert_eq!(driver.output(&out).take(), [(0, 1); 10]);
 }
+
+#[test]
+fn a_longer_grace_makes_no_result_of_a_clock_timer_late() {
+    let [old, new] = [Duration::ZERO, HOUR].map(|grace| {
+        let (app, minutes) = (App::new("app"), Tumbling::of(MINUTE));
+        let counts = app.stream(&topic("in")).window(minutes.grace(grace));
+        let alarms = counts.count().named("events").map(|_| 0).process(Alarm);
+        let counts = alarms.window(minutes).count().named("alarms");
+        counts.map(|_| 0).to(&topic("out"));
+        app.test()
+    });
+    old.input(&topic("in")).send(0, 0, at("10:00"));
+    old.input(&topic("in")).send(1, 0, at("10:05"));
+    old.commit();
+    upgrade(&old, &new);
+    old.advance_clock(MINUTE);
+    old.finish();
+    assert_eq!(old.late().len(), 0);
+    assert!(old.output(&topic("out")).take().contains(&(0, 0)));
+}
