@@ -136,7 +136,10 @@ impl<K: Key, V: Value> Step for Deduplicate<K, V> {
 pub(crate) fn rows<K: Key, V: Value>(input: Edge, span: Duration) -> Node {
     let open = move |setup: &Setup<'_>| Ok(Expire::<K, V>(Seen::open(setup, span)?, PhantomData));
     let node = Node::step("expire_after", vec![input], open);
-    node.timed().with_rows(Rows::Passes)
+    Node {
+        time_to_live: Some(span),
+        ..node.timed().with_rows(Rows::Passes)
+    }
 }
 
 struct Expire<K, V>(Seen<K>, PhantomData<V>);

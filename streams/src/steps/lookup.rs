@@ -1,7 +1,11 @@
 //! Joins each event with the value that a table has at that moment.
+//!
+//! The delete of a row that expires waits for the watermark, which can be far behind the events. So
+//! the step keeps the time of each such row, and compares it with that of the event.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::RESULTS;
 use crate::error::Result;
@@ -22,6 +26,8 @@ pub(crate) fn node<K: Key, V: Value, R: Value + Stored, W: Value>(
         Ok(Lookup::<K, V, R, W> {
             rows: Cache::new(setup, 0),
             replaced: Replaced::open(setup)?,
+            times: Cache::new(setup, 3),
+            time_to_live: setup.time_to_live,
             combine: Arc::clone(&combine),
         })
     });
@@ -34,24 +40,50 @@ pub(crate) fn node<K: Key, V: Value, R: Value + Stored, W: Value>(
 struct Lookup<K, V, R, W> {
     rows: Cache<K, (), R>,
     replaced: Replaced<K, R>,
+    /// The time of the newest change of each row that expires.
+    times: Cache<K, Time, ()>,
+    time_to_live: Option<Duration>,
     combine: Combine<V, R, W>,
 }
 
 impl<K: Key, V: Value, R: Value + Stored, W: Value> Lookup<K, V, R, W> {
+    fn changed_at(&mut self, store: &Store, key: &K) -> Result<Option<Time>> {
+        Ok(self.times.get(store, key)?.map(|(time, ())| *time))
+    }
+
+    /// When a row expires that has last changed at this time.
+    fn end_of(&self, changed_at: Option<Time>) -> Option<Time> {
+        Some(changed_at? + self.time_to_live?)
+    }
+
     fn change(&mut self, pass: &mut Pass<'_>, change: Event<K, Option<R>>) -> Result<()> {
-        let row = change.value.map(|row| ((), row));
-        let old = self.rows.replace(pass.store, &change.key, row)?;
-        if pass.is_early(change.origin) {
-            let old = old.map(|(_, row)| row);
-            (self.replaced).keep(pass.store, change.key, change.time, old)?;
+        let (store, key, expires) = (pass.store, change.key, self.time_to_live.is_some());
+        let before = self.changed_at(store, &key)?;
+        let after = before.max(Some(change.time));
+        let after = after.filter(|_| expires && change.value.is_some());
+        if after != before {
+            (self.times).replace(store, &key, after.map(|time| (time, ())))?;
+        }
+        let old = (self.rows).replace(store, &key, change.value.map(|row| ((), row)))?;
+        // The watermark of a table that is read ahead can pass the events that look it up.
+        let has_expired_early = expires && pass.is_early_by_timer(change.origin, change.time);
+        if pass.is_early(change.origin) || has_expired_early {
+            let mut old = old.map(|(_, row)| row);
+            if let Some(end) = self.end_of(before).filter(|end| *end < change.time) {
+                self.replaced.keep(store, key.clone(), end, old.take())?;
+            }
+            self.replaced.keep(store, key, change.time, old)?;
         }
         Ok(())
     }
 
     fn look_up(&mut self, pass: &mut Pass<'_>, event: Event<K, V>) -> Result<Option<Event<K, W>>> {
         let (event, value) = event.split();
+        let changed_at = self.changed_at(pass.store, &event.key)?;
+        let has_expired = self.end_of(changed_at).is_some_and(|end| end <= event.time);
         let row = match self.replaced.row_at(pass.store, &event.key, event.time)? {
             Some(then) => then.as_ref(),
+            None if has_expired => None,
             None => self.rows.get(pass.store, &event.key)?.map(|(_, row)| row),
         };
         let result = pass.attempt(&event, || Ok((self.combine)(value, row)))?;
@@ -77,7 +109,7 @@ impl<K: Key, V: Value, R: Value + Stored, W: Value> Step for Lookup<K, V, R, W> 
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         let Replaced { lists, rows, .. } = &mut self.replaced;
-        vec![&mut self.rows, lists, rows]
+        vec![&mut self.rows, lists, rows, &mut self.times]
     }
 }
 

@@ -176,6 +176,12 @@ impl<'a> Pass<'a> {
         origin.arrival(self.arrivals).is_some_and(|it| it.is_early)
     }
 
+    /// The same for a change that a timer has made in the table that this step looks up.
+    pub(crate) fn is_early_by_timer(&self, origin: Origin, time: Time) -> bool {
+        let table = &self.steps[self.step().node.inputs[1].from.node];
+        !origin.has_record() && !table.goes_first && time > self.lookups_from
+    }
+
     /// The size of the key and the value of an event's record, if it has one.
     pub(crate) fn record_bytes(&self, origin: Origin) -> usize {
         let record = origin.arrival(self.arrivals).map(|it| &it.record);

@@ -1,5 +1,7 @@
 //! What steps need of the steps before them, in any stage.
 
+use std::time::Duration;
+
 use super::Rows;
 use super::planner::Placed;
 
@@ -42,6 +44,15 @@ pub(super) fn sources(placed: &[Placed], index: usize) -> Vec<(usize, usize)> {
     Vec::from_iter(node.inputs.iter().map(|edge| edge.from.node).enumerate())
 }
 
+/// How long the rows of a node live, if only steps without state lie behind `expire_after`.
+fn time_to_live(placed: &[Placed], index: usize) -> Option<Duration> {
+    let node = &placed[index].node;
+    match sources(placed, index)[..] {
+        [(_, source)] if !node.is_keyed => time_to_live(placed, source),
+        _ => node.time_to_live,
+    }
+}
+
 pub(super) fn propagate(placed: &mut [Placed]) -> Vec<Needs> {
     let mut all = vec![Needs::default(); placed.len()];
     for index in (0..placed.len()).rev() {
@@ -61,6 +72,7 @@ pub(super) fn propagate(placed: &mut [Placed]) -> Vec<Needs> {
             // A lookup takes nothing from its table but the rows.
             if is_lookup && input == 1 {
                 needs.rows = true;
+                placed[index].node.time_to_live = time_to_live(placed, source);
                 continue;
             }
             needs.time |= own.time;

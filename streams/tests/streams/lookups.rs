@@ -1,6 +1,7 @@
 //! Which row an event finds.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use highwater_streams::{App, Calls, Context, Process, TestDriver, Time, Topic, at};
 use rand::prelude::*;
@@ -82,6 +83,51 @@ fn a_row_that_has_expired_is_not_found() {
         test.send("x", time);
         assert_eq!(test.take(), [is_found]);
     }
+}
+
+/// A backlog with few rows, whose watermark is far behind the events.
+fn look_up_expiring(seed: u64) {
+    const SPAN: u64 = 20;
+    let mut chance = StdRng::seed_from_u64(seed);
+    let [events, rows] = ["events", "rows"].map(|name| {
+        let topic = Topic::<u8, (u8, u64)>::json(name).max_delay(Duration::MAX);
+        topic.partitions(chance.random_range(1..4))
+    });
+    let (app, out) = (App::new("app"), Topic::json("out"));
+    let mut read = |topic| match app.stream(topic) {
+        stream if chance.random() => stream.key_by(|(key, _)| *key),
+        stream => stream,
+    };
+    let table = match seed % 3 {
+        0 => app.table(&rows),
+        1 => read(&rows).latest(),
+        _ => read(&rows).reduce(|_, newer| newer),
+    };
+    let table = table.expire_after(seconds(SPAN)).map(|_, row| row.1);
+    let pair = |(_, event): (u8, u64), row: Option<&u64>| Some((event, row.copied()));
+    read(&events).with_table(&table, pair).to(&out);
+    let driver = app.test();
+    let (mut current, mut expected) = (BTreeMap::new(), Vec::new());
+    for second in 0..200 {
+        let (key, time) = (chance.random_range(0..4), at("10:00") + seconds(second));
+        if chance.random_ratio(1, 8) {
+            driver.input(&rows).send(key, (key, second), time);
+            current.insert(key, second);
+        } else {
+            driver.input(&events).send(key, (key, second), time);
+            let row = current.get(&key).filter(|row| second < *row + SPAN);
+            expected.push((key, (second, row.copied())));
+        }
+    }
+    driver.crash();
+    let mut found = driver.output(&out).take();
+    found.sort_by_key(|(_, (second, _))| *second);
+    assert_eq!(found, expected, "seed {seed}");
+}
+
+#[test]
+fn an_event_finds_a_row_that_expires_for_exactly_its_span() {
+    (0..90).for_each(look_up_expiring);
 }
 
 /// Orders name their customer. Both change at random, and the joined table follows.
