@@ -279,12 +279,13 @@ impl Client {
     }
 
     pub(crate) async fn upload(&self, path: &str, bytes: Bytes) -> Result<(), Error> {
-        self.write(path, bytes).await?;
-        match self.store.directory {
-            // A write succeeds below a mount that has gone, too.
-            Some(_) => self.confirm_if_known().await,
-            None => Ok(()),
+        if self.store.directory.is_none() {
+            return self.write(path, bytes).await;
         }
+        // A write succeeds below a mount that has gone, too, and leaves records there.
+        self.confirm_if_known().await?;
+        self.write(path, bytes).await?;
+        self.confirm_if_known().await
     }
 
     /// An empty cluster that is about to be restored has no identity yet.

@@ -99,8 +99,7 @@ fn lists_and_deletes_many(objects: &dyn Objects) {
     assert!(listed(objects, "many").is_empty());
 }
 
-/// Checks the bucket at a URL through the broker's client.
-fn check(url: &str, server: Option<SocketAddr>) {
+fn open(url: &str, server: Option<SocketAddr>) -> Arc<Bucket> {
     let config = RemoteConfig {
         url: url.to_owned(),
         endpoint: server.map_or_else(String::new, |address| format!("http://{address}")),
@@ -112,7 +111,12 @@ fn check(url: &str, server: Option<SocketAddr>) {
     ];
     let variables = variables.map(|(name, value)| (OsString::from(name), OsString::from(value)));
     let metrics = Metrics::new(&mut Catalog::default(), &[]);
-    let bucket = Arc::new(Bucket::open(&config, variables, metrics.remote.clone()).unwrap());
+    Arc::new(Bucket::open(&config, variables, metrics.remote.clone()).unwrap())
+}
+
+/// Checks the bucket at a URL through the broker's client.
+fn check(url: &str, server: Option<SocketAddr>) {
+    let bucket = open(url, server);
     let checking = bucket.work(None, |objects| {
         conforms(objects);
         Ok(())
@@ -129,6 +133,19 @@ fn the_simulated_bucket_conforms() {
 fn a_directory_conforms() {
     let bucket = tempfile::tempdir().unwrap();
     check(bucket.path().to_str().unwrap(), None);
+}
+
+#[test]
+fn a_directory_that_has_gone_is_not_created_again() {
+    let (folder, identity) = (tempfile::tempdir().unwrap(), uuid::Uuid::new_v4());
+    let (path, runtime) = (folder.path().to_owned(), Runtime::new().unwrap());
+    let bucket = open(path.to_str().unwrap(), None);
+    (runtime.block_on(bucket.write_identity(identity, "ours".into()))).unwrap();
+    runtime.block_on(bucket.confirm(identity)).unwrap();
+    folder.close().unwrap();
+    let writing = bucket.work(None, |objects| objects.put("a/one", DIGITS.into()));
+    runtime.block_on(writing).unwrap_err();
+    assert!(!path.exists());
 }
 
 #[test]
