@@ -217,8 +217,10 @@ impl App {
     /// Processes the records that exist now, then closes all windows, fires all timers and returns.
     /// No other copy of the app may be running.
     ///
-    /// A later run continues with the same tables. If it has events for a window that was closed
-    /// early in this way, that window gives a second result for them.
+    /// A later run continues with the same tables, at the watermark of the slowest partition. Rows
+    /// have expired only up to that, unless the topic has [`Topic::idle_after`]. If the run has
+    /// events for a window that was closed early in this way, that window gives a second result for
+    /// them. Joins of streams and patterns do not connect the events of two runs.
     pub async fn run_to_end(self, brokers: &str) -> Result<Summary, Error> {
         let client = self.settings.connect(brokers).await?;
         self.run_to_end_on(&client).await

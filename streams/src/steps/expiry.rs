@@ -69,7 +69,10 @@ pub(crate) fn deduplicate<K: Key, V: Value>(input: Edge, span: Duration) -> Node
             values: PhantomData,
         })
     };
-    Node::step("deduplicate", vec![input], open).timed()
+    Node {
+        time_to_live: Some(span),
+        ..Node::step("deduplicate", vec![input], open).timed()
+    }
 }
 
 struct Deduplicate<K, V> {
@@ -96,7 +99,10 @@ impl<K: Key, V> Deduplicate<K, V> {
             if before.last().into_iter().chain(after.first()).any(is_near) {
                 return Ok(false);
             }
-            let (further, closed) = (time.min(last), pass.closed(Duration::ZERO));
+            let (further, closed) = (
+                time.min(last),
+                pass.closed(Duration::ZERO).min(pass.reached),
+            );
             self.older.update(pass.store, key, |entry| {
                 let (times, ()) = entry.get_or_insert_default();
                 times.insert(times.partition_point(|it| *it < further), further);

@@ -2,7 +2,8 @@
 //!
 //! A record has the event's key. Its value is an `Envelope` in postcard, followed for an event by
 //! the value as `Format` writes it. `highwater_streams_plan::moved_format` knows this layout too.
-//! A mark is followed by the sender's frontier, unless that is `Time::MAX`.
+//! A mark is followed by the sender's frontier and by its [`Provisional`] watermark. The last is left
+//! out if there is none, and then the frontier too if it is `Time::MAX`.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use super::source::source;
 use crate::error::{Error, Result};
 use crate::state::Format;
 use crate::task::{Announce, Decoded, Occasion, Pass, Step, TopicWriter, check_state_key};
-use crate::time::Mark;
+use crate::time::{Mark, Provisional};
 use crate::topic::key_bytes;
 use crate::topology::Mover;
 use crate::{BoxError, Key, Stored, Time, Value};
@@ -34,6 +35,7 @@ pub(crate) fn mover<K: Key, V: Value + Stored>(is_table: bool) -> Mover {
                 is_table,
                 sent: Vec::new(),
                 watermark: Time::MIN,
+                provisional: None,
                 frontier: Time::MIN,
                 key: PhantomData,
             }))
@@ -77,11 +79,15 @@ fn decode<K: Key, V: Stored>(
         ));
     };
     match envelope {
-        Envelope::Mark { sender, mark } => Ok(Decoded::Mark {
-            sender,
-            mark,
-            frontier: postcard::from_bytes(value).unwrap_or(Time::MAX),
-        }),
+        Envelope::Mark { sender, mark } => {
+            let (frontier, rest) = postcard::take_from_bytes(value).unwrap_or((Time::MAX, &[]));
+            Ok(Decoded::Mark {
+                sender,
+                mark,
+                frontier,
+                provisional: postcard::from_bytes(rest).ok(),
+            })
+        }
         Envelope::Event(time) => {
             let key = K::read(record.key.as_deref())?;
             match format.read(value) {
@@ -100,43 +106,64 @@ fn decode<K: Key, V: Stored>(
 struct Sender<K, V> {
     format: Format<V>,
     is_table: bool,
-    /// The last mark and frontier that this instance of the task sent to each partition.
-    sent: Vec<Option<(Mark, Time)>>,
-    /// The last watermark before the end of time, which is never passed on.
+    /// The last report that this instance of the task sent to each partition.
+    sent: Vec<Option<Report>>,
+    /// The watermark that holds in later runs too.
     watermark: Time,
+    provisional: Option<Provisional>,
     /// The task's frontier before this chunk.
     frontier: Time,
     key: PhantomData<K>,
+}
+
+/// What the receivers need to know.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Report {
+    mark: Mark,
+    frontier: Time,
+    provisional: Option<Provisional>,
+}
+
+impl Report {
+    /// The watermark in this run.
+    fn watermark(self) -> Time {
+        (self.provisional).map_or(self.mark.watermark, |it| it.watermark)
+    }
 }
 
 fn write_mark(
     writer: &mut TopicWriter,
     sender: u32,
     partition: u32,
-    (mark, frontier): (Mark, Time),
+    report: Report,
     now: Time,
 ) -> Result<(), BoxError> {
     let mut value = postcard::to_stdvec(&Envelope::Mark {
         sender: sender.try_into()?,
-        mark,
+        mark: report.mark,
     })?;
-    if frontier < Time::MAX {
-        postcard::to_io(&frontier, &mut value)?;
+    if let Some(provisional) = report.provisional {
+        postcard::to_io(&(report.frontier, provisional), &mut value)?;
+    } else if report.frontier < Time::MAX {
+        postcard::to_io(&report.frontier, &mut value)?;
     }
     writer.write(partition, now, None, Some(&value), &[])
 }
 
 impl<K: Key, V: Value + Stored> Sender<K, V> {
-    /// What the receivers need to know. `None` if they need no marks.
-    fn report(&self, pass: &Pass<'_>, is_idle: bool) -> Option<(Mark, Time)> {
+    /// `None` if the receivers need no marks.
+    fn report(&self, pass: &Pass<'_>, is_idle: bool) -> Option<Report> {
         let needs = pass.step().needs;
         let mark = needs.carries_time().then_some(Mark {
             watermark: self.watermark,
             is_idle,
         });
         let frontier = needs.is_ordered().then_some(self.frontier);
-        (mark.is_some() || frontier.is_some())
-            .then(|| (mark.unwrap_or(Mark::START), frontier.unwrap_or(Time::MAX)))
+        (mark.is_some() || frontier.is_some()).then(|| Report {
+            mark: mark.unwrap_or(Mark::START),
+            frontier: frontier.unwrap_or(Time::MAX),
+            provisional: mark.and(self.provisional),
+        })
     }
 
     fn send_events(&mut self, pass: &mut Pass<'_>) -> Result<()> {
@@ -152,9 +179,10 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
             let partition = key.map_or(0, |key| partition_of_key(key, count));
             // The receiver must know that this task is active, and whether the event may be late.
             let sent = &mut self.sent[partition as usize];
-            if let Some(report @ (mark, _)) = report
-                && sent.is_none_or(|(sent, _)| {
-                    sent.is_idle || (event.time < mark.watermark && sent != mark)
+            if let Some(report) = report
+                && sent.is_none_or(|sent| {
+                    let is_behind = event.time < report.watermark();
+                    sent.mark.is_idle || (is_behind && sent.watermark() != report.watermark())
                 })
             {
                 write_mark(writer, sender, partition, report, now)?;
@@ -168,16 +196,17 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
     }
 
     fn announce(&mut self, pass: &mut Pass<'_>) -> Result<(), BoxError> {
-        let Some(report @ (mark, _)) = self.report(pass, pass.is_idle) else {
+        let Some(report) = self.report(pass, pass.is_idle) else {
             return Ok(());
         };
         let (now, sender, topic) = (pass.now.wall, pass.partition(), pass.target());
         // Each idle mark lets later stages advance, so the inputs must have confirmed it.
-        if mark.is_idle && pass.occasion != Occasion::Commit(Announce::ChangesAndIdleness) {
+        let repeats = report.mark.is_idle && report.watermark() < Time::MAX;
+        if repeats && pass.occasion != Occasion::Commit(Announce::ChangesAndIdleness) {
             return Ok(());
         }
         for (partition, sent) in (0..).zip(&mut self.sent) {
-            if sent.replace(report) != Some(report) || mark.is_idle {
+            if sent.replace(report) != Some(report) || repeats {
                 write_mark(pass.writer(topic).0, sender, partition, report, now)?;
                 pass.count_mark();
             }
@@ -192,10 +221,11 @@ impl<K: Key, V: Value + Stored> Step for Sender<K, V> {
             self.sent = vec![None; pass.writer(pass.target()).1 as usize];
         }
         self.send_events(pass)?;
-        self.watermark = match pass.watermark {
-            Time::MAX => pass.reached,
-            watermark => watermark,
-        };
+        self.watermark = pass.watermark.min(pass.reached);
+        self.provisional = (pass.watermark > pass.reached).then(|| Provisional {
+            run: pass.run(),
+            watermark: pass.watermark,
+        });
         self.frontier = pass.frontier;
         if matches!(pass.occasion, Occasion::Commit(what) if what != Announce::Nothing) {
             self.announce(pass)

@@ -237,7 +237,7 @@ impl<K: Key, V: Value, P: Process<K, V>> Processor<K, V, P> {
 
     fn wake(&mut self, pass: &mut Pass<'_>, by: By, id: (Time, K), watermark: Time) -> Result<()> {
         (self.alarms[by as usize].stored).replace(pass.store, &id, None)?;
-        let time = match (by, watermark.min(pass.reached)) {
+        let time = match (by, watermark.min(pass.task_watermark)) {
             (By::Watermark, _) | (_, Time::MIN) => id.0,
             (By::Clock, reached) => reached,
         };

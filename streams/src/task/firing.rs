@@ -103,14 +103,12 @@ impl Pass<'_> {
     }
 
     /// The step may drop what only older events need, and has perhaps done so when it had a shorter
-    /// history. A fill does not take this past the watermark that the task goes on with.
+    /// history. No fill or bounded run takes this past the watermark that the task goes on with.
     pub(crate) fn history_start(&mut self, history: Duration) -> Time {
-        let start = self.before.min(self.resumes_at).held_back(history);
+        let start = self.before.min(self.resumes_at).min(self.reached);
         let known = &mut self.outlets[self.index].history_start;
-        if start < Time::MAX {
-            *known = start.max(*known);
-        }
-        start.max(*known)
+        *known = start.held_back(history).max(*known);
+        *known
     }
 
     /// The step's watermark just before each of its events. Behind a step that may have held them,

@@ -24,6 +24,15 @@ const ALIGNMENT_SLACK: Duration = Duration::from_secs(1);
 impl Task {
     /// Fills the chunk with up to `most` records, and returns how many it consumed.
     pub(super) fn gather(&mut self, most: usize, now: Now) -> Result<usize> {
+        let consumed = self.consume_up_to(most, now)?;
+        self.reached = match self.fill.is_none() && self.inputs.iter().any(Input::is_provisional) {
+            true => self.reached.max(self.lasting_bounds(now).watermark()),
+            false => self.watermark,
+        };
+        Ok(consumed)
+    }
+
+    fn consume_up_to(&mut self, most: usize, now: Now) -> Result<usize> {
         for input in &mut self.inputs {
             if let Timing::Moved(moved) = &mut input.timing {
                 moved.forget_silent_strangers(now);
@@ -100,11 +109,24 @@ impl Task {
             && self.inputs.iter_mut().any(approaches)
     }
 
-    /// A table can hold time back, but cannot move it beyond the streams that it is joined with.
     #[inline]
     pub(super) fn bounds(&self, now: Now) -> Bounds {
+        self.bounds_by(|input| input.bounds(now))
+    }
+
+    /// Those of [`Task::reached`].
+    pub(super) fn lasting_bounds(&self, now: Now) -> Bounds {
+        match self.fill {
+            Some(_) => self.bounds(now),
+            None => self.bounds_by(|input| input.lasting_bounds(now)),
+        }
+    }
+
+    /// A table can hold time back, but cannot move it beyond the streams that it is joined with.
+    #[inline]
+    fn bounds_by(&self, of: impl Fn(&Input) -> Bounds) -> Bounds {
         self.inputs.iter().fold(Bounds::NONE, |all, input| {
-            let mut bounds = input.bounds(now);
+            let mut bounds = of(input);
             // It goes on after the fill, and its events must then not be late in the new steps.
             if self.fill.is_some() && input.counts && input.has_ended() {
                 bounds.hold = bounds.reach.max(self.resumes_at);
@@ -150,12 +172,17 @@ impl Task {
                 sender,
                 mark,
                 frontier,
+                provisional,
             } => {
                 if let Timing::Moved(moved) = &mut input.timing {
                     moved.observe(sender, mark, frontier, now);
+                    if let Some(own) = provisional.filter(|it| it.run == self.effects.plan.run) {
+                        moved.pass_ahead(sender, own.watermark);
+                    }
                 }
-                if mark.is_idle {
-                    let watermark = self.bounds(now).unlimited();
+                // An idle mark from the end of another run says nothing of what has come since.
+                if mark.is_idle && provisional.is_none() {
+                    let watermark = self.lasting_bounds(now).unlimited();
                     if let Timing::Moved(moved) = &mut self.inputs[index].timing {
                         let sent_at = Time::from_millis(record.timestamp_ms);
                         moved.senders.allow(sender, watermark, sent_at, now);

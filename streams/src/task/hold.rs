@@ -5,6 +5,7 @@ use std::time::Duration;
 use highwater_streams_plan::{Hold, HoldReason};
 
 use super::{Input, Task};
+use crate::Time;
 use crate::time::{Now, Wait};
 
 /// A watermark that has stood still for this long is worth a warning.
@@ -35,6 +36,23 @@ impl Task {
                 true => HoldReason::Oldest,
                 false => slowest.timing.hold_reason(self.bounds(now), now),
             },
+        })
+    }
+
+    /// For the end of a bounded run: names an empty partition that keeps state from expiring.
+    pub(crate) fn advice_at_end(&self, now: Now) -> Option<String> {
+        let mut steps = self.effects.plan.stages.iter().flat_map(|it| &it.steps);
+        let is_empty = |input: &&Input| {
+            let has_no_time = input.lasting_bounds(now).hold == Time::MIN;
+            has_no_time && !input.is_moved() && self.stage().steps[input.step].needs.time
+        };
+        let input = self.inputs.iter().find(is_empty)?;
+        steps.any(|step| step.node.time_to_live.is_some()).then(|| {
+            format!(
+                "{}/{} has had no event, and a later run may find old ones there. So nothing that \
+                 depends on its time has expired. `Topic::idle_after` lets time go on without it",
+                input.topic, self.id.partition
+            )
         })
     }
 

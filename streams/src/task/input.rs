@@ -17,7 +17,7 @@ use super::{MAX_BATCH_BYTES, Opening, Progress, Setup};
 use crate::Time;
 use crate::error::{Error, Result, catch_panic};
 use crate::host::Host;
-use crate::time::{Bounds, Mark, Now, TopicTime};
+use crate::time::{Bounds, Mark, Now, Provisional, TopicTime};
 use crate::topology::{FetchFor, Reading, ToJson};
 
 /// An input asks for more batches while it holds less than this.
@@ -46,6 +46,7 @@ pub(crate) enum Decoded {
         sender: u16,
         mark: Mark,
         frontier: Time,
+        provisional: Option<Provisional>,
     },
     Unreadable(String),
     /// The program leaves it out.
@@ -422,6 +423,25 @@ impl Input {
             Bounds::of(bounds.reach, true)
         } else {
             bounds
+        }
+    }
+
+    /// The bounds that hold in a later run too, in which an input that has ended goes on.
+    pub(super) fn lasting_bounds(&self, now: Now) -> Bounds {
+        match &self.timing {
+            _ if !self.counts => Bounds::NONE,
+            Timing::Moved(moved) => moved.senders.lasting_bounds(),
+            Timing::Partition(time) if self.has_ended() && time.may_idle() => self.bounds(now),
+            timing => timing.bounds(now),
+        }
+    }
+
+    /// Whether a bounded run has reached its end here, or in a task that writes it.
+    pub(super) fn is_provisional(&self) -> bool {
+        match &self.timing {
+            _ if self.has_ended() => true,
+            Timing::Moved(moved) => moved.senders.provisionals().any(|it| it > Time::MIN),
+            _ => false,
         }
     }
 

@@ -139,8 +139,12 @@ pub(crate) struct Task {
     has_timed_stream: bool,
     /// A moved input is not in the order of time, so rows may pass events that look them up.
     reads_rows_ahead: bool,
-    /// Never falls. The end of a bounded run is not recorded here, so a later run can continue.
+    /// Never falls. In a bounded run it waits for no input that has ended, so that state does not
+    /// pile up.
     watermark: Time,
+    /// The watermark that is committed, and that a later run continues with. It waits for those
+    /// inputs too, and is the same otherwise.
+    reached: Time,
     watermark_rose_at: Time,
     /// Timers may be due. They fire before any further record is read.
     has_due_timers: bool,
@@ -196,6 +200,7 @@ impl Task {
         // A fill commits these again.
         (inputs.iter_mut()).for_each(|input| input.opened_at.task_watermark = watermark);
         let is_ordered = |input: &Input| planned_steps[input.step].needs.is_ordered();
+        let start = if fill.is_some() { Time::MIN } else { watermark };
         let task = Self {
             id,
             steps,
@@ -216,7 +221,8 @@ impl Task {
             resumes_at: fill.map_or(Time::MAX, |_| watermark),
             has_timed_stream: inputs.iter().any(|input| input.counts && !input.is_table),
             reads_rows_ahead: inputs.iter().any(|it| it.is_moved() && is_ordered(it)),
-            watermark: if fill.is_some() { Time::MIN } else { watermark },
+            watermark: start,
+            reached: start,
             watermark_rose_at: opening.now.wall,
             has_due_timers: true,
             busy_step: 0,
@@ -275,7 +281,7 @@ impl Task {
         self.advance_clock(now);
         let mut consumed = 0;
         if !self.has_due_timers {
-            let before = (self.watermark, self.has_ended);
+            let before = self.time();
             if self.jobs != Jobs::Enough {
                 let (host, source) = (Arc::clone(&self.host), self.inputs[0].step);
                 let entered = host.enter(self.id, source);
@@ -287,7 +293,7 @@ impl Task {
             self.has_ended = self.inputs.iter().all(Input::has_ended);
             let has_answers =
                 self.jobs != Jobs::None && self.host.finished_jobs() != self.finished_jobs;
-            if consumed == 0 && !has_answers && before == (self.watermark, self.has_ended) {
+            if consumed == 0 && !has_answers && before == self.time() {
                 return Ok(Worked::Nothing);
             }
         }
@@ -296,6 +302,10 @@ impl Task {
             true if self.has_due_timers => Worked::Something(most),
             true => Worked::Something(consumed),
         })
+    }
+
+    fn time(&self) -> (Time, Time, bool) {
+        (self.watermark, self.reached, self.has_ended)
     }
 
     /// It stops with the input, or timers that repeat would keep a bounded run from its end.
@@ -312,12 +322,13 @@ impl Task {
         } else {
             self.watermark
         };
-        let is_idle = self.bounds(now).is_idle() && !self.is_stopping && self.fill.is_none();
+        let is_idle =
+            self.lasting_bounds(now).is_idle() && !self.is_stopping && self.fill.is_none();
         let planned = &self.effects.plan.stages[self.id.stage].steps;
         for (outlet, step) in self.outlets.iter_mut().zip(planned) {
             if step.node.reading().is_some() {
                 (outlet.watermark, outlet.is_idle) = (watermark, is_idle);
-                outlet.reached = self.watermark;
+                outlet.reached = self.reached;
             }
         }
         for input in &mut self.inputs {
@@ -371,6 +382,7 @@ impl Task {
                 holds_from: if node.is_keyed { Time::MIN } else { Time::MAX },
                 is_idle: sources().all(|source| source.is_idle),
                 reached: sources().map(|it| it.reached).min().unwrap_or(Time::MIN),
+                task_watermark: self.watermark,
                 frontier,
                 lookups_from,
                 fill: self.fill.map(|epoch| planned[open.index].fills[&epoch]),
@@ -451,6 +463,6 @@ impl Task {
     }
 
     pub(crate) fn watermark(&self) -> Option<Time> {
-        Some(self.watermark).filter(|watermark| *watermark > Time::MIN)
+        Some(self.reached).filter(|watermark| *watermark > Time::MIN)
     }
 }

@@ -57,9 +57,11 @@ pub(crate) struct Pass<'a> {
     pub(crate) holds_from: Time,
     /// No input is active, and no step up to here waits for the watermark.
     pub(crate) is_idle: bool,
-    /// The task's watermark, which the end of a bounded run does not raise, less the grace periods
-    /// of the steps up to here.
+    /// The watermark that a later run continues with: that of the task, less the grace periods of
+    /// the steps up to here. Only in a bounded run can [`Pass::watermark`] exceed it.
     pub(crate) reached: Time,
+    /// The task's watermark, short of the end of time.
+    pub(crate) task_watermark: Time,
     /// The task has read all records older than this, of those that were there when it started.
     /// A step may lower it for the next ones.
     pub(crate) frontier: Time,
@@ -99,6 +101,11 @@ pub(crate) struct Pass<'a> {
 impl<'a> Pass<'a> {
     pub(crate) fn step(&self) -> &'a PlannedStep {
         &self.steps[self.index]
+    }
+
+    /// See [`Plan::run`](crate::topology::Plan::run).
+    pub(crate) fn run(&self) -> u64 {
+        self.effects.plan.run
     }
 
     pub(crate) fn partition(&self) -> u32 {
@@ -284,11 +291,7 @@ impl<'a> Pass<'a> {
         }
         let outlet = &mut self.outlets[self.index];
         (outlet.watermark, outlet.is_idle) = (outlet.watermark.max(self.forward), self.is_idle);
-        // After an upgrade to a longer grace period, the step has handed on more than that.
-        outlet.reached = match outlet.watermark {
-            Time::MAX => self.reached.max(outlet.reached),
-            handed_on => self.reached.max(handed_on),
-        };
+        outlet.reached = outlet.reached.max(self.reached);
     }
 
     pub(crate) fn count_mark(&mut self) {

@@ -36,7 +36,7 @@ impl Task {
                 // A tool may have set time back.
                 let time = self.watermark.min(*time);
                 match name.strip_prefix(&step.node.name) {
-                    Some("") => outlet.watermark = time,
+                    Some("") => (outlet.watermark, outlet.reached) = (time, time),
                     Some(HISTORY) => outlet.history_start = time,
                     _ => {}
                 }
@@ -50,13 +50,17 @@ impl Task {
 
     /// Time that has changed no state needs no record. While the task fills, the holds stay.
     pub(super) fn flush_holds(&mut self, log: &mut StateLog) -> Result<(), BoxError> {
-        let is_set_back = self.holds.iter().any(|(_, hold)| *hold > self.watermark);
+        let is_set_back = self.holds.iter().any(|(_, hold)| *hold > self.reached);
         if self.fill.is_some() || (log.changes.is_empty() && !is_set_back) {
             return Ok(());
         }
         let mut holds = Holds::new();
         for (step, outlet) in self.stage().steps.iter().zip(&self.outlets) {
-            for (ending, time) in [("", outlet.watermark), (HISTORY, outlet.history_start)] {
+            let handed_on = match outlet.watermark {
+                Time::MAX => Time::MAX,
+                watermark => watermark.min(outlet.reached),
+            };
+            for (ending, time) in [("", handed_on), (HISTORY, outlet.history_start)] {
                 if is_held(step) && Time::MIN < time && time < Time::MAX {
                     holds.push((format!("{}{ending}", step.node.name), time));
                 }

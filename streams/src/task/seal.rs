@@ -65,6 +65,10 @@ impl Task {
                 announce = Announce::Changes;
             }
         }
+        // This may be its last commit of a bounded run.
+        if self.has_ended && announce == Announce::Nothing {
+            announce = Announce::Changes;
+        }
         if self.has_due_timers {
             // The owner does not call `work` while the store is congested.
             self.defer_timers();
@@ -113,14 +117,15 @@ impl Task {
         let unwritable = |error| Error::step("read", error);
         self.flush_holds(&mut log).map_err(unwritable)?;
         if !log.changes.is_empty() && self.stage().time_matters() && self.fill.is_none() {
-            let text = self.watermark.as_millis().to_string();
+            let text = self.reached.as_millis().to_string();
             log.write(WATERMARK_KEY, Some(text.as_bytes()))
                 .map_err(unwritable)?;
         }
         for input in &mut self.inputs {
             input.absorbed_bytes = 0;
             if let Timing::Moved(moved) = &mut input.timing {
-                moved.flush(&input.topic, &mut log).map_err(unwritable)?;
+                let flushed = moved.flush(&input.topic, self.effects.plan.run, &mut log);
+                flushed.map_err(unwritable)?;
             }
         }
         Ok((log.writer.take(), log.changes))
@@ -128,7 +133,7 @@ impl Task {
 
     /// While the task fills, the offset and the watermarks of the other steps stay.
     fn progress(&self, input: &Input, is_filled: bool) -> Progress {
-        let own = input.progress(self.watermark);
+        let own = input.progress(self.reached);
         match self.fill {
             None => Progress {
                 epoch: own.epoch.max(self.effects.plan.epoch),
@@ -151,7 +156,7 @@ impl Task {
             };
             // The end of a bounded run is not the end of time for those who read its results.
             let own = Mark {
-                watermark: open.watermark.min(self.watermark),
+                watermark: open.watermark.min(self.outlets[open.index].reached),
                 is_idle: self.outlets[open.index].is_idle && !self.has_ended,
             };
             let all = marks.entry(Arc::clone(topic)).or_insert(own);

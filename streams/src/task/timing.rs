@@ -12,7 +12,7 @@ use highwater_streams_plan::HoldReason;
 use super::{Progress, StateLog};
 use crate::error::Result;
 use crate::state::Store;
-use crate::time::{Bounds, Mark, Now, PartitionTime, Senders, Wait, Writers};
+use crate::time::{Bounds, Mark, Now, PartitionTime, Provisional, Senders, Wait, Writers};
 use crate::topic::Clock;
 use crate::topology::{Plan, PlannedStep, Reading};
 use crate::{BoxError, Time};
@@ -38,6 +38,7 @@ pub(super) struct Moved {
     /// The lowest of them.
     frontier: Time,
     has_new_marks: bool,
+    has_new_provisionals: bool,
     has_new_frontiers: bool,
 }
 
@@ -57,13 +58,19 @@ impl Timing {
                 frontiers = load(store, "frontiers", &topic.name)?;
                 frontiers.resize(senders as usize, Time::MIN);
             }
+            let planned = senders as usize;
+            let mut senders = Senders::new(load(store, "watermarks", &topic.name)?, senders);
+            let stored: Vec<Provisional> = load(store, "provisional", &topic.name)?;
+            let own = (0..).zip(stored).filter(|(_, it)| it.run == plan.run);
+            senders.pass_ahead(own.map(|(sender, it)| (sender, it.watermark)));
             return Ok(Self::Moved(Moved {
-                senders: Senders::new(load(store, "watermarks", &topic.name)?, senders),
-                planned: senders as usize,
+                senders,
+                planned,
                 strangers_until: None,
                 frontier: lowest(&frontiers),
                 frontiers,
                 has_new_marks: false,
+                has_new_provisionals: false,
                 has_new_frontiers: false,
             }));
         }
@@ -138,6 +145,12 @@ impl Moved {
         }
     }
 
+    /// A sender of this run has a [`Provisional`] watermark.
+    pub(super) fn pass_ahead(&mut self, sender: u16, watermark: Time) {
+        self.senders.pass_ahead([(sender.into(), watermark)]);
+        self.has_new_provisionals = true;
+    }
+
     pub(super) fn forget_silent_strangers(&mut self, now: Now) {
         if self
             .strangers_until
@@ -151,10 +164,24 @@ impl Moved {
     }
 
     /// Stores what the senders have reported, which may be too much for an offset's metadata.
-    pub(super) fn flush(&mut self, topic: &str, log: &mut StateLog) -> Result<(), BoxError> {
+    pub(super) fn flush(
+        &mut self,
+        topic: &str,
+        run: u64,
+        log: &mut StateLog,
+    ) -> Result<(), BoxError> {
         if std::mem::take(&mut self.has_new_marks) {
             let marks = postcard::to_stdvec(&self.senders.marks())?;
             log.write(&key("watermarks", topic), Some(&marks))?;
+        }
+        // A task opens again within a run after a panic, and a finished sender repeats nothing.
+        if std::mem::take(&mut self.has_new_provisionals) {
+            let all = self.senders.provisionals();
+            let all = Vec::from_iter(all.map(|watermark| Provisional { run, watermark }));
+            log.write(
+                &key("provisional", topic),
+                Some(&postcard::to_stdvec(&all)?),
+            )?;
         }
         if std::mem::take(&mut self.has_new_frontiers) {
             let frontiers = postcard::to_stdvec(&self.frontiers)?;

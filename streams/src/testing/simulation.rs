@@ -300,6 +300,7 @@ impl Simulation {
 
 #[cfg(test)]
 mod tests {
+    mod bounded_runs;
     mod interruptions;
     mod restarts;
 

@@ -15,7 +15,7 @@ pub(crate) use self::partition::{
     Known, Pace, PartitionTime, TimeSettings, TopicTime, Wait, Writers,
 };
 pub(crate) use self::timers::{Expiry, Timers};
-pub(crate) use self::watermark::{Bounds, Mark, Senders};
+pub(crate) use self::watermark::{Bounds, Mark, Provisional, Senders};
 pub(crate) use self::writers::WriterLog;
 
 /// A point in time, in milliseconds since 1970-01-01T00:00Z. Arithmetic saturates.

@@ -340,6 +340,11 @@ impl PartitionTime {
         Bounds::of(watermark, self.is_idle && self.is_quiet(now))
     }
 
+    /// Whether the program lets time go on without it when it has nothing to read.
+    pub(crate) fn may_idle(&self) -> bool {
+        self.settings.idle_after.is_some()
+    }
+
     pub(crate) fn hold_reason(&self, now: Now) -> HoldReason {
         match self.wait(now) {
             Some(Wait::FirstEvent | Wait::MoreHistory) => HoldReason::NoRecentEvents,

@@ -81,6 +81,15 @@ impl Mark {
     };
 }
 
+/// How far a task of a bounded run has come beyond its [`Mark`], since it waits for no input that
+/// has ended. That holds only in this run: in the next, those inputs go on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Provisional {
+    pub(crate) run: u64,
+    /// `Time::MAX` if the task has finished.
+    pub(crate) watermark: Time,
+}
+
 /// The watermarks of the tasks that write to one partition of a moved topic.
 ///
 /// An idle sender may be killed or hang while records pile up in its input. So it repeats its mark,
@@ -88,11 +97,14 @@ impl Mark {
 pub(crate) struct Senders {
     senders: Vec<Sender>,
     bounds: Bounds,
+    lasting_bounds: Bounds,
 }
 
 #[derive(Clone, Copy)]
 struct Sender {
     mark: Mark,
+    /// That of its last [`Provisional`] in this run, or else `Time::MIN`.
+    provisional: Time,
     /// The watermark that its idle marks have allowed.
     allowed: Time,
     /// A mark has arrived since [`Senders::await_marks`].
@@ -103,14 +115,23 @@ impl Sender {
     fn new(mark: Mark) -> Self {
         Self {
             mark,
+            provisional: Time::MIN,
             allowed: Time::MIN,
             has_reported: false,
         }
     }
 
     fn bounds(&self) -> Bounds {
+        match self.provisional {
+            Time::MAX => Bounds::of(self.mark.watermark, true),
+            provisional if provisional > self.mark.watermark => Bounds::of(provisional, false),
+            _ => self.lasting_bounds(),
+        }
+    }
+
+    fn lasting_bounds(&self) -> Bounds {
         let mut bounds = Bounds::of(self.mark.watermark, self.mark.is_idle);
-        if self.mark.is_idle {
+        if self.mark.is_idle && self.provisional < Time::MAX {
             bounds.limit = self.allowed.max(self.mark.watermark);
         }
         bounds
@@ -120,18 +141,21 @@ impl Sender {
 impl Senders {
     pub(crate) fn new(mut marks: Vec<Mark>, senders: u32) -> Self {
         marks.resize(senders as usize, Mark::START);
-        let senders = Vec::from_iter(marks.into_iter().map(Sender::new));
-        Self {
-            bounds: Self::combine(&senders),
-            senders,
-        }
+        let mut senders = Self {
+            senders: marks.into_iter().map(Sender::new).collect(),
+            bounds: Bounds::NONE,
+            lasting_bounds: Bounds::NONE,
+        };
+        senders.combine();
+        senders
     }
 
-    fn combine(senders: &[Sender]) -> Bounds {
-        senders
-            .iter()
-            .map(Sender::bounds)
-            .fold(Bounds::NONE, Bounds::and)
+    fn combine(&mut self) {
+        let all = |of: fn(&Sender) -> Bounds| {
+            let each = self.senders.iter().map(of);
+            each.fold(Bounds::NONE, Bounds::and)
+        };
+        (self.bounds, self.lasting_bounds) = (all(Sender::bounds), all(Sender::lasting_bounds));
     }
 
     /// Returns whether the sender's mark has changed. A sender may be new to this task, because an
@@ -144,14 +168,29 @@ impl Senders {
         mark.watermark = mark.watermark.max(sender.mark.watermark);
         sender.has_reported = true;
         let old = std::mem::replace(&mut sender.mark, mark);
-        self.bounds = Self::combine(&self.senders);
+        self.combine();
         old != mark
+    }
+
+    /// Takes provisional watermarks of this run, each with the index of its sender.
+    pub(crate) fn pass_ahead(&mut self, watermarks: impl IntoIterator<Item = (usize, Time)>) {
+        for (index, watermark) in watermarks {
+            if let Some(sender) = self.senders.get_mut(index) {
+                sender.provisional = watermark.max(sender.provisional);
+            }
+        }
+        self.combine();
+    }
+
+    /// By sender.
+    pub(crate) fn provisionals(&self) -> impl Iterator<Item = Time> {
+        self.senders.iter().map(|sender| sender.provisional)
     }
 
     /// Forgets all senders but the first `count`.
     pub(crate) fn truncate(&mut self, count: usize) {
         self.senders.truncate(count);
-        self.bounds = Self::combine(&self.senders);
+        self.combine();
     }
 
     /// Lets the watermark rise to `watermark`, after an idle mark from `sent_at` was observed.
@@ -161,7 +200,7 @@ impl Senders {
         }
         let allowed = &mut self.senders[usize::from(sender)].allowed;
         *allowed = watermark.max(*allowed);
-        self.bounds = Self::combine(&self.senders);
+        self.combine();
     }
 
     pub(crate) fn have_all_reported(&self) -> bool {
@@ -180,6 +219,11 @@ impl Senders {
 
     pub(crate) fn bounds(&self) -> Bounds {
         self.bounds
+    }
+
+    /// The bounds without what is [`Provisional`].
+    pub(crate) fn lasting_bounds(&self) -> Bounds {
+        self.lasting_bounds
     }
 
     pub(crate) fn hold_reason(&self, task: Bounds) -> HoldReason {

@@ -173,7 +173,7 @@ pub(crate) struct Node {
     pub(crate) rows: Rows,
     /// If an upgrade adds it, it gets the events that the app has read already.
     pub(crate) wants_history: bool,
-    /// How long the rows live that it gives, or that it looks up.
+    /// How long its entries live, or the rows that it looks up.
     pub(crate) time_to_live: Option<Duration>,
     /// Its target is a moved topic.
     pub(crate) is_move: bool,

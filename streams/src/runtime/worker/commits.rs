@@ -55,7 +55,12 @@ impl Worker {
                     bytes += commit.bytes();
                     commits.push((*id, commit));
                 }
-                finished.extend(task.is_finished().then_some(*id));
+                if task.is_finished() {
+                    finished.push(*id);
+                    if let Some(advice) = task.advice_at_end(now) {
+                        self.session.instance.warn("time at the end", advice);
+                    }
+                }
             }
         }
         if commits.is_empty() {

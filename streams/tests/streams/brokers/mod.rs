@@ -1,5 +1,6 @@
 //! Apps on real brokers.
 
+mod bounded_runs;
 mod calls;
 mod chains;
 mod commands;
