@@ -163,7 +163,10 @@ impl<K: Key, V: Value> Step for Expire<K, V> {
         while pass.fill.is_none()
             && let Some((due, key)) = self.0.forget(pass)?
         {
-            changes.push(Event::computed(key, None, due));
+            // The app that writes an input can raise its watermark after the input has ended.
+            let is_overtaken = pass.is_provisional(pass.before);
+            let time = if is_overtaken { pass.before } else { due };
+            changes.push(Event::computed(key, None, time));
         }
         pass.put(RESULTS, changes);
         Ok(())

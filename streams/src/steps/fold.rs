@@ -138,10 +138,6 @@ impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A
 
     /// Deletes the keys that have expired, and returns them with the times of that.
     fn expire(&mut self, pass: &mut Pass<'_>) -> Result<Vec<(K, Time)>> {
-        // An event may yet show that a key has expired in between, and its delete must not be late.
-        if self.expiry.is_some() && pass.reached < pass.watermark && pass.watermark < Time::MAX {
-            pass.hold_at(pass.reached);
-        }
         let mut expired = Vec::new();
         while let Some(expiry) = &mut self.expiry
             && let Some((due, key)) = pass.expire(expiry)
@@ -197,6 +193,10 @@ where
             })??;
             self.newest = self.newest.max(time);
             out.extend(result.map(|result| Event { time, ..event }.with(result)));
+        }
+        // An event may yet show that a key has expired in between, and its delete must not be late.
+        if expires && is_eager && pass.is_provisional(pass.watermark) {
+            pass.hold_at(pass.reached);
         }
         let expired = self.expire(pass)?.into_iter().filter(|_| is_eager);
         out.extend(expired.map(|(key, time)| Event::computed(key, None, time)));

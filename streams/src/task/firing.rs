@@ -34,6 +34,12 @@ impl Pass<'_> {
         self.is_idle = false;
     }
 
+    /// Whether a bounded run has a watermark only because it does not wait for inputs that have
+    /// ended, while others have not.
+    pub(crate) fn is_provisional(&self, watermark: Time) -> bool {
+        self.reached < watermark && watermark < Time::MAX
+    }
+
     /// The next key that may have expired, and the time of that. The end of a bounded run expires
     /// no more, because a later run continues.
     pub(crate) fn expire<K>(&mut self, expiry: &mut Expiry<K>) -> Option<(Time, K)> {

@@ -24,8 +24,10 @@ const ALIGNMENT_SLACK: Duration = Duration::from_secs(1);
 impl Task {
     /// Fills the chunk with up to `most` records, and returns how many it consumed.
     pub(super) fn gather(&mut self, most: usize, now: Now) -> Result<usize> {
+        let was_ahead = self.watermark > self.reached;
         let consumed = self.consume_up_to(most, now)?;
-        self.reached = match self.fill.is_none() && self.inputs.iter().any(Input::is_provisional) {
+        let passes_ends = self.fill.is_none() && self.inputs.iter().any(Input::is_provisional);
+        self.reached = match was_ahead || passes_ends {
             true => self.reached.max(self.lasting_bounds(now).watermark()),
             false => self.watermark,
         };

@@ -7,6 +7,7 @@ use highwater_streams_plan::{Hold, HoldReason};
 use super::{Input, Task};
 use crate::Time;
 use crate::time::{Now, Wait};
+use crate::topology::Rows;
 
 /// A watermark that has stood still for this long is worth a warning.
 const STILL_FOR: Duration = Duration::from_secs(10);
@@ -47,7 +48,7 @@ impl Task {
             has_no_time && !input.is_moved() && self.stage().steps[input.step].needs.time
         };
         let input = self.inputs.iter().find(is_empty)?;
-        steps.any(|step| step.node.time_to_live.is_some()).then(|| {
+        steps.any(|it| it.node.time_to_live.is_some() || it.node.rows == Rows::LooksUpVersions).then(|| {
             format!(
                 "{}/{} has had no event, and a later run may find old ones there. So nothing that \
                  depends on its time has expired. `Topic::idle_after` lets time go on without it",

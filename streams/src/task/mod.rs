@@ -145,6 +145,8 @@ pub(crate) struct Task {
     /// The watermark that is committed, and that a later run continues with. It waits for those
     /// inputs too, and is the same otherwise.
     reached: Time,
+    /// The last watermark beyond that which the state log has got.
+    stored_provisional: Time,
     watermark_rose_at: Time,
     /// Timers may be due. They fire before any further record is read.
     has_due_timers: bool,
@@ -223,6 +225,7 @@ impl Task {
             reads_rows_ahead: inputs.iter().any(|it| it.is_moved() && is_ordered(it)),
             watermark: start,
             reached: start,
+            stored_provisional: Time::MIN,
             watermark_rose_at: opening.now.wall,
             has_due_timers: true,
             busy_step: 0,

@@ -10,6 +10,7 @@ use highwater_streams_plan::state_log::HOLDS_KEY;
 
 use super::{Occasion, Opening, StateLog, Task};
 use crate::error::Result;
+use crate::time::Provisional;
 use crate::topology::PlannedStep;
 use crate::{BoxError, Time};
 
@@ -18,6 +19,8 @@ use crate::{BoxError, Time};
 pub(super) type Holds = Vec<(String, Time)>;
 
 const HISTORY: &str = "/history";
+/// The task's own [`Provisional`] watermark.
+const PROVISIONAL_KEY: &[u8] = b"/provisional";
 
 fn is_held(step: &PlannedStep) -> bool {
     step.node.is_keyed && step.needs.time
@@ -29,12 +32,17 @@ impl Task {
         if self.fill.is_none() {
             let stored = store.read(HOLDS_KEY, |bytes| Ok(postcard::from_bytes(bytes)?))?;
             self.holds = stored.unwrap_or_default();
+            let parse = |bytes: &[u8]| Ok(postcard::from_bytes::<Provisional>(bytes)?);
+            let stored = store.read(PROVISIONAL_KEY, parse)?;
+            if let Some(own) = stored.filter(|it| it.run == self.effects.plan.run) {
+                self.watermark = self.watermark.max(own.watermark);
+            }
         }
         let steps = &self.effects.plan.stages[self.id.stage].steps;
         for (step, outlet) in steps.iter().zip(&mut self.outlets) {
             for (name, time) in self.holds.iter().filter(|_| is_held(step)) {
                 // A tool may have set time back.
-                let time = self.watermark.min(*time);
+                let time = self.reached.min(*time);
                 match name.strip_prefix(&step.node.name) {
                     Some("") => (outlet.watermark, outlet.reached) = (time, time),
                     Some(HISTORY) => outlet.history_start = time,
@@ -46,6 +54,17 @@ impl Task {
         self.run_steps(store, now, Occasion::Chunk)?;
         (self.has_due_timers, self.clock) = (true, now.wall);
         Ok(self)
+    }
+
+    /// Lets a task that opens again in its run give no result behind the watermark that it had.
+    pub(super) fn flush_provisional(&mut self, log: &mut StateLog) -> Result<(), BoxError> {
+        if self.watermark <= self.reached.max(self.stored_provisional) {
+            return Ok(());
+        }
+        self.stored_provisional = self.watermark;
+        let (run, watermark) = (self.effects.plan.run, self.watermark);
+        let value = postcard::to_stdvec(&Provisional { run, watermark })?;
+        log.write(PROVISIONAL_KEY, Some(&value))
     }
 
     /// Time that has changed no state needs no record. While the task fills, the holds stay.

@@ -121,6 +121,7 @@ impl Task {
             log.write(WATERMARK_KEY, Some(text.as_bytes()))
                 .map_err(unwritable)?;
         }
+        self.flush_provisional(&mut log).map_err(unwritable)?;
         for input in &mut self.inputs {
             input.absorbed_bytes = 0;
             if let Timing::Moved(moved) = &mut input.timing {

@@ -67,6 +67,29 @@ fn a_task_that_opens_again_in_its_run_knows_which_senders_have_finished() {
 }
 
 #[test]
+fn a_task_that_opens_again_in_its_run_releases_no_change_behind_its_watermark() {
+    let (app, minute) = (App::new("app"), Duration::from_mins(1));
+    let [busy, empty] = ["busy", "empty"].map(|name| Topic::<u32, u32>::json(name).partitions(1));
+    let rows = app.stream(&busy).merge(&app.stream(&empty)).latest();
+    let changes = rows.at_most_every(minute).changes().key_by(|_| 0_u32);
+    let counts = changes.window(Tumbling::of(minute)).count();
+    counts.map(|it| it.value).to(&output());
+    let driver = app.test();
+    driver.input(&busy).send(0, 0, at("10:00"));
+    driver.input(&busy).send(1, 0, at("10:05"));
+    driver.run(|simulation| {
+        let first = &mut simulation.tasks[0].task;
+        first.end_at(|topic| (**topic == *"empty").then_some(0));
+        simulation.settle()?;
+        simulation.now.wall = simulation.now.wall + 2 * minute;
+        simulation.crash()
+    });
+    driver.finish();
+    assert_eq!(driver.late().len(), 0);
+    assert_eq!(driver.output(&output()).take(), [(0, 1), (0, 1)]);
+}
+
+#[test]
 fn the_marks_of_a_run_that_was_killed_make_nothing_late_in_the_next() {
     let (driver, next) = (minutely(), minutely());
     for time in ["10:00", "10:05"] {
