@@ -220,7 +220,9 @@ impl App {
     /// A later run continues with the same tables, at the watermark of the slowest partition. Rows
     /// have expired only up to that, unless the topic has [`Topic::idle_after`]. If the run has
     /// events for a window that was closed early in this way, that window gives a second result for
-    /// them. Joins of streams and patterns do not connect the events of two runs.
+    /// them. No event waits for that run: joins of streams, patterns and `sort_by_time` do not
+    /// connect the events of two runs, and a lookup in a versioned table takes the rows that are
+    /// there.
     pub async fn run_to_end(self, brokers: &str) -> Result<Summary, Error> {
         let client = self.settings.connect(brokers).await?;
         self.run_to_end_on(&client).await

@@ -187,9 +187,9 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
 
     /// Deletes a row when the watermark is `time_to_live` past its last change, also from the steps
     /// that keep the table's rows. In a backlog that can be long after newer events have come.
-    /// [`Stream::with_table`] does not wait for it: an event that is `time_to_live` newer than a row
-    /// does not find it, also after `map` and `filter`. Rows that it has stored under a program
-    /// without the span are found until they are deleted.
+    /// [`Stream::with_table`] does not wait for it: an event that is `time_to_live` newer than a
+    /// row does not find it, also after `map`, `filter` and `versioned`. Rows that it has stored
+    /// under a program without the span are found until they are deleted.
     ///
     /// Directly after `count`, `aggregate`, `reduce` or `fold` it deletes their state, for all
     /// steps that use the table. An event that comes before that goes on with the old state. For a

@@ -2,8 +2,8 @@
 //!
 //! A record has the event's key. Its value is an `Envelope` in postcard, followed for an event by
 //! the value as `Format` writes it. `highwater_streams_plan::moved_format` knows this layout too.
-//! A mark is followed by the sender's frontier and by its [`Provisional`] watermark. The last is left
-//! out if there is none, and then the frontier too if it is `Time::MAX`.
+//! A mark is followed by the sender's frontier and by its [`Provisional`] watermark. The last is
+//! left out if there is none, and then the frontier too if it is `Time::MAX`.
 
 use std::marker::PhantomData;
 use std::sync::Arc;

@@ -86,6 +86,7 @@ pub(crate) fn lookup<K: Key, V: Value + Stored, R: Value + Stored, W: Value>(
     let node = Node::step("with_table", vec![stream, versions], move |setup| {
         Ok(AsOf::<K, V, R, W> {
             history,
+            time_to_live: setup.time_to_live,
             versions: Versions::new(setup, [0, 3, 4]),
             waiting: Reorder::open(setup, 1, 2)?,
             combine: Arc::clone(&combine),
@@ -99,6 +100,7 @@ pub(crate) fn lookup<K: Key, V: Value + Stored, R: Value + Stored, W: Value>(
 
 struct AsOf<K, V, R, W> {
     history: Duration,
+    time_to_live: Option<Duration>,
     versions: Versions<K, R>,
     waiting: Reorder<K, V>,
     combine: Combine<V, R, W>,
@@ -126,7 +128,10 @@ impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for AsOf<K, V,
             && let Some(event) = self.waiting.pop(pass, pass.watermark)?
         {
             let (event, value) = event.split();
-            let row = self.versions.row_at(pass.store, &event.key, event.time)?;
+            let version = self.versions.row_at(pass.store, &event.key, event.time)?;
+            // A row that is replaced before the watermark passes its span gets no delete.
+            let lives = |since: Time| self.time_to_live.is_none_or(|it| event.time < since + it);
+            let row = version.and_then(|(since, row)| lives(since).then_some(row));
             let result = pass.attempt(&event, || Ok((self.combine)(value, row)))?;
             out.extend(result.flatten().map(|result| event.with(result)));
         }

@@ -63,15 +63,21 @@ impl<K: Key, R: Stored> Versions<K, R> {
         self.drop_first_page(store, key, oldest)
     }
 
-    /// The row that the table had for a key at `time`.
-    pub(super) fn row_at(&mut self, store: &Store, key: &K, time: Time) -> Result<Option<&R>> {
+    /// The row that the table had for a key at `time`, and since when.
+    pub(super) fn row_at(
+        &mut self,
+        store: &Store,
+        key: &K,
+        time: Time,
+    ) -> Result<Option<(Time, &R)>> {
         let page = match self.end_after(store, key, time)? {
             Some(end) => self.older.get(store, &(end, key.clone()))?,
             None => self.newest.get(store, key)?,
         };
         Ok(page.and_then(|(times, rows)| {
             let known = times.partition_point(|version| *version <= time);
-            rows[..known].last()?.as_ref()
+            let last = known.checked_sub(1)?;
+            Some((times[last], rows[last].as_ref()?))
         }))
     }
 

@@ -44,11 +44,11 @@ pub(super) fn sources(placed: &[Placed], index: usize) -> Vec<(usize, usize)> {
     Vec::from_iter(node.inputs.iter().map(|edge| edge.from.node).enumerate())
 }
 
-/// How long the rows of a node live, if only steps without state lie behind `expire_after`.
+/// How long the rows of a node live, if no step behind `expire_after` changes their times.
 fn time_to_live(placed: &[Placed], index: usize) -> Option<Duration> {
     let node = &placed[index].node;
     match sources(placed, index)[..] {
-        [(_, source)] if !node.is_keyed => time_to_live(placed, source),
+        [(_, source)] if !node.is_keyed || node.kind == "versioned" => time_to_live(placed, source),
         _ => node.time_to_live,
     }
 }
@@ -64,6 +64,9 @@ pub(super) fn propagate(placed: &mut [Placed]) -> Vec<Needs> {
         let placed_keys = node.is_keyed || (own.placed_keys && !node.scatters_keys);
         let state = node.is_keyed || (own.state && !node.is_move);
         let needs_every_change = node.needs_every_change;
+        if matches!(node.rows, Rows::LooksUp | Rows::LooksUpVersions) {
+            placed[index].node.time_to_live = time_to_live(placed, node.inputs[1].from.node);
+        }
         for (input, source) in sources(placed, index) {
             placed[source].node.needs_every_change |= needs_every_change;
             let needs = &mut all[source];
@@ -72,7 +75,6 @@ pub(super) fn propagate(placed: &mut [Placed]) -> Vec<Needs> {
             // A lookup takes nothing from its table but the rows.
             if is_lookup && input == 1 {
                 needs.rows = true;
-                placed[index].node.time_to_live = time_to_live(placed, source);
                 continue;
             }
             needs.time |= own.time;

@@ -104,6 +104,10 @@ fn look_up_expiring(seed: u64) {
         _ => read(&rows).reduce(|_, newer| newer),
     };
     let table = table.expire_after(seconds(SPAN)).map(|_, row| row.1);
+    let table = match seed % 2 {
+        0 => table,
+        _ => table.versioned(minutes(60)),
+    };
     let pair = |(_, event): (u8, u64), row: Option<&u64>| Some((event, row.copied()));
     read(&events).with_table(&table, pair).to(&out);
     let driver = app.test();
@@ -120,6 +124,7 @@ fn look_up_expiring(seed: u64) {
         }
     }
     driver.crash();
+    driver.finish();
     let mut found = driver.output(&out).take();
     found.sort_by_key(|(_, (second, _))| *second);
     assert_eq!(found, expected, "seed {seed}");
