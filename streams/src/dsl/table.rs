@@ -157,6 +157,12 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// The result has this table's keys, except where `combine` returns `None`.
     ///
     /// It passes two moved topics, and keeps a few bytes for each key that was ever in this table.
+    /// If a later step goes by time, it does so for `right` too, and a result is as new as the
+    /// newer of its rows.
+    ///
+    /// Changes are joined as they arrive, which in a backlog is not the order of their times. So
+    /// only a key's last result is exact, and [`Table::versioned`] can lack versions or get them
+    /// late. For both rows as of an event's time, look up one versioned table after the other.
     pub fn join_on<J: Key, R: Value + Stored, W: Value + Stored>(
         &self,
         right: &Table<J, R>,
@@ -191,6 +197,8 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// row does not find it, also after `map`, `filter` and `versioned`. Rows that it has stored
     /// under a program without the span are found until they are deleted.
     ///
+    /// It must come before [`Table::versioned`], not after it.
+    ///
     /// Directly after `count`, `aggregate`, `reduce` or `fold` it deletes their state, for all
     /// steps that use the table. An event that comes before that goes on with the old state. For a
     /// key to begin anew after exactly that long without one, put [`Stream::sort_by_time`] first.
@@ -208,7 +216,7 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
             return self.clone();
         }
         drop(graph);
-        let problem = || "a versioned table cannot have `expire_after`".to_owned();
+        let problem = || "a versioned table cannot have `expire_after`: put that first".to_owned();
         (self.updates.graph).refuse(self.versions.is_some().then(problem));
         let node = expiry::rows::<K, V>(self.updates.movable(true), time_to_live);
         Self::new(self.updates.add(node))

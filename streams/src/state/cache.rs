@@ -383,6 +383,7 @@ mod tests {
             upgrades: &[],
             time_to_live: None,
             needs_every_change: false,
+            needs_time: false,
             feeds_state: false,
             store: &store,
         };

@@ -11,23 +11,24 @@ use crate::time::Expiry;
 use crate::topology::{Edge, Node, Rows};
 use crate::{Key, Time, Value};
 
-struct Seen<K> {
-    times: Cache<K, Time, ()>,
+pub(super) struct Seen<K> {
+    pub(super) times: Cache<K, Time, ()>,
     expiry: Expiry<K>,
 }
 
 impl<K: Key> Seen<K> {
-    fn open(setup: &Setup<'_>, span: Duration) -> Result<Self> {
-        let (times, mut expiry) = (Cache::new(setup, 0), Expiry::new(span));
+    /// `number` is that of its cache.
+    pub(super) fn open(setup: &Setup<'_>, number: u8, span: Duration) -> Result<Self> {
+        let (times, mut expiry) = (Cache::new(setup, number), Expiry::new(span));
         times.scan(setup.store, |key, time| expiry.watch(key, time))?;
         Ok(Self { times, expiry })
     }
 
-    fn last(&mut self, pass: &Pass<'_>, key: &K) -> Result<Option<Time>> {
+    pub(super) fn last(&mut self, pass: &Pass<'_>, key: &K) -> Result<Option<Time>> {
         Ok(self.times.get(pass.store, key)?.map(|(time, ())| *time))
     }
 
-    fn note(&mut self, pass: &Pass<'_>, key: &K, time: Time) -> Result<()> {
+    pub(super) fn note(&mut self, pass: &Pass<'_>, key: &K, time: Time) -> Result<()> {
         self.times.update(pass.store, key, |entry| match entry {
             Some((last, ())) => *last = time.max(*last),
             None => {
@@ -48,7 +49,7 @@ impl<K: Key> Seen<K> {
     }
 
     /// Forgets the next key that has expired, and returns it with the time of that.
-    fn forget(&mut self, pass: &mut Pass<'_>) -> Result<Option<(Time, K)>> {
+    pub(super) fn forget(&mut self, pass: &mut Pass<'_>) -> Result<Option<(Time, K)>> {
         while let Some((due, key)) = pass.expire(&mut self.expiry) {
             let last = self.last(pass, &key)?;
             if let Some(key) = self.expiry.fired(key, last, due) {
@@ -64,7 +65,7 @@ impl<K: Key> Seen<K> {
 pub(crate) fn deduplicate<K: Key, V: Value>(input: Edge, span: Duration) -> Node {
     let open = move |setup: &Setup<'_>| {
         Ok(Deduplicate::<K, V> {
-            seen: Seen::open(setup, span)?,
+            seen: Seen::open(setup, 0, span)?,
             older: Cache::new(setup, 1),
             values: PhantomData,
         })
@@ -140,7 +141,8 @@ impl<K: Key, V: Value> Step for Deduplicate<K, V> {
 
 /// Passes on the changes of a table, and deletes a row `span` after its last change.
 pub(crate) fn rows<K: Key, V: Value>(input: Edge, span: Duration) -> Node {
-    let open = move |setup: &Setup<'_>| Ok(Expire::<K, V>(Seen::open(setup, span)?, PhantomData));
+    let open =
+        move |setup: &Setup<'_>| Ok(Expire::<K, V>(Seen::open(setup, 0, span)?, PhantomData));
     let node = Node::step("expire_after", vec![input], open);
     Node {
         time_to_live: Some(span),

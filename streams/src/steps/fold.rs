@@ -2,8 +2,10 @@
 
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::RESULTS;
+use super::expiry::Seen;
 use crate::aggregate::check_stored;
 use crate::error::Result;
 use crate::state::{Cache, Persist, Store};
@@ -17,6 +19,9 @@ pub(crate) type Tally = (Time, i64);
 
 /// What an event does to the entry of its key.
 pub(crate) trait Apply<K, E, A, S>: Send + 'static {
+    /// Whether values can leave an entry, so that it becomes empty.
+    const RETRACTS: bool = false;
+
     /// Changes `entry` by way of [`change`].
     fn apply(
         &mut self,
@@ -76,6 +81,7 @@ pub(crate) fn node<K: Key, E: Value, V: Value, A: Aggregate<V>, F: Apply<K, E, A
             apply: open(setup, &aggregate),
             states: Cache::new(setup, 0),
             expiry: setup.time_to_live.map(Expiry::new),
+            emptied: (F::RETRACTS.then(|| Seen::open(setup, 2, Duration::ZERO))).transpose()?,
             newest: Time::MIN,
             to_give: None,
             events: PhantomData,
@@ -105,6 +111,9 @@ struct Fold<K, E, V, A: Aggregate<V>, F> {
     /// The time of the newest event of any key, which deletes get.
     newest: Time,
     expiry: Option<Expiry<K>>,
+    /// When entries became empty, until the watermark has passed that. Behind a moved topic an
+    /// older event may still come, and its row must not be older than the delete.
+    emptied: Option<Seen<K>>,
     /// The keys whose rows a fill still needs.
     to_give: Option<Timers<K>>,
     events: PhantomData<E>,
@@ -136,6 +145,62 @@ impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A
         Ok(())
     }
 
+    /// Applies an event. No further one of the chunk is older than `reached`.
+    #[inline]
+    fn add(
+        &mut self,
+        pass: &mut Pass<'_>,
+        mut event: Event<K, E>,
+        reached: Time,
+        out: &mut Vec<Event<K, Option<A::Output>>>,
+    ) -> Result<()> {
+        pass.begin(event.origin);
+        let (aggregate, step) = (&*self.aggregate, pass.step());
+        let is_eager = step.node.needs_every_change;
+        let mut emptied = self.emptied.as_mut().filter(|_| step.needs.time);
+        if let Some(emptied) = &mut emptied
+            && self.states.get(pass.store, &event.key)?.is_none()
+            && let Some(time) = emptied.last(pass, &event.key)?
+        {
+            event.time = event.time.max(time);
+        }
+        let (time, result) = self.states.update(pass.store, &event.key, |entry| {
+            match (&mut self.expiry, &*entry) {
+                (Some(expiry), None) => expiry.watch(event.key.clone(), event.time),
+                (Some(expiry), Some(((time, _), _))) if expiry.has_expired(*time, reached) => {
+                    let (time, origin) = (*time + expiry.time_to_live, event.origin);
+                    let delete = || Event::computed(event.key.clone(), None, time);
+                    out.extend(is_eager.then(|| Event { origin, ..delete() }));
+                    *entry = None;
+                }
+                _ => {}
+            }
+            self.apply.apply(pass.store, aggregate, entry, &event)?;
+            // As at a commit, a row has the time of its newest event.
+            let time = entry.as_ref().map_or(event.time, |((time, _), _)| *time);
+            if entry.take_if(|((_, values), _)| *values <= 0).is_some()
+                && let Some(emptied) = emptied
+            {
+                emptied.note(pass, &event.key, time)?;
+            }
+            let finish = || entry.as_ref().map(|(_, state)| aggregate.finish(state));
+            Result::<_>::Ok((time, is_eager.then(finish)))
+        })??;
+        self.newest = self.newest.max(time);
+        out.extend(result.map(|result| Event { time, ..event }.with(result)));
+        Ok(())
+    }
+
+    /// These timers give no results, so later stages need not wait for them.
+    fn forget_emptied(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        if let Some(emptied) = &mut self.emptied {
+            let is_idle = pass.is_idle;
+            while emptied.forget(pass)?.is_some() {}
+            pass.is_idle = is_idle && !pass.has_fired_enough();
+        }
+        Ok(())
+    }
+
     /// Deletes the keys that have expired, and returns them with the times of that.
     fn expire(&mut self, pass: &mut Pass<'_>) -> Result<Vec<(K, Time)>> {
         let mut expired = Vec::new();
@@ -162,38 +227,15 @@ where
         if pass.fill == Some(FillRole::GiveRows) {
             return self.give_rows(pass);
         }
-        let (aggregate, is_eager) = (
-            Arc::clone(&self.aggregate),
-            pass.step().node.needs_every_change,
-        );
-        let aggregate = &*aggregate;
+        let is_eager = pass.step().node.needs_every_change;
         let (events, mut out) = (pass.take::<K, E>(0), Vec::new());
         let expires = self.expiry.is_some();
         let mut reached = expires.then(|| oldest_to_come(&events, pass.watermark));
         for event in events {
-            pass.begin(event.origin);
             let reached = reached.as_mut().and_then(Vec::pop).unwrap_or(Time::MIN);
-            let (time, result) = self.states.update(pass.store, &event.key, |entry| {
-                match (&mut self.expiry, &*entry) {
-                    (Some(expiry), None) => expiry.watch(event.key.clone(), event.time),
-                    (Some(expiry), Some(((time, _), _))) if expiry.has_expired(*time, reached) => {
-                        let (time, origin) = (*time + expiry.time_to_live, event.origin);
-                        let delete = || Event::computed(event.key.clone(), None, time);
-                        out.extend(is_eager.then(|| Event { origin, ..delete() }));
-                        *entry = None;
-                    }
-                    _ => {}
-                }
-                self.apply.apply(pass.store, aggregate, entry, &event)?;
-                // As at a commit, a row has the time of its newest event.
-                let time = entry.as_ref().map_or(event.time, |((time, _), _)| *time);
-                entry.take_if(|((_, values), _)| *values <= 0);
-                let finish = || entry.as_ref().map(|(_, state)| aggregate.finish(state));
-                Result::<_>::Ok((time, is_eager.then(finish)))
-            })??;
-            self.newest = self.newest.max(time);
-            out.extend(result.map(|result| Event { time, ..event }.with(result)));
+            self.add(pass, event, reached, &mut out)?;
         }
+        self.forget_emptied(pass)?;
         // An event may yet show that a key has expired in between, and its delete must not be late.
         if expires && is_eager && pass.is_provisional(pass.watermark) {
             pass.hold_at(pass.reached);
@@ -209,7 +251,7 @@ where
                 let time = entry.map_or(self.newest, |((time, _), _)| *time);
                 let event = Event::computed(key.clone(), (), time);
                 let result = pass.attempt(&event, || {
-                    Ok(entry.map(|(_, state)| aggregate.finish(state)))
+                    Ok(entry.map(|(_, state)| self.aggregate.finish(state)))
                 })?;
                 out.extend(result.map(|result| event.with(result)));
                 Ok(())
@@ -222,6 +264,9 @@ where
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         let mut caches: Vec<&mut dyn Persist> = vec![&mut self.states];
         caches.extend(self.apply.cache());
+        if let Some(emptied) = &mut self.emptied {
+            caches.push(&mut emptied.times);
+        }
         caches
     }
 }

@@ -140,6 +140,8 @@ pub(crate) fn answer<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Va
             subscribers: Cache::paired(setup, 0),
             rows: Cache::new(setup, 1),
             unanswered: Cache::new(setup, 2),
+            row_times: RowTimes::new(setup, 3),
+            needs_time: setup.needs_time,
             due: VecDeque::new(),
             due_since: Time::MAX,
             by_foreign_key: HashMap::default(),
@@ -175,6 +177,10 @@ struct Answerer<K, J, L, R, W> {
     rows: Cache<J, (), R>,
     /// The time of a right row's change, and the first left key that has not got it.
     unanswered: Cache<J, (Time, Option<Vec<u8>>), ()>,
+    /// When each right row has last changed, if a later step goes by time. A request can be older,
+    /// because it has passed a moved topic.
+    row_times: RowTimes<J>,
+    needs_time: bool,
     /// It has at least the keys of `unanswered`.
     due: VecDeque<J>,
     /// No change in `unanswered` is older.
@@ -196,7 +202,8 @@ impl<K: Key, J: Key, L: Stored, R: Stored, W> Answerer<K, J, L, R, W> {
             subscribed.insert(id.0.clone());
             self.fullest = self.fullest.max(subscribed.len());
             (self.subscribers).replace(pass.store, &id, Some((number, row)))?;
-            return self.answer(pass, &id, event.time);
+            let changed_at = self.row_times.last(pass.store, &id.1)?;
+            return self.answer(pass, &id, event.time.max(changed_at.unwrap_or(Time::MIN)));
         }
         subscribed.remove(&id.0);
         if subscribed.is_empty() {
@@ -274,7 +281,10 @@ impl<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value> Step
             }
             match side {
                 Side::Left(request) => self.request(pass, request)?,
-                Side::Right(change) => {
+                Side::Right(mut change) => {
+                    if self.needs_time {
+                        self.row_times.raise(pass.store, &mut change)?;
+                    }
                     let row = change.value.map(|row| ((), row));
                     self.rows.replace(pass.store, &change.key, row)?;
                     self.answer_from(pass, change.key, None, change.time, Extent::Part)?;
@@ -293,7 +303,12 @@ impl<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value> Step
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.subscribers, &mut self.rows, &mut self.unanswered]
+        vec![
+            &mut self.subscribers,
+            &mut self.rows,
+            &mut self.unanswered,
+            self.row_times.cache(),
+        ]
     }
 
     fn fan_out(&self) -> usize {

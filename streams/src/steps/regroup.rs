@@ -63,6 +63,8 @@ struct Exchanges<J> {
 }
 
 impl<J: Key, W, A: Retract<W>> Apply<J, Exchange<W>, A, A::State> for Exchanges<J> {
+    const RETRACTS: bool = true;
+
     fn apply(
         &mut self,
         store: &Store,

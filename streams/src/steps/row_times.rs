@@ -25,6 +25,10 @@ impl<K: Key> RowTimes<K> {
         Ok(())
     }
 
+    pub(super) fn last(&mut self, store: &Store, key: &K) -> Result<Option<Time>> {
+        Ok(self.0.get(store, key)?.map(|(time, ())| *time))
+    }
+
     pub(super) fn forget(&mut self, store: &Store, key: &K) -> Result<()> {
         self.0.replace(store, key, None).map(drop)
     }

@@ -7,7 +7,7 @@ use highwater_streams_plan::{Hold, HoldReason};
 use super::{Input, Task};
 use crate::Time;
 use crate::time::{Now, Wait};
-use crate::topology::Rows;
+use crate::topology::{Node, Rows};
 
 /// A watermark that has stood still for this long is worth a warning.
 const STILL_FOR: Duration = Duration::from_secs(10);
@@ -43,12 +43,14 @@ impl Task {
     /// For the end of a bounded run: names an empty partition that keeps state from expiring.
     pub(crate) fn advice_at_end(&self, now: Now) -> Option<String> {
         let mut steps = self.effects.plan.stages.iter().flat_map(|it| &it.steps);
+        let expires =
+            |node: &Node| node.time_to_live.is_some() || node.rows == Rows::LooksUpVersions;
         let is_empty = |input: &&Input| {
             let has_no_time = input.lasting_bounds(now).hold == Time::MIN;
             has_no_time && !input.is_moved() && self.stage().steps[input.step].needs.time
         };
         let input = self.inputs.iter().find(is_empty)?;
-        steps.any(|it| it.node.time_to_live.is_some() || it.node.rows == Rows::LooksUpVersions).then(|| {
+        steps.any(|it| expires(&it.node)).then(|| {
             format!(
                 "{}/{} has had no event, and a later run may find old ones there. So nothing that \
                  depends on its time has expired. `Topic::idle_after` lets time go on without it",

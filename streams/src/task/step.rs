@@ -38,6 +38,8 @@ pub(crate) struct Setup<'a> {
     pub(crate) upgrades: &'a [Upgrade],
     pub(crate) time_to_live: Option<Duration>,
     pub(crate) needs_every_change: bool,
+    /// It or a later step depends on the watermark.
+    pub(crate) needs_time: bool,
     /// Its events reach a later step with state in the same stage.
     pub(crate) feeds_state: bool,
     pub(crate) store: &'a Store,
@@ -50,6 +52,7 @@ impl<'a> Setup<'a> {
             upgrades: &step.node.upgrades,
             time_to_live: step.node.time_to_live,
             needs_every_change: step.node.needs_every_change,
+            needs_time: step.needs.time,
             feeds_state: step.needs.state,
             store,
         }

@@ -423,3 +423,47 @@ fn a_row_that_is_newer_than_its_delete_still_expires() {
     let changes = [(true, "10:01"), (false, "10:00")];
     assert_eq!(deletes_after(false, &changes), 2);
 }
+
+#[test]
+fn a_joined_row_does_not_expire_before_its_newer_side() {
+    let test = Fixture::of(|app| {
+        let right = app.table(&text("right"));
+        let joined = (app.table(&text("in"))).join_on(&right, String::clone, |_, it| it.cloned());
+        joined.expire_after(minutes(5)).changes()
+    });
+    let test = test.with(TestDriver::manual_watermarks);
+    test.send_to("right", "r", "new", "10:09");
+    test.restart();
+    test.send("r", "10:00");
+    let at_watermark = |time| {
+        for topic in ["in", "right"] {
+            test.watermark(topic, time);
+        }
+        test.take()
+    };
+    assert_eq!(at_watermark("10:10"), [Some("new".to_owned())]);
+    assert_eq!(at_watermark("10:14"), [None]);
+}
+
+#[test]
+fn a_group_that_was_empty_for_a_moment_does_not_expire_before_its_last_change() {
+    let test = Fixture::of(|app| {
+        let groups = (app.table(&text("in"))).regroup(|_, group| (group.clone(), 1));
+        let sizes = groups.aggregate(count()).expire_after(minutes(5));
+        sizes.changes().map(Option::unwrap_or_default)
+    });
+    let test = test.with(TestDriver::manual_watermarks);
+    let of_group = || {
+        let rows = test.rows().into_iter().filter(|(group, _)| group == "g");
+        rows.map(|(_, size)| size).next_back()
+    };
+    test.send_to("in", "x", "g", "10:00");
+    test.send_to("in", "x", "other", "10:09");
+    assert_eq!(of_group(), Some(0));
+    test.restart();
+    test.send_to("in", "y", "g", "10:01");
+    test.watermark("in", "10:10");
+    assert_eq!(of_group(), Some(1));
+    test.watermark("in", "10:14");
+    assert_eq!(of_group(), Some(0));
+}
