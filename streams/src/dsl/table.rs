@@ -129,7 +129,8 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// A table with the keys that both tables have. An unchanged result is not sent again.
     ///
     /// A result has the time of its change, or that of its key's last result if that is newer.
-    /// That time is forgotten once neither table has the key.
+    /// That time is forgotten once neither table has the key. If a later step goes by time, a
+    /// result is no older than any change of its key that has come before it.
     pub fn join<R: Value + Stored, W: Value + PartialEq>(
         &self,
         right: &Table<K, R>,
@@ -157,12 +158,8 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// The result has this table's keys, except where `combine` returns `None`.
     ///
     /// It passes two moved topics, and keeps a few bytes for each key that was ever in this table.
-    /// If a later step goes by time, it does so for `right` too, and a result is as new as the
-    /// newer of its rows.
-    ///
-    /// Changes are joined as they arrive, which in a backlog is not the order of their times. So
-    /// only a key's last result is exact, and [`Table::versioned`] can lack versions or get them
-    /// late. For both rows as of an event's time, look up one versioned table after the other.
+    /// If a later step goes by time, it does so for `right` too, and a result is at least as new as
+    /// both of its rows.
     pub fn join_on<J: Key, R: Value + Stored, W: Value + Stored>(
         &self,
         right: &Table<J, R>,
@@ -199,10 +196,11 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     ///
     /// It must come before [`Table::versioned`], not after it.
     ///
-    /// Directly after `count`, `aggregate`, `reduce` or `fold` it deletes their state, for all
-    /// steps that use the table. An event that comes before that goes on with the old state. For a
-    /// key to begin anew after exactly that long without one, put [`Stream::sort_by_time`] first.
-    /// That delays the rows, so look them up as a [`Table::versioned`].
+    /// Directly after a stream's `count`, `aggregate`, `reduce` or `fold` it deletes their state,
+    /// for all steps that use the table. An event that comes before that goes on with the old
+    /// state. For a key to begin anew after exactly that long without one, put
+    /// [`Stream::sort_by_time`] first. That delays the rows, so look them up as a
+    /// [`Table::versioned`].
     pub fn expire_after(&self, time_to_live: Duration) -> Self {
         let mut graph = self.updates.graph.lock();
         let node = &mut graph.nodes[self.updates.subject];
@@ -232,6 +230,11 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// stems from an event that is out of order, it counts from the newest time of its key. That
     /// holds through `changes` and `latest` too, up to a new key, a `merge` or a step that goes by
     /// time.
+    ///
+    /// Joins, `regroup` and aggregates handle changes as they arrive. Behind a moved topic that is
+    /// not the order of their times in a backlog, and `expire_after` deletes out of that order too.
+    /// A key's last row is exact, but earlier versions can be missing or late. For two rows as of
+    /// an event's time, look up one versioned table after the other.
     pub fn versioned(&self, history: Duration) -> Self {
         let last_wins = is_computed(&self.updates.graph.lock().nodes, &self.updates.edge());
         let newest = self.updates.add(versioned::table::<K, V>(

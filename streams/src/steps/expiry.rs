@@ -11,24 +11,23 @@ use crate::time::Expiry;
 use crate::topology::{Edge, Node, Rows};
 use crate::{Key, Time, Value};
 
-pub(super) struct Seen<K> {
-    pub(super) times: Cache<K, Time, ()>,
+struct Seen<K> {
+    times: Cache<K, Time, ()>,
     expiry: Expiry<K>,
 }
 
 impl<K: Key> Seen<K> {
-    /// `number` is that of its cache.
-    pub(super) fn open(setup: &Setup<'_>, number: u8, span: Duration) -> Result<Self> {
+    fn open(setup: &Setup<'_>, number: u8, span: Duration) -> Result<Self> {
         let (times, mut expiry) = (Cache::new(setup, number), Expiry::new(span));
         times.scan(setup.store, |key, time| expiry.watch(key, time))?;
         Ok(Self { times, expiry })
     }
 
-    pub(super) fn last(&mut self, pass: &Pass<'_>, key: &K) -> Result<Option<Time>> {
+    fn last(&mut self, pass: &Pass<'_>, key: &K) -> Result<Option<Time>> {
         Ok(self.times.get(pass.store, key)?.map(|(time, ())| *time))
     }
 
-    pub(super) fn note(&mut self, pass: &Pass<'_>, key: &K, time: Time) -> Result<()> {
+    fn note(&mut self, pass: &Pass<'_>, key: &K, time: Time) -> Result<()> {
         self.times.update(pass.store, key, |entry| match entry {
             Some((last, ())) => *last = time.max(*last),
             None => {
@@ -49,7 +48,7 @@ impl<K: Key> Seen<K> {
     }
 
     /// Forgets the next key that has expired, and returns it with the time of that.
-    pub(super) fn forget(&mut self, pass: &mut Pass<'_>) -> Result<Option<(Time, K)>> {
+    fn forget(&mut self, pass: &mut Pass<'_>) -> Result<Option<(Time, K)>> {
         while let Some((due, key)) = pass.expire(&mut self.expiry) {
             let last = self.last(pass, &key)?;
             if let Some(key) = self.expiry.fired(key, last, due) {
@@ -58,6 +57,45 @@ impl<K: Key> Seen<K> {
             }
         }
         Ok(None)
+    }
+}
+
+/// When keys were deleted, until the watermark has passed that. Behind a moved topic an older
+/// change may still come, and for a later step that goes by time its row must not be older than the
+/// delete.
+pub(super) struct Deleted<K>(Seen<K>);
+
+impl<K: Key> Deleted<K> {
+    /// `number` is that of its cache.
+    pub(super) fn open(setup: &Setup<'_>, number: u8) -> Result<Self> {
+        Seen::open(setup, number, Duration::ZERO).map(Self)
+    }
+
+    pub(super) fn note(&mut self, pass: &Pass<'_>, key: &K, time: Time) -> Result<()> {
+        match pass.step().needs.time {
+            true => self.0.note(pass, key, time),
+            false => Ok(()),
+        }
+    }
+
+    /// Gives an event the time of its key's delete, if that is newer.
+    pub(super) fn raise<V>(&mut self, pass: &Pass<'_>, event: &mut Event<K, V>) -> Result<()> {
+        if let Some(time) = self.0.last(pass, &event.key)? {
+            event.time = event.time.max(time);
+        }
+        Ok(())
+    }
+
+    /// These timers give no results, so later stages need not wait for them.
+    pub(super) fn forget(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let is_idle = pass.is_idle;
+        while self.0.forget(pass)?.is_some() {}
+        pass.is_idle = is_idle && !pass.has_fired_enough();
+        Ok(())
+    }
+
+    pub(super) fn cache(&mut self) -> &mut dyn Persist {
+        &mut self.0.times
     }
 }
 

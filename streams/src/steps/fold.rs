@@ -2,10 +2,9 @@
 
 use std::marker::PhantomData;
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::RESULTS;
-use super::expiry::Seen;
+use super::expiry::Deleted;
 use crate::aggregate::check_stored;
 use crate::error::Result;
 use crate::state::{Cache, Persist, Store};
@@ -81,7 +80,7 @@ pub(crate) fn node<K: Key, E: Value, V: Value, A: Aggregate<V>, F: Apply<K, E, A
             apply: open(setup, &aggregate),
             states: Cache::new(setup, 0),
             expiry: setup.time_to_live.map(Expiry::new),
-            emptied: (F::RETRACTS.then(|| Seen::open(setup, 2, Duration::ZERO))).transpose()?,
+            emptied: (F::RETRACTS.then(|| Deleted::open(setup, 2))).transpose()?,
             newest: Time::MIN,
             to_give: None,
             events: PhantomData,
@@ -111,9 +110,7 @@ struct Fold<K, E, V, A: Aggregate<V>, F> {
     /// The time of the newest event of any key, which deletes get.
     newest: Time,
     expiry: Option<Expiry<K>>,
-    /// When entries became empty, until the watermark has passed that. Behind a moved topic an
-    /// older event may still come, and its row must not be older than the delete.
-    emptied: Option<Seen<K>>,
+    emptied: Option<Deleted<K>>,
     /// The keys whose rows a fill still needs.
     to_give: Option<Timers<K>>,
     events: PhantomData<E>,
@@ -155,14 +152,11 @@ impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A
         out: &mut Vec<Event<K, Option<A::Output>>>,
     ) -> Result<()> {
         pass.begin(event.origin);
-        let (aggregate, step) = (&*self.aggregate, pass.step());
-        let is_eager = step.node.needs_every_change;
-        let mut emptied = self.emptied.as_mut().filter(|_| step.needs.time);
-        if let Some(emptied) = &mut emptied
+        let (aggregate, is_eager) = (&*self.aggregate, pass.step().node.needs_every_change);
+        if let Some(emptied) = &mut self.emptied
             && self.states.get(pass.store, &event.key)?.is_none()
-            && let Some(time) = emptied.last(pass, &event.key)?
         {
-            event.time = event.time.max(time);
+            emptied.raise(pass, &mut event)?;
         }
         let (time, result) = self.states.update(pass.store, &event.key, |entry| {
             match (&mut self.expiry, &*entry) {
@@ -179,7 +173,7 @@ impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A
             // As at a commit, a row has the time of its newest event.
             let time = entry.as_ref().map_or(event.time, |((time, _), _)| *time);
             if entry.take_if(|((_, values), _)| *values <= 0).is_some()
-                && let Some(emptied) = emptied
+                && let Some(emptied) = &mut self.emptied
             {
                 emptied.note(pass, &event.key, time)?;
             }
@@ -188,16 +182,6 @@ impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A
         })??;
         self.newest = self.newest.max(time);
         out.extend(result.map(|result| Event { time, ..event }.with(result)));
-        Ok(())
-    }
-
-    /// These timers give no results, so later stages need not wait for them.
-    fn forget_emptied(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        if let Some(emptied) = &mut self.emptied {
-            let is_idle = pass.is_idle;
-            while emptied.forget(pass)?.is_some() {}
-            pass.is_idle = is_idle && !pass.has_fired_enough();
-        }
         Ok(())
     }
 
@@ -235,7 +219,9 @@ where
             let reached = reached.as_mut().and_then(Vec::pop).unwrap_or(Time::MIN);
             self.add(pass, event, reached, &mut out)?;
         }
-        self.forget_emptied(pass)?;
+        if let Some(emptied) = &mut self.emptied {
+            emptied.forget(pass)?;
+        }
         // An event may yet show that a key has expired in between, and its delete must not be late.
         if expires && is_eager && pass.is_provisional(pass.watermark) {
             pass.hold_at(pass.reached);
@@ -264,9 +250,7 @@ where
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         let mut caches: Vec<&mut dyn Persist> = vec![&mut self.states];
         caches.extend(self.apply.cache());
-        if let Some(emptied) = &mut self.emptied {
-            caches.push(&mut emptied.times);
-        }
+        caches.extend(self.emptied.as_mut().map(Deleted::cache));
         caches
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::RESULTS;
+use super::expiry::Deleted;
 use super::row_times::RowTimes;
 use crate::error::{Result, catch_panic};
 use crate::state::{Cache, Persist};
@@ -21,7 +22,10 @@ pub(crate) fn node<K: Key, L: Value + Stored, R: Value + Stored, W: Value + Part
         Ok(TableJoin::<K, L, R, W> {
             left: Cache::new(setup, 0),
             right: Cache::new(setup, 1),
-            times: RowTimes::new(setup, 2),
+            times: Times {
+                rows: RowTimes::new(setup, 2),
+                gone: Deleted::open(setup, 3)?,
+            },
             combine: Arc::clone(&combine),
         })
     });
@@ -31,9 +35,14 @@ pub(crate) fn node<K: Key, L: Value + Stored, R: Value + Stored, W: Value + Part
 struct TableJoin<K, L, R, W> {
     left: Cache<K, (), L>,
     right: Cache<K, (), R>,
-    /// For the keys that a side has.
-    times: RowTimes<K>,
+    times: Times<K>,
     combine: Combine<L, R, W>,
+}
+
+struct Times<K> {
+    /// For the keys that a side has.
+    rows: RowTimes<K>,
+    gone: Deleted<K>,
 }
 
 impl<K: Key, L: Value + Stored, R: Value + Stored, W: Value + PartialEq> Step
@@ -57,12 +66,14 @@ impl<K: Key, L: Value + Stored, R: Value + Stored, W: Value + PartialEq> Step
                 }
             });
         }
+        times.gone.forget(pass)?;
         pass.put(RESULTS, out);
         Ok(())
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.left, &mut self.right, self.times.cache()]
+        let Times { rows, gone } = &mut self.times;
+        vec![&mut self.left, &mut self.right, rows.cache(), gone.cache()]
     }
 }
 
@@ -72,7 +83,7 @@ fn apply<K: Key, A: Stored, B: Stored, W: PartialEq>(
     change: Event<K, Option<A>>,
     own: &mut Cache<K, (), A>,
     other: &mut Cache<K, (), B>,
-    times: &mut RowTimes<K>,
+    times: &mut Times<K>,
     combine: impl Fn(Option<&A>, Option<&B>) -> Option<W>,
 ) -> Result<Option<Event<K, Option<W>>>> {
     let (mut event, row) = change.split();
@@ -86,11 +97,14 @@ fn apply<K: Key, A: Stored, B: Stored, W: PartialEq>(
     let old = own.replace(pass.store, &event.key, row.map(|row| ((), row)))?;
     // A program that panics on the old row must still be able to replace it.
     let is_same = catch_panic(|| result(old.as_ref().map(|(_, row)| row)) == new) == Ok(true);
-    if !is_same {
-        times.raise(pass.store, &mut event)?;
+    // A row without a partner gives no result, but the next result builds on it.
+    if !is_same || pass.step().needs.time {
+        times.gone.raise(pass, &mut event)?;
+        times.rows.raise(pass.store, &mut event)?;
     }
     if is_gone {
-        times.forget(pass.store, &event.key)?;
+        times.rows.forget(pass.store, &event.key)?;
+        times.gone.note(pass, &event.key, event.time)?;
     }
     Ok((!is_same).then(|| event.with(new)))
 }

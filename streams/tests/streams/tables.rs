@@ -424,25 +424,46 @@ fn a_row_that_is_newer_than_its_delete_still_expires() {
     assert_eq!(deletes_after(false, &changes), 2);
 }
 
-#[test]
-fn a_joined_row_does_not_expire_before_its_newer_side() {
+type Rows = Table<String, String>;
+
+/// The right row changes at 10:09, and the left one comes after that with an older time.
+fn expires_with_its_newer_side(join: fn(&Rows, &Rows) -> Rows, right: &[Option<&str>]) {
     let test = Fixture::of(|app| {
-        let right = app.table(&text("right"));
-        let joined = (app.table(&text("in"))).join_on(&right, String::clone, |_, it| it.cloned());
+        let joined = join(&app.table(&text("in")), &app.table(&text("right")));
         joined.expire_after(minutes(5)).changes()
     });
     let test = test.with(TestDriver::manual_watermarks);
-    test.send_to("right", "r", "new", "10:09");
+    for row in right {
+        match row {
+            Some(row) => test.send_to("right", "k", row, "10:09"),
+            None => (test.driver.input(&text("right"))).delete("k".into(), at("10:09")),
+        }
+    }
+    test.take();
     test.restart();
-    test.send("r", "10:00");
+    test.send("k", "10:00");
     let at_watermark = |time| {
         for topic in ["in", "right"] {
             test.watermark(topic, time);
         }
         test.take()
     };
-    assert_eq!(at_watermark("10:10"), [Some("new".to_owned())]);
+    assert_eq!(at_watermark("10:10"), [Some("k".to_owned())]);
     assert_eq!(at_watermark("10:14"), [None]);
+}
+
+#[test]
+fn a_joined_row_does_not_expire_before_its_newer_side() {
+    for right in [&[Some("row")][..], &[Some("row"), None]] {
+        expires_with_its_newer_side(
+            |left, right| left.outer_join(right, |it, _| it.cloned()),
+            right,
+        );
+        expires_with_its_newer_side(
+            |left, right| left.join_on(right, String::clone, |it, _| Some(it.clone())),
+            right,
+        );
+    }
 }
 
 #[test]
