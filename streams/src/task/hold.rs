@@ -33,7 +33,7 @@ impl Task {
             topic: slowest.topic.to_string(),
             partition: self.id.partition,
             since_ms: self.watermark_rose_at.as_millis(),
-            reason: match slowest.has_head() {
+            reason: match slowest.has_head() || slowest.has_ended() {
                 true => HoldReason::Oldest,
                 false => slowest.timing.hold_reason(self.bounds(now), now),
             },
