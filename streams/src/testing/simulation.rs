@@ -303,6 +303,7 @@ mod tests {
     mod bounded_runs;
     mod interruptions;
     mod restarts;
+    mod stored_times;
 
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};

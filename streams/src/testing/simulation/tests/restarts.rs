@@ -206,6 +206,8 @@ fn an_entry_of_the_task_that_cannot_be_read_is_an_error() {
     for key in [
         "/holds",
         "/watermark",
+        "/provisional",
+        "/provisional/app-sort_by_time-moved",
         "/watermarks/app-sort_by_time-moved",
         "/frontiers/app-sort_by_time-moved",
     ] {

@@ -1,0 +1,47 @@
+//! The times that steps keep beside their entries. Later versions must read this form.
+
+use std::time::Duration;
+
+use crate::aggregate::count;
+use crate::{App, Topic, at};
+
+const EXPECTED: &str = include_str!("stored_times.txt");
+
+#[test]
+fn times_keep_their_stored_form() {
+    let (app, span) = (App::new("app"), Duration::from_mins(5));
+    let [events, rows] = ["events", "rows"].map(|name| Topic::<u32, u32>::json(name).partitions(1));
+    let (stream, table) = (app.stream(&events), app.table(&rows));
+    let distinct = stream.deduplicate(span);
+    distinct.with_table(&table.expire_after(span), |_, row| row.copied());
+    let joined = table.join_on(&table, |row| *row, |_, row| row.copied());
+    let groups = joined.regroup(|_, row| (*row, 1)).aggregate(count());
+    groups.expire_after(span).named("groups");
+    table
+        .join(&joined, |_, _| 0)
+        .expire_after(span)
+        .named("joined");
+    let driver = app.test().manual_watermarks();
+    for time in ["10:00", "10:10"] {
+        driver.input(&events).send(1, 1, at(time));
+    }
+    for (key, row, time) in [(7, 7, "10:00"), (1, 1, "10:01"), (1, 7, "10:02")] {
+        driver.input(&rows).send(key, row, at(time));
+        driver.commit();
+    }
+    driver.input(&rows).delete(1, at("10:03"));
+    driver.commit();
+    let stores = [
+        "deduplicate/1",
+        "with_table/3",
+        "join_on-right/3",
+        "regroup/2",
+        "table_join/3",
+    ];
+    let shown = |(key, value): (Vec<u8>, Vec<u8>)| {
+        format!("{} {}\n", key.escape_ascii(), value.escape_ascii())
+    };
+    let lines = driver.stored().into_iter().map(shown);
+    let own = lines.filter(|line| stores.iter().any(|store| line.starts_with(store)));
+    assert_eq!(String::from_iter(own), EXPECTED);
+}
