@@ -142,13 +142,13 @@ impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A
         Ok(())
     }
 
-    /// Applies an event. No further one of the chunk is older than `reached`.
+    /// Applies an event. No further one of the chunk is older than `oldest`.
     #[inline]
     fn add(
         &mut self,
         pass: &mut Pass<'_>,
         mut event: Event<K, E>,
-        reached: Time,
+        oldest: Time,
         out: &mut Vec<Event<K, Option<A::Output>>>,
     ) -> Result<()> {
         pass.begin(event.origin);
@@ -161,7 +161,7 @@ impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A
         let (time, result) = self.states.update(pass.store, &event.key, |entry| {
             match (&mut self.expiry, &*entry) {
                 (Some(expiry), None) => expiry.watch(event.key.clone(), event.time),
-                (Some(expiry), Some(((time, _), _))) if expiry.has_expired(*time, reached) => {
+                (Some(expiry), Some(((time, _), _))) if expiry.has_expired(*time, oldest) => {
                     let (time, origin) = (*time + expiry.time_to_live, event.origin);
                     let delete = || Event::computed(event.key.clone(), None, time);
                     out.extend(is_eager.then(|| Event { origin, ..delete() }));
@@ -214,10 +214,10 @@ where
         let is_eager = pass.step().node.needs_every_change;
         let (events, mut out) = (pass.take::<K, E>(0), Vec::new());
         let expires = self.expiry.is_some();
-        let mut reached = expires.then(|| oldest_to_come(&events, pass.watermark));
+        let mut oldest = expires.then(|| oldest_to_come(&events, pass.watermark));
         for event in events {
-            let reached = reached.as_mut().and_then(Vec::pop).unwrap_or(Time::MIN);
-            self.add(pass, event, reached, &mut out)?;
+            let oldest = oldest.as_mut().and_then(Vec::pop).unwrap_or(Time::MIN);
+            self.add(pass, event, oldest, &mut out)?;
         }
         if let Some(emptied) = &mut self.emptied {
             emptied.forget(pass)?;

@@ -145,7 +145,7 @@ pub(crate) struct Task {
     /// The watermark that is committed, and that a later run continues with. It waits for those
     /// inputs too, and is the same otherwise.
     reached: Time,
-    /// The last watermark beyond that which the state log has got.
+    /// The last provisional watermark that was written to the state log.
     stored_provisional: Time,
     watermark_rose_at: Time,
     /// Timers may be due. They fire before any further record is read.

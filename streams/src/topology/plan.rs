@@ -21,7 +21,7 @@ const MAX_NAME_BYTES: usize = 100;
 
 pub(crate) struct Plan {
     pub(crate) app: String,
-    /// Tells what its tasks write from what those of any other run have written.
+    /// Tells what its tasks write from what those of any other run have. The runtime draws it.
     pub(crate) run: u64,
     pub(crate) stages: Vec<Stage>,
     /// The topics that each copy holds whole.
@@ -98,7 +98,7 @@ impl Plan {
         let everywhere = graph.everywhere.iter();
         let mut plan = Self {
             app: app.to_owned(),
-            run: uuid::Uuid::new_v4().as_u64_pair().1,
+            run: 0,
             stages: Vec::new(),
             everywhere: everywhere.map(|it| it.topic.name.to_string()).collect(),
             outputs: BTreeMap::new(),

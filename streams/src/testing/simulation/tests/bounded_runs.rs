@@ -96,7 +96,11 @@ fn the_marks_of_a_run_that_was_killed_make_nothing_late_in_the_next() {
         driver.input(&input()).send(key(true), 0, at(time));
     }
     end_first_stage(&driver);
-    let plan = next.run(|simulation| Ok(Arc::clone(&simulation.plan)));
+    let plan = next.run(|simulation| {
+        simulation.tasks.clear();
+        Arc::get_mut(&mut simulation.plan).unwrap().run += 1;
+        Ok(Arc::clone(&simulation.plan))
+    });
     driver.run(|simulation| {
         simulation.plan = plan;
         simulation.crash()
