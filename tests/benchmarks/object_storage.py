@@ -72,11 +72,13 @@ class Cluster(Highwater):
         wait_for(field, is_there)
 
     def forget(self, settings: dict[str, object]) -> None:
-        """Empties the caches."""
+        """Empties the caches, and waits for the point and the collector's pass of a start."""
         for broker in self._ids:
             self.stop(broker)
             self.configure(broker, settings)
         self.start(*self._ids)
+        self.cli("remote backup")
+        time.sleep(3)
 
     def consume(self, arguments: str, readers: int = 1) -> None:
         command = [str(binary("highwater")), "-b", self.grpc, "consume", *arguments.split()]
