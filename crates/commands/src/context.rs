@@ -325,17 +325,23 @@ pub async fn explain_topic(
     name: &str,
     error: &Error,
 ) -> Failure {
-    if !is_topic_missing(admin, name, error).await {
-        return explain(what, error);
+    match topics_without(admin, name, error).await {
+        Some(known) => unknown_topic(what, name, known.iter().map(String::as_str)),
+        None => explain(what, error),
     }
-    let known = known_topics(admin).await;
-    unknown_topic(what, name, known.iter().map(String::as_str))
 }
 
-/// Whether `error` is about the topic `name` itself, and not about a partition that it lacks.
-pub(crate) async fn is_topic_missing(admin: &Admin, name: &str, error: &Error) -> bool {
-    error.reason() == Reason::UnknownTopicOrPartition
-        && !known_topics(admin).await.iter().any(|known| known == name)
+/// The topics that there are, if `error` is about the topic `name` itself, and not about a
+/// partition that it lacks.
+pub(crate) async fn topics_without(
+    admin: &Admin,
+    name: &str,
+    error: &Error,
+) -> Option<Vec<String>> {
+    if error.reason() != Reason::UnknownTopicOrPartition {
+        return None;
+    }
+    Some(known_topics(admin).await).filter(|known| !known.iter().any(|it| it == name))
 }
 
 /// The failure to do `what`, which needs `permission`, because there is no topic `name` for this

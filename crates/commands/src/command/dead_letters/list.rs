@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::letter::Letter;
 use super::{Options, creation_of};
-use crate::context::{CommandContext, is_topic_missing};
+use crate::context::{CommandContext, topics_without};
 use crate::dead_record::{Origin, base64_unless_text, lossy, short};
 use crate::explain::explain;
 use crate::failure::Failure;
@@ -55,7 +55,11 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let (last, total) = match read_last(client, options, topic).await {
         Ok(found) => found,
-        Err(error) if is_topic_missing(&client.admin(), topic, &error).await => {
+        Err(error)
+            if topics_without(&client.admin(), topic, &error)
+                .await
+                .is_some() =>
+        {
             let why = format!("its dead-letter topic \"{topic}\" does not exist");
             let creation = format!("create it: {}", creation_of(topic));
             return Err(Failure::new(what, why).because(&error).remedy(creation));
