@@ -6,7 +6,7 @@ use tokio::time::timeout;
 
 use crate::context::{PATIENCE, explain_topic, no_such_topic};
 use crate::explain::explain;
-use crate::failure::Failure;
+use crate::failure::{Cause, Failure};
 use crate::offset_spec::{HeldOffsets, OffsetSpec};
 
 /// Thousands at once would flood the brokers, above all when each retries during a failover.
@@ -89,8 +89,12 @@ pub async fn locate(
         return Err(no_such_topic(admin, what, topic, permission).await);
     };
     selected.map_err(|why| {
+        let cause = Cause {
+            is_retriable: false,
+            ..Reason::UnknownTopicOrPartition.into()
+        };
         Failure::new(what, why)
-            .because(Reason::UnknownTopicOrPartition)
+            .because(cause)
             .remedy(format!("see: highwater topic describe {topic}"))
     })
 }

@@ -28,7 +28,7 @@ use crate::profile::Given;
 #[derive(Debug, Subcommand)]
 #[expect(private_interfaces, reason = "only this crate looks at the options")]
 pub enum Command {
-    /// Create, list, describe, alter, delete, extend and trim topics
+    /// Create, list, describe, alter, trim and delete topics
     #[command(subcommand)]
     Topic(topic::Command),
     /// Show how topics differ from their declarations in files
