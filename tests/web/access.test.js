@@ -118,6 +118,19 @@ test("each user gets what the matrix says", async () => {
   assert.deepEqual(found, expected);
 });
 
+test("users list their own rules and quotas, and no others", async () => {
+  for (const query of ["GET /rules?principal=", "GET /quotas?user="]) {
+    const status = async (name) => (await cluster.ask(query + name, { user: "reader" })).status;
+    assert.deepEqual([await status("reader"), await status("admin")], [OK, REFUSED], query);
+  }
+});
+
+test("a partition that a topic lacks is not worth a retry", async () => {
+  const request = "GET /topics/secret/records?partitions=99";
+  const { status, text } = await cluster.ask(request, { user: "reader" });
+  assert.deepEqual([status, JSON.parse(text).retriable], [NOT_FOUND, false]);
+});
+
 const SCHEMA = { schema: '{"type":"string","doc":"classified"}' };
 /** The same for the registry. The administrator's changes leave it as it is. */
 const REGISTRY = [

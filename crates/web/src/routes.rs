@@ -142,11 +142,12 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET schemas/{subject}/diff", &["from", "to"], run("schema diff {subject}")),
 
     route("GET users", PAGES, list("user list", "name")),
-    route("GET rules", PAGES, list("rules list", "principal")),
+    route("GET rules",
+        &["principal", "search", "offset", "limit"], list("rules list {principal}", "principal")),
     route("GET rules/explain",
         &["principal", "operation", "resource", "name", "from"],
         run("explain {principal} {operation} {resource} {name}")),
-    route("GET quotas", NONE, run("quota list")),
+    route("GET quotas", &["user"], run("quota list {user}")),
 ];
 
 impl Route {
