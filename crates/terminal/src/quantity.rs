@@ -51,6 +51,9 @@ pub fn parse_count(text: &str) -> Result<u64, &'static str> {
 /// How many partitions or replicas a topic gets.
 pub fn parse_at_least_one(text: &str) -> Result<u32, &'static str> {
     match parse_digits(text) {
+        None if !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit()) => {
+            Err("use a smaller number")
+        }
         Some(0) | None => Err("use a number, at least 1"),
         Some(number) => Ok(number),
     }
@@ -124,6 +127,10 @@ mod tests {
             assert!(parse_at_least_one(text).is_err(), "{text}");
         }
         assert_eq!(parse_at_least_one("0"), Err("use a number, at least 1"));
+        assert_eq!(
+            parse_at_least_one("4294967296"),
+            Err("use a smaller number")
+        );
     }
 
     #[test]
