@@ -161,11 +161,13 @@ impl<'a> Direct<'a> {
                     .outputs
                     .extend(outputs.next().filter(|_| !gets_newest));
             }
-            is_newest.push(match definition {
-                Some("aggregate" | "regroup" | "table_join" | "join_on") => true,
-                None | Some("at_most_every" | "expire_after" | LATEST) => gets_newest,
-                Some(_) => false,
-            });
+            is_newest.push(
+                match definition.map(|it| it.trim_end_matches(", in time order")) {
+                    Some("aggregate" | "regroup" | "table_join" | "join_on") => true,
+                    None | Some("at_most_every" | "expire_after" | LATEST) => gets_newest,
+                    Some(_) => false,
+                },
+            );
         }
         direct.outputs.extend(outputs);
         direct
@@ -181,4 +183,35 @@ fn writers<'a>(
     let is_shared = |output: &String| compacted.contains(output) && stage.outputs.contains(output);
     let stages = plan.stages.iter();
     stages.filter(move |other| other.outputs.iter().any(is_shared))
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_streams_plan::StepState;
+
+    use super::*;
+
+    #[test]
+    fn only_the_result_of_a_step_that_builds_on_its_state_is_the_newest() {
+        let is_direct = |definition: &str| {
+            let steps = Vec::from(["read", "step", "to"].map(String::from));
+            let stage = Stage {
+                kinds: steps.clone(),
+                steps,
+                edges: vec![vec![], vec![0], vec![1]],
+                outputs: vec!["out".into()],
+                ..Stage::default()
+            };
+            let mut plan = Plan::default();
+            let state = StepState {
+                definition: definition.into(),
+                is_used: true,
+                ..StepState::default()
+            };
+            plan.state.insert("step".into(), state);
+            Direct::of(&plan, &stage).outputs == ["out"]
+        };
+        let steps = ["table_join", "table_join, in time order", "sort_by_time"];
+        assert_eq!(steps.map(is_direct), [false, false, true]);
+    }
 }
