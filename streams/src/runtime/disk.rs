@@ -452,11 +452,12 @@ fn guarded<T>(folder: &Path, call: impl FnOnce() -> fjall::Result<T>) -> Result<
             return Err(unusable(folder, &error));
         }
         Ok(Err(fjall::Error::Poisoned)) => {
-            "its files could not be merged. Check the disk, and that it has room for eight times \
+            "its files could not be merged. One is damaged, or the disk lacks room for eight times \
              the state"
                 .to_owned()
         }
-        Ok(Err(error)) => error.to_string(),
+        Ok(Err(fjall::Error::Io(error))) => error.to_string(),
+        Ok(Err(error)) => format!("one of its files cannot be read ({error:?})"),
         Err(panic) => panic,
     };
     Err(Error::Store {
