@@ -177,10 +177,8 @@ impl Task {
                 provisional,
             } => {
                 if let Timing::Moved(moved) = &mut input.timing {
-                    moved.observe(sender, mark, frontier, now);
-                    if let Some(own) = provisional.filter(|it| it.run == self.effects.plan.run) {
-                        moved.pass_ahead(sender, own.watermark);
-                    }
+                    let own = provisional.filter(|it| it.run == self.effects.plan.run);
+                    moved.observe(sender, (mark, own.map(|it| it.watermark)), frontier, now);
                 }
                 // An idle mark from the end of another run says nothing of what has come since.
                 if mark.is_idle && provisional.is_none() {

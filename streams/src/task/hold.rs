@@ -41,7 +41,10 @@ impl Task {
     }
 
     /// For the end of a bounded run: names an empty partition that keeps state from expiring.
-    pub(crate) fn advice_at_end(&self, now: Now) -> Option<String> {
+    pub(crate) fn advice_at_end(&mut self, now: Now) -> Option<String> {
+        if std::mem::replace(&mut self.has_advised_at_end, true) {
+            return None;
+        }
         let mut steps = self.effects.plan.stages.iter().flat_map(|it| &it.steps);
         let expires =
             |node: &Node| node.time_to_live.is_some() || node.rows == Rows::LooksUpVersions;

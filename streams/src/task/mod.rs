@@ -163,6 +163,7 @@ pub(crate) struct Task {
     finished_jobs: u64,
     /// All inputs have ended. Unless it fills, the steps have seen the end of time.
     has_ended: bool,
+    has_advised_at_end: bool,
     is_stopping: bool,
     sealed: Sealed,
     /// As the state log has them.
@@ -234,6 +235,7 @@ impl Task {
             jobs: Jobs::None,
             finished_jobs: 0,
             has_ended: false,
+            has_advised_at_end: false,
             is_stopping: false,
             sealed: Sealed::default(),
             holds: Holds::new(),

@@ -130,11 +130,19 @@ impl Timing {
 }
 
 impl Moved {
-    pub(super) fn observe(&mut self, sender: u16, mark: Mark, frontier: Time, now: Now) {
+    /// `provisional` is the sender's [`Provisional`] watermark, if it has one in this run.
+    pub(super) fn observe(
+        &mut self,
+        sender: u16,
+        (mark, provisional): (Mark, Option<Time>),
+        frontier: Time,
+        now: Now,
+    ) {
         if usize::from(sender) >= self.planned {
             self.strangers_until = Some(now.elapsed + STRANGER_SILENCE);
         }
-        self.has_new_marks |= self.senders.observe(sender, mark);
+        self.has_new_marks |= self.senders.observe(sender, mark, provisional);
+        self.has_new_provisionals |= provisional.is_some();
         if !self.frontiers.is_empty() {
             let index = usize::from(sender);
             let count = self.frontiers.len().max(index + 1);
@@ -143,12 +151,6 @@ impl Moved {
             self.frontiers[index] = frontier;
             self.frontier = lowest(&self.frontiers);
         }
-    }
-
-    /// A sender of this run has a [`Provisional`] watermark.
-    pub(super) fn pass_ahead(&mut self, sender: u16, watermark: Time) {
-        self.senders.pass_ahead([(sender.into(), watermark)]);
-        self.has_new_provisionals = true;
     }
 
     pub(super) fn forget_silent_strangers(&mut self, now: Now) {

@@ -159,20 +159,26 @@ impl Senders {
     }
 
     /// Returns whether the sender's mark has changed. A sender may be new to this task, because an
-    /// input topic has grown.
-    pub(crate) fn observe(&mut self, sender: u16, mut mark: Mark) -> bool {
+    /// input topic has grown. `provisional` is its watermark in this run, if it has another there.
+    pub(crate) fn observe(
+        &mut self,
+        sender: u16,
+        mut mark: Mark,
+        provisional: Option<Time>,
+    ) -> bool {
         let index = usize::from(sender);
         let count = self.senders.len().max(index + 1);
         self.senders.resize(count, Sender::new(Mark::START));
         let sender = &mut self.senders[index];
         mark.watermark = mark.watermark.max(sender.mark.watermark);
         sender.has_reported = true;
+        sender.provisional = sender.provisional.max(provisional.unwrap_or(Time::MIN));
         let old = std::mem::replace(&mut sender.mark, mark);
         self.combine();
         old != mark
     }
 
-    /// Takes provisional watermarks of this run, each with the index of its sender.
+    /// Takes the stored provisional watermarks of this run, each with the index of its sender.
     pub(crate) fn pass_ahead(&mut self, watermarks: impl IntoIterator<Item = (usize, Time)>) {
         for (index, watermark) in watermarks {
             if let Some(sender) = self.senders.get_mut(index) {
@@ -260,6 +266,7 @@ mod tests {
                 is_idle: true,
                 ..Mark::START
             },
+            None,
         );
         senders.allow(0, second(9).wall, second(3).wall, second(9));
         assert_eq!(senders.bounds().limit, second(2).wall);
