@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::RESULTS;
+use super::row_times::RowTimes;
 use crate::error::Result;
 use crate::state::{Cache, HashMap, Persist, Store};
 use crate::task::{Event, Pass, Setup, Side, Step, interleave};
@@ -26,7 +27,7 @@ pub(crate) fn node<K: Key, V: Value, R: Value + Stored, W: Value>(
         Ok(Lookup::<K, V, R, W> {
             rows: Cache::new(setup, 0),
             replaced: Replaced::open(setup)?,
-            times: Cache::new(setup, 3),
+            times: RowTimes::new(setup, 3),
             time_to_live: setup.time_to_live,
             combine: Arc::clone(&combine),
         })
@@ -41,16 +42,12 @@ struct Lookup<K, V, R, W> {
     rows: Cache<K, (), R>,
     replaced: Replaced<K, R>,
     /// The time of the newest change of each row that expires.
-    times: Cache<K, Time, ()>,
+    times: RowTimes<K>,
     time_to_live: Option<Duration>,
     combine: Combine<V, R, W>,
 }
 
 impl<K: Key, V: Value, R: Value + Stored, W: Value> Lookup<K, V, R, W> {
-    fn changed_at(&mut self, store: &Store, key: &K) -> Result<Option<Time>> {
-        Ok(self.times.get(store, key)?.map(|(time, ())| *time))
-    }
-
     /// When a row expires that has last changed at this time.
     fn end_of(&self, changed_at: Option<Time>) -> Option<Time> {
         Some(changed_at? + self.time_to_live?)
@@ -58,11 +55,11 @@ impl<K: Key, V: Value, R: Value + Stored, W: Value> Lookup<K, V, R, W> {
 
     fn change(&mut self, pass: &mut Pass<'_>, change: Event<K, Option<R>>) -> Result<()> {
         let (store, key, expires) = (pass.store, change.key, self.time_to_live.is_some());
-        let before = self.changed_at(store, &key)?;
-        let after = before.max(Some(change.time));
-        let after = after.filter(|_| expires && change.value.is_some());
-        if after != before {
-            (self.times).replace(store, &key, after.map(|time| (time, ())))?;
+        let before = self.times.last(store, &key)?;
+        if expires && change.value.is_some() {
+            self.times.note(store, &key, change.time)?;
+        } else if before.is_some() {
+            self.times.forget(store, &key)?;
         }
         let old = (self.rows).replace(store, &key, change.value.map(|row| ((), row)))?;
         // The watermark of a table that is read ahead can pass the events that look it up.
@@ -79,7 +76,10 @@ impl<K: Key, V: Value, R: Value + Stored, W: Value> Lookup<K, V, R, W> {
 
     fn look_up(&mut self, pass: &mut Pass<'_>, event: Event<K, V>) -> Result<Option<Event<K, W>>> {
         let (event, value) = event.split();
-        let changed_at = self.changed_at(pass.store, &event.key)?;
+        let changed_at = match self.time_to_live {
+            Some(_) => self.times.last(pass.store, &event.key)?,
+            None => None,
+        };
         let has_expired = self.end_of(changed_at).is_some_and(|end| end <= event.time);
         let row = match self.replaced.row_at(pass.store, &event.key, event.time)? {
             Some(then) => then.as_ref(),
@@ -109,7 +109,7 @@ impl<K: Key, V: Value, R: Value + Stored, W: Value> Step for Lookup<K, V, R, W> 
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         let Replaced { lists, rows, .. } = &mut self.replaced;
-        vec![&mut self.rows, lists, rows, &mut self.times]
+        vec![&mut self.rows, lists, rows, self.times.cache()]
     }
 }
 

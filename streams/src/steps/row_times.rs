@@ -18,11 +18,16 @@ impl<K: Key> RowTimes<K> {
 
     /// Gives a result the time of the one before it, if that is newer.
     pub(super) fn raise<V>(&mut self, store: &Store, result: &mut Event<K, V>) -> Result<()> {
-        match self.0.get(store, &result.key)? {
-            Some((last, ())) if *last >= result.time => result.time = *last,
-            _ => drop((self.0).replace(store, &result.key, Some((result.time, ())))?),
-        }
+        result.time = self.note(store, &result.key, result.time)?;
         Ok(())
+    }
+
+    /// Returns the newest time that the key has had, with this one.
+    pub(super) fn note(&mut self, store: &Store, key: &K, time: Time) -> Result<Time> {
+        match self.last(store, key)? {
+            Some(last) if last >= time => Ok(last),
+            _ => self.0.replace(store, key, Some((time, ()))).map(|_| time),
+        }
     }
 
     pub(super) fn last(&mut self, store: &Store, key: &K) -> Result<Option<Time>> {
