@@ -110,6 +110,39 @@ impl<K: Key, V: Value> Table<K, V> {
         self.clone()
     }
 
+    /// Lets the join or the `regroup` that made this table take its changes in the order of their
+    /// times, so that [`Table::versioned`] behind it has each row that there has been.
+    ///
+    /// Changes wait in the step's state until the watermark has passed them, and so do its results.
+    /// One that is behind the watermark is taken at once. The last change of a key in its table
+    /// still wins, and counts from the newest time that the key has had; a few bytes stay for each
+    /// key. A change that has waited has no record to set aside, so a panic for it ends the app.
+    ///
+    /// Each join and `regroup` of a chain needs the call. An upgrade can add it once the moved
+    /// topics of the step's stages are read: the step keeps its state, and its versions are exact
+    /// from the newest time that it has seen. No upgrade can remove it from a step, or convert the
+    /// types of the left rows and results of its `join_on` or the values of its `regroup`.
+    pub fn in_time_order(&self) -> Self {
+        let mut graph = self.updates.graph.lock();
+        let last = &graph.nodes[self.updates.subject];
+        let problem = (!last.can_sort).then(|| {
+            format!(
+                "`in_time_order` must directly follow a join of tables or the aggregate of a \
+                 `regroup`, and follows `{}`. Put `sort_by_time` before the aggregate of a stream",
+                last.kind
+            )
+        });
+        let parts = self.parts.iter().map(|(part, _)| *part);
+        for index in parts.chain([self.updates.subject]) {
+            let node = &mut graph.nodes[index];
+            (node.in_time_order, node.uses_time) = (true, true);
+            node.definition = format!("{}, in time order", node.kind);
+        }
+        drop(graph);
+        self.updates.graph.refuse(problem);
+        self.clone()
+    }
+
     /// Converts what the step that made this table has stored. See [`Stream::state_from`].
     pub fn state_from<Old: Stored, New: Stored>(
         &self,
@@ -231,10 +264,10 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// holds through `changes` and `latest` too, up to a new key, a `merge` or a step that goes by
     /// time.
     ///
-    /// Joins, `regroup` and aggregates handle changes as they arrive. Behind a moved topic that is
-    /// not the order of their times in a backlog, and `expire_after` deletes out of that order too.
-    /// A key's last row is exact, but earlier versions can be missing or late. For two rows as of
-    /// an event's time, look up one versioned table after the other.
+    /// Joins, `regroup` and aggregates handle changes as they arrive, which need not be the order
+    /// of their times. A key's last row is exact, but earlier versions can be missing or late. For
+    /// all of them, give a join or `regroup` [`Table::in_time_order`], and put
+    /// [`Stream::sort_by_time`] before the aggregate of a stream.
     pub fn versioned(&self, history: Duration) -> Self {
         let last_wins = is_computed(&self.updates.graph.lock().nodes, &self.updates.edge());
         let newest = self.updates.add(versioned::table::<K, V>(

@@ -128,7 +128,7 @@ impl Deployment {
     }
 }
 
-/// Gives the warnings of an upgrade, and lets other apps notice new watermarks of their inputs.
+/// Gives the warnings of a plan, and lets other apps notice new watermarks of their inputs.
 async fn announce(instance: &Instance, plan: &Plan, existing: &Catalog) {
     for warning in &plan.warnings {
         instance.warn(warning, warning);

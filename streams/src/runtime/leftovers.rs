@@ -83,6 +83,8 @@ async fn check_moved_topics<'a>(
             "no longer reads it or expects another type".to_owned()
         } else if let Some(change) = routes.and_then(|(old, new)| old.change_behind(new, topic)) {
             change
+        } else if let Some(step) = plan.new_sorter(topic, old) {
+            format!("gives step `{step}` behind it `in_time_order`")
         } else {
             continue;
         };

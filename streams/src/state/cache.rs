@@ -383,7 +383,7 @@ mod tests {
             upgrades: &[],
             time_to_live: None,
             needs_every_change: false,
-            needs_time: false,
+            in_time_order: false,
             feeds_state: false,
             store: &store,
         };

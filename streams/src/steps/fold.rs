@@ -1,17 +1,17 @@
 //! Aggregates all events of a key into a table.
 
-use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::RESULTS;
 use super::expiry::Deleted;
+use super::time_order::Waiting;
 use crate::aggregate::check_stored;
 use crate::error::Result;
 use crate::state::{Cache, Persist, Store};
 use crate::task::{Event, Pass, Setup, Step};
 use crate::time::{Expiry, Timers};
 use crate::topology::{Edge, FillRole, Node, Rows};
-use crate::{Aggregate, Key, Time, Value};
+use crate::{Aggregate, Key, Stored, Time, Value};
 
 /// The time of a key's newest event, and the number of its values.
 pub(crate) type Tally = (Time, i64);
@@ -67,7 +67,13 @@ pub(crate) fn change<V, A: Aggregate<V>>(
     *values += change(state);
 }
 
-pub(crate) fn node<K: Key, E: Value, V: Value, A: Aggregate<V>, F: Apply<K, E, A, A::State>>(
+pub(crate) fn node<
+    K: Key,
+    E: Value + Stored,
+    V: Value,
+    A: Aggregate<V>,
+    F: Apply<K, E, A, A::State>,
+>(
     kind: &str,
     input: Edge,
     aggregate: A,
@@ -81,9 +87,9 @@ pub(crate) fn node<K: Key, E: Value, V: Value, A: Aggregate<V>, F: Apply<K, E, A
             states: Cache::new(setup, 0),
             expiry: setup.time_to_live.map(Expiry::new),
             emptied: (F::RETRACTS.then(|| Deleted::open(setup, 2))).transpose()?,
+            waiting: Waiting::open(setup, [3, 4])?,
             newest: Time::MIN,
             to_give: None,
-            events: PhantomData,
         };
         if let Some(expiry) = &mut step.expiry {
             (step.states).scan(setup.store, |key, (time, _)| expiry.watch(key, time))?;
@@ -111,9 +117,9 @@ struct Fold<K, E, V, A: Aggregate<V>, F> {
     newest: Time,
     expiry: Option<Expiry<K>>,
     emptied: Option<Deleted<K>>,
+    waiting: Waiting<K, E>,
     /// The keys whose rows a fill still needs.
     to_give: Option<Timers<K>>,
-    events: PhantomData<E>,
 }
 
 impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A, F> {
@@ -203,7 +209,7 @@ impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A
     }
 }
 
-impl<K: Key, E: Value, V: Value, A: Aggregate<V>, F> Step for Fold<K, E, V, A, F>
+impl<K: Key, E: Value + Stored, V: Value, A: Aggregate<V>, F> Step for Fold<K, E, V, A, F>
 where
     F: Apply<K, E, A, A::State>,
 {
@@ -212,7 +218,8 @@ where
             return self.give_rows(pass);
         }
         let is_eager = pass.step().node.needs_every_change;
-        let (events, mut out) = (pass.take::<K, E>(0), Vec::new());
+        let (arrived, mut out) = (pass.take(0), Vec::new());
+        let events = self.waiting.sort(pass, arrived)?;
         let expires = self.expiry.is_some();
         let mut oldest = expires.then(|| oldest_to_come(&events, pass.watermark));
         for event in events {
@@ -251,6 +258,7 @@ where
         let mut caches: Vec<&mut dyn Persist> = vec![&mut self.states];
         caches.extend(self.apply.cache());
         caches.extend(self.emptied.as_mut().map(Deleted::cache));
+        caches.extend(self.waiting.caches());
         caches
     }
 }

@@ -19,9 +19,10 @@ use serde::{Deserialize, Serialize};
 use super::RESULTS;
 use super::regroup::{Membership, read_key};
 use super::row_times::RowTimes;
+use super::time_order::{Sides, TableInput, Waiting};
 use crate::error::Result;
 use crate::state::{Cache, HashMap, Persist};
-use crate::task::{Event, Pass, Side, Step, interleave};
+use crate::task::{Event, Pass, Side, Step};
 use crate::topic::{escaped_len, key_bytes};
 use crate::topology::{Edge, Node, Rows};
 use crate::{Key, Stored, Time, Value};
@@ -63,6 +64,7 @@ pub(crate) fn subscribe<K: Key, J: Key, L: Value>(input: Edge) -> Node {
     derived(Node::step("join_on-left", vec![input], |setup| {
         Ok(Subscriber::<K, J, L> {
             subscriptions: Cache::new(setup, 0),
+            input: TableInput::new(setup, 1),
             requests: PhantomData,
         })
     }))
@@ -73,6 +75,7 @@ type Subscription = (u64, Option<Option<Vec<u8>>>);
 
 struct Subscriber<K, J, L> {
     subscriptions: Cache<K, Subscription, ()>,
+    input: TableInput<K>,
     requests: PhantomData<(J, L)>,
 }
 
@@ -80,7 +83,7 @@ impl<K: Key, J: Key, L: Value> Step for Subscriber<K, J, L> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let mut out: Vec<Event<J, Request<L>>> = Vec::new();
         let mut buffer = Vec::new();
-        for change in pass.take::<K, Option<Membership<L>>>(0) {
+        for change in self.input.take::<Membership<L>>(pass, 0)? {
             let left = key_bytes(&change.key, &mut buffer);
             if let Some((foreign, _)) = &change.value {
                 let check = || check_pair(left, foreign.as_deref());
@@ -117,7 +120,9 @@ impl<K: Key, J: Key, L: Value> Step for Subscriber<K, J, L> {
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.subscriptions]
+        let mut caches: Vec<&mut dyn Persist> = vec![&mut self.subscriptions];
+        caches.extend(self.input.cache());
+        caches
     }
 }
 
@@ -141,7 +146,8 @@ pub(crate) fn answer<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Va
             rows: Cache::new(setup, 1),
             unanswered: Cache::new(setup, 2),
             row_times: RowTimes::new(setup, 3),
-            needs_time: setup.needs_time,
+            right: TableInput::new(setup, 4),
+            waiting: Sides::open(setup, [5, 6], [7, 8])?,
             due: VecDeque::new(),
             due_since: Time::MAX,
             by_foreign_key: HashMap::default(),
@@ -180,7 +186,8 @@ struct Answerer<K, J, L, R, W> {
     /// When each right row has last changed, if a later step goes by time. A request can be older,
     /// because it has passed a moved topic.
     row_times: RowTimes<J>,
-    needs_time: bool,
+    right: TableInput<J>,
+    waiting: Sides<J, Request<L>, Option<R>>,
     /// It has at least the keys of `unanswered`.
     due: VecDeque<J>,
     /// No change in `unanswered` is older.
@@ -255,6 +262,10 @@ impl<K: Key, J: Key, L: Stored, R: Stored, W> Answerer<K, J, L, R, W> {
     }
 
     fn answer(&mut self, pass: &mut Pass<'_>, id: &(Option<Bytes>, J), time: Time) -> Result<()> {
+        // The answers are sorted, so none for a late change of the row may be older than this one.
+        if pass.step().node.in_time_order {
+            self.row_times.note(pass.store, &id.1, time)?;
+        }
         let right = self.rows.get(pass.store, &id.1)?.map(|(_, row)| row);
         if let Some((number, left)) = self.subscribers.get(pass.store, id)? {
             let event = Event::computed(read_key(pass, id.0.as_deref())?, (), time);
@@ -274,7 +285,9 @@ impl<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value> Step
         {
             self.resume(pass, foreign, Extent::Part)?;
         }
-        for side in interleave::<J, Request<L>, Option<R>>(pass.take(0), pass.take(1)) {
+        let (requests, changes) = (pass.take(0), self.right.take(pass, 1)?);
+        let mut admitted = self.waiting.admit(pass, requests, changes)?;
+        while let Some(side) = self.waiting.next(pass, &mut admitted)? {
             if self.needs_every_change && !self.due.is_empty() {
                 let (Side::Left(Event { key, .. }) | Side::Right(Event { key, .. })) = &side;
                 self.resume(pass, key.clone(), Extent::All)?;
@@ -282,7 +295,7 @@ impl<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value> Step
             match side {
                 Side::Left(request) => self.request(pass, request)?,
                 Side::Right(mut change) => {
-                    if self.needs_time {
+                    if pass.step().needs.time {
                         self.row_times.raise(pass.store, &mut change)?;
                     }
                     let row = change.value.map(|row| ((), row));
@@ -303,12 +316,15 @@ impl<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value> Step
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![
+        let mut caches: Vec<&mut dyn Persist> = vec![
             &mut self.subscribers,
             &mut self.rows,
             &mut self.unanswered,
             self.row_times.cache(),
-        ]
+        ];
+        caches.extend(self.right.cache());
+        caches.extend(self.waiting.caches());
+        caches
     }
 
     fn fan_out(&self) -> usize {
@@ -320,28 +336,28 @@ impl<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value> Step
 }
 
 /// Makes a table of the answers.
-pub(crate) fn collect<K: Key, W: Value>(answers: Edge) -> Node {
+pub(crate) fn collect<K: Key, W: Value + Stored>(answers: Edge) -> Node {
     let node = Node::step("join_on", vec![answers], |setup| {
         Ok(Collector::<K, W> {
             newest: Cache::new(setup, 0),
             times: RowTimes::new(setup, 1),
-            rows: PhantomData,
+            waiting: Waiting::open(setup, [2, 3])?,
         })
     });
-    node.keyed()
+    node.sortable()
 }
 
 struct Collector<K, W> {
     /// The highest number of each key, and whether the result has a row for it.
     newest: Cache<K, (u64, bool), ()>,
     times: RowTimes<K>,
-    rows: PhantomData<W>,
+    waiting: Waiting<K, Answer<W>>,
 }
 
-impl<K: Key, W: Value> Step for Collector<K, W> {
+impl<K: Key, W: Value + Stored> Step for Collector<K, W> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let mut out = Vec::new();
-        for answer in pass.take::<K, Answer<W>>(0) {
+        let (arrived, mut out) = (pass.take(0), Vec::new());
+        for answer in self.waiting.sort(pass, arrived)? {
             let (mut event, (number, row)) = answer.split();
             let is_news = self.newest.update(pass.store, &event.key, |entry| {
                 let ((newest, has_row), ()) = entry.get_or_insert_default();
@@ -361,6 +377,8 @@ impl<K: Key, W: Value> Step for Collector<K, W> {
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.newest, self.times.cache()]
+        let mut caches: Vec<&mut dyn Persist> = vec![&mut self.newest, self.times.cache()];
+        caches.extend(self.waiting.caches());
+        caches
     }
 }

@@ -19,6 +19,7 @@ pub(crate) mod source;
 pub(crate) mod stateless;
 pub(crate) mod suppress;
 pub(crate) mod table_join;
+mod time_order;
 pub(crate) mod versioned;
 mod versions;
 pub(crate) mod window;

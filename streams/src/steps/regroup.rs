@@ -4,6 +4,7 @@ use std::marker::PhantomData;
 
 use super::RESULTS;
 use super::fold::{self, Apply, Tally};
+use super::time_order::TableInput;
 use crate::error::{Error, Result};
 use crate::exact_sum::{self, ExactSums};
 use crate::state::{Cache, Format, Persist, Store};
@@ -35,6 +36,7 @@ pub(crate) fn node<K: Key, J: Key, W: Value + Stored>(input: Edge) -> Node {
     let node = Node::step("regroup-rows", vec![input], |setup| {
         Ok(Regroup::<K, J, W> {
             rows: Cache::new(setup, 0),
+            input: TableInput::new(setup, 1),
             group: PhantomData,
         })
     });
@@ -45,11 +47,17 @@ pub(crate) fn node<K: Key, J: Key, W: Value + Stored>(input: Edge) -> Node {
 }
 
 /// The input has the `Exchange`s of each group.
-pub(crate) fn groups<J: Key, W: Value, A: Retract<W>>(input: Edge, aggregate: A) -> Node {
-    fold::node::<J, _, W, A, _>("regroup", input, aggregate, |setup, aggregate| Exchanges {
-        sums: exact_sum::has_sums(aggregate).then(|| Cache::new(setup, 1)),
-        format: Format::<A::State>::new(&[]).id,
-    })
+pub(crate) fn groups<J: Key, W: Value + Stored, A: Retract<W>>(input: Edge, aggregate: A) -> Node {
+    let node = fold::node::<J, _, W, A, _>("regroup", input, aggregate, |setup, aggregate| {
+        let has_sums = exact_sum::has_sums(aggregate);
+        Exchanges {
+            // A plan notes formats by position, so those of waiting changes must not shift.
+            sums: (has_sums || setup.in_time_order).then(|| Cache::new(setup, 1)),
+            has_sums,
+            format: Format::<A::State>::new(&[]).id,
+        }
+    });
+    node.sortable()
 }
 
 /// Those of one group, after the format and the tally of the state that they belong to.
@@ -59,6 +67,7 @@ type Sums = (Option<(u32, Tally)>, ExactSums);
 /// Applies the exchanges of each group, and keeps the terms of its sums of floats if it has any.
 struct Exchanges<J> {
     sums: Option<Cache<J, Sums, ()>>,
+    has_sums: bool,
     format: u32,
 }
 
@@ -78,7 +87,7 @@ impl<J: Key, W, A: Retract<W>> Apply<J, Exchange<W>, A, A::State> for Exchanges<
             new.inspect(|new| aggregate.insert(state, new, event.time));
             i64::from(new.is_some()) - i64::from(old.is_some())
         };
-        let Some(cache) = &mut self.sums else {
+        let Some(cache) = self.sums.as_mut().filter(|_| self.has_sums) else {
             fold::change(aggregate, entry, event.time, exchange);
             return Ok(());
         };
@@ -101,6 +110,7 @@ impl<J: Key, W, A: Retract<W>> Apply<J, Exchange<W>, A, A::State> for Exchanges<
 
 struct Regroup<K, J, W> {
     rows: Cache<K, Option<Vec<u8>>, W>,
+    input: TableInput<K>,
     group: PhantomData<J>,
 }
 
@@ -112,7 +122,7 @@ impl<K: Key, J: Key, W: Value + Stored> Step for Regroup<K, J, W> {
             value: new,
             time,
             ..
-        } in pass.take::<K, Option<Membership<W>>>(0)
+        } in self.input.take::<Membership<W>>(pass, 0)?
         {
             let old = self.rows.replace(pass.store, &key, new.clone())?;
             let exchanges = match (old, new) {
@@ -136,6 +146,8 @@ impl<K: Key, J: Key, W: Value + Stored> Step for Regroup<K, J, W> {
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        vec![&mut self.rows]
+        let mut caches: Vec<&mut dyn Persist> = vec![&mut self.rows];
+        caches.extend(self.input.cache());
+        caches
     }
 }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use super::RESULTS;
 use super::expiry::Deleted;
 use super::row_times::RowTimes;
+use super::time_order::{Sides, TableInput};
 use crate::error::{Result, catch_panic};
 use crate::state::{Cache, Persist};
-use crate::task::{Event, Pass, Side, Step, interleave};
+use crate::task::{Event, Pass, Side, Step};
 use crate::topology::{Edge, Node, Rows};
 use crate::{Key, Stored, Value};
 
@@ -26,16 +27,20 @@ pub(crate) fn node<K: Key, L: Value + Stored, R: Value + Stored, W: Value + Part
                 rows: RowTimes::new(setup, 2),
                 gone: Deleted::open(setup, 3)?,
             },
+            inputs: [4, 5].map(|number| TableInput::new(setup, number)),
+            waiting: Sides::open(setup, [6, 7], [8, 9])?,
             combine: Arc::clone(&combine),
         })
     });
-    node.keyed().with_rows(Rows::Derives)
+    node.sortable().with_rows(Rows::Derives)
 }
 
 struct TableJoin<K, L, R, W> {
     left: Cache<K, (), L>,
     right: Cache<K, (), R>,
     times: Times<K>,
+    inputs: [TableInput<K>; 2],
+    waiting: Sides<K, Option<L>, Option<R>>,
     combine: Combine<L, R, W>,
 }
 
@@ -53,10 +58,13 @@ impl<K: Key, L: Value + Stored, R: Value + Stored, W: Value + PartialEq> Step
             left,
             right,
             times,
+            inputs,
+            waiting,
             combine,
         } = self;
-        let mut out = Vec::new();
-        for side in interleave::<K, Option<L>, Option<R>>(pass.take(0), pass.take(1)) {
+        let arrived = (inputs[0].take(pass, 0)?, inputs[1].take(pass, 1)?);
+        let (mut admitted, mut out) = (waiting.admit(pass, arrived.0, arrived.1)?, Vec::new());
+        while let Some(side) = waiting.next(pass, &mut admitted)? {
             out.extend(match side {
                 Side::Left(change) => {
                     apply(pass, change, left, right, times, |l, r| combine(l, r))?
@@ -73,7 +81,11 @@ impl<K: Key, L: Value + Stored, R: Value + Stored, W: Value + PartialEq> Step
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         let Times { rows, gone } = &mut self.times;
-        vec![&mut self.left, &mut self.right, rows.cache(), gone.cache()]
+        let mut caches: Vec<&mut dyn Persist> =
+            vec![&mut self.left, &mut self.right, rows.cache(), gone.cache()];
+        caches.extend(self.inputs.iter_mut().filter_map(TableInput::cache));
+        caches.extend(self.waiting.caches());
+        caches
     }
 }
 

@@ -32,6 +32,7 @@ pub(crate) fn table<K: Key, V: Value + Stored>(
     });
     Node {
         needs_every_change: true,
+        keeps_times: true,
         ..node.timed().with_rows(Rows::Passes)
     }
 }

@@ -38,8 +38,7 @@ pub(crate) struct Setup<'a> {
     pub(crate) upgrades: &'a [Upgrade],
     pub(crate) time_to_live: Option<Duration>,
     pub(crate) needs_every_change: bool,
-    /// It or a later step depends on the watermark.
-    pub(crate) needs_time: bool,
+    pub(crate) in_time_order: bool,
     /// Its events reach a later step with state in the same stage.
     pub(crate) feeds_state: bool,
     pub(crate) store: &'a Store,
@@ -52,7 +51,7 @@ impl<'a> Setup<'a> {
             upgrades: &step.node.upgrades,
             time_to_live: step.node.time_to_live,
             needs_every_change: step.node.needs_every_change,
-            needs_time: step.needs.time,
+            in_time_order: step.node.in_time_order,
             feeds_state: step.needs.state,
             store,
         }

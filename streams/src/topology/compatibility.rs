@@ -57,9 +57,9 @@ impl Plan {
             if before.is_used && !new.state[name].is_used {
                 with_new_state.extend(self.stages.iter().position(|it| it.name == before.stage));
                 self.warnings.push(format!(
-                    "this program lacks the step `{name}`, which misses all events from now on. If \
-                     this is an earlier program that has started by mistake, stop it and restart \
-                     the other copies"
+                    "this program lacks the step `{name}`, which misses all events from now on. The \
+                     rows that it has given stay in later steps and outputs. If this is an earlier \
+                     program that has started by mistake, stop it and restart the other copies"
                 ));
             }
         }
@@ -148,6 +148,18 @@ impl Plan {
         }
     }
 
+    /// A step behind a moved topic that gets `in_time_order`. The changes that `old` has sent it may
+    /// have times that fall, and must not be sorted.
+    pub(crate) fn new_sorter(&self, topic: &str, old: &stored::Plan) -> Option<&str> {
+        let steps = self.stages[self.reader_of(topic)?].steps.iter();
+        let is_new =
+            |node: &&Node| (old.state.get(&node.name)).is_some_and(|it| begins_to_sort(node, it));
+        steps
+            .map(|step| &step.node)
+            .find(is_new)
+            .map(|node| &*node.name)
+    }
+
     /// Whether this plan can process what an earlier one left in a moved topic.
     pub(crate) fn can_read(&self, topic: &str, format: u32) -> bool {
         self.stages
@@ -210,6 +222,11 @@ fn has_same<T: PartialEq>(one: &[T], other: &[T]) -> bool {
     one.iter().all(|it| other.contains(it)) && other.iter().all(|it| one.contains(it))
 }
 
+/// The other way is refused, because the changes that wait in the step would be lost.
+fn begins_to_sort(node: &Node, old: &stored::StepState) -> bool {
+    node.in_time_order && old.definition == node.kind
+}
+
 fn converts(node: &Node, from: u32, to: u32) -> bool {
     from == to
         || node
@@ -246,6 +263,7 @@ fn step_state(
         known.insert(store.format());
     }
     Ok(stored::StepState {
+        definition: step.node.definition.clone(),
         key_types: stores.iter().map(|it| it.key_type()).collect(),
         is_used: true,
         paired_stores: Some(stores.iter().filter_map(|it| it.paired_store()).collect()),
@@ -262,7 +280,7 @@ fn conflict(
     let node = &step.node;
     let reads = |store: &dyn Persist, old| converts(node, old, store.format()) || store.reads(old);
     let mut stores = old.formats.iter().zip(stores);
-    if old.definition != node.definition {
+    if old.definition != node.definition && !begins_to_sort(node, old) {
         Some(format!(
             "was \"{}\" and is \"{}\"",
             old.definition, node.definition

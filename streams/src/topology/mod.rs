@@ -2,6 +2,7 @@
 
 mod compatibility;
 mod fills;
+mod lookups;
 mod needs;
 mod patterns;
 mod plan;
@@ -171,6 +172,14 @@ pub(crate) struct Node {
     /// It shows the places of events to the program.
     pub(crate) shows_place: bool,
     pub(crate) rows: Rows,
+    /// It has state, and passes rows on with the times that they came with.
+    pub(crate) keeps_times: bool,
+    /// It ends a join of tables or a `regroup`, which can have `in_time_order`.
+    pub(crate) can_sort: bool,
+    /// It is a part of one that has.
+    pub(crate) in_time_order: bool,
+    /// For such a part: how long the rows of each input live.
+    pub(crate) input_spans: [Option<Duration>; 2],
     /// If an upgrade adds it, it gets the events that the app has read already.
     pub(crate) wants_history: bool,
     /// How long its entries live, or the rows that it looks up.
@@ -215,6 +224,10 @@ impl Node {
             needs_every_change: false,
             shows_place: false,
             rows: Rows::Ignores,
+            keeps_times: false,
+            can_sort: false,
+            in_time_order: false,
+            input_spans: [None; 2],
             wants_history: false,
             time_to_live: None,
             is_move: false,
@@ -240,6 +253,13 @@ impl Node {
     pub(crate) fn timed(self) -> Self {
         Self {
             uses_time: true,
+            ..self.keyed()
+        }
+    }
+
+    pub(crate) fn sortable(self) -> Self {
+        Self {
+            can_sort: true,
             ..self.keyed()
         }
     }

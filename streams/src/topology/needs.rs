@@ -48,7 +48,7 @@ pub(super) fn sources(placed: &[Placed], index: usize) -> Vec<(usize, usize)> {
 fn time_to_live(placed: &[Placed], index: usize) -> Option<Duration> {
     let node = &placed[index].node;
     match sources(placed, index)[..] {
-        [(_, source)] if !node.is_keyed || node.kind == "versioned" => time_to_live(placed, source),
+        [(_, source)] if !node.is_keyed || node.keeps_times => time_to_live(placed, source),
         _ => node.time_to_live,
     }
 }
@@ -68,6 +68,9 @@ pub(super) fn propagate(placed: &mut [Placed]) -> Vec<Needs> {
             placed[index].node.time_to_live = time_to_live(placed, node.inputs[1].from.node);
         }
         for (input, source) in sources(placed, index) {
+            if placed[index].node.in_time_order {
+                placed[index].node.input_spans[input] = time_to_live(placed, source);
+            }
             placed[source].node.needs_every_change |= needs_every_change;
             let needs = &mut all[source];
             needs.placed_keys |= placed_keys && !placed[source].node.is_move;

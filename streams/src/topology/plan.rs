@@ -9,7 +9,7 @@ use highwater_streams_plan::{self as stored, topics};
 use super::fills::{self, FillRole, Route};
 use super::needs::{self, Needs};
 use super::planner::{self, Given, Placed};
-use super::{Graph, Node, Reading};
+use super::{Graph, Node, Reading, lookups};
 use crate::error::{Error, Result};
 use crate::task::{Limits, Progress, TaskId, Tolerance};
 use crate::time::TopicTime;
@@ -42,7 +42,7 @@ pub(crate) struct Plan {
     /// That of the last fill.
     pub(crate) epoch: u64,
     pub(crate) patience: Duration,
-    /// What the program's author should know about this upgrade.
+    /// What the program's author should know about it, or about this upgrade.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -110,7 +110,7 @@ impl Plan {
             fills: fills::continued(&nodes, old),
             epoch: 0,
             patience: PATIENCE,
-            warnings: Vec::new(),
+            warnings: lookups::warnings(&placed),
         };
         plan.add_outputs(&placed, existing);
         if !filled.is_empty() {

@@ -24,6 +24,7 @@ mod pictures;
 mod support;
 mod tables;
 mod time;
+mod time_order;
 mod timeline;
 mod topics;
 mod waiting;

@@ -23,6 +23,7 @@ mod routes;
 mod savepoints;
 mod stored_format;
 mod time;
+mod time_order;
 mod traffic;
 mod upgrades;
 mod watermarks;

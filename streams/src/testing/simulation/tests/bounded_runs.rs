@@ -1,8 +1,10 @@
 //! Bounded runs in which a partition ends before the others.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::stored_times::lines;
 use crate::task::Announce;
 use crate::{App, TestDriver, Topic, Tumbling, at};
 
@@ -109,4 +111,19 @@ fn the_marks_of_a_run_that_was_killed_make_nothing_late_in_the_next() {
     driver.finish();
     assert_eq!(driver.output(&output()).take(), [(0, 2), (0, 1)]);
     assert_eq!(driver.late().len(), 0);
+}
+
+#[test]
+fn provisional_watermarks_keep_their_stored_form() {
+    let driver = minutely();
+    driver.input(&input()).send(key(true), 0, at("10:05"));
+    end_first_stage(&driver);
+    driver.commit();
+    let own = lines(&driver).filter(|line| line.starts_with("/provisional"));
+    let finished = r"\x00\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01";
+    let expected = [
+        "/provisional \\x00\\xf0\\xf3\\x9a\\x95\\x84e\n".to_owned(),
+        format!("/provisional/app-window-moved \\x02{finished}{finished}\n"),
+    ];
+    assert_eq!(BTreeSet::from_iter(own), expected.into());
 }

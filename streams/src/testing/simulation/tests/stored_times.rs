@@ -3,9 +3,14 @@
 use std::time::Duration;
 
 use crate::aggregate::count;
-use crate::{App, Topic, at};
+use crate::{App, TestDriver, Topic, at};
 
 const EXPECTED: &str = include_str!("stored_times.txt");
+
+pub(super) fn lines(driver: &TestDriver) -> impl Iterator<Item = String> + use<> {
+    let entries = driver.stored().into_iter();
+    entries.map(|(key, value)| format!("{} {}\n", key.escape_ascii(), value.escape_ascii()))
+}
 
 #[test]
 fn times_keep_their_stored_form() {
@@ -38,10 +43,22 @@ fn times_keep_their_stored_form() {
         "regroup/2",
         "table_join/3",
     ];
-    let shown = |(key, value): (Vec<u8>, Vec<u8>)| {
-        format!("{} {}\n", key.escape_ascii(), value.escape_ascii())
-    };
-    let lines = driver.stored().into_iter().map(shown);
+    let lines = lines(&driver);
     let own = lines.filter(|line| stores.iter().any(|store| line.starts_with(store)));
     assert_eq!(String::from_iter(own), EXPECTED);
+}
+
+#[test]
+fn changes_that_wait_for_their_time_keep_their_stored_form() {
+    let app = App::new("app");
+    let topic = Topic::<u32, u32>::json("rows").partitions(1);
+    let rows = app.table(&topic);
+    rows.join(&rows, |_, _| 0).in_time_order();
+    (rows.join_on(&rows, |row| *row, |_, row| row.copied())).in_time_order();
+    (rows.regroup(|_, row| (*row, 1)).aggregate(count())).in_time_order();
+    let driver = app.test().manual_watermarks();
+    driver.input(&topic).send(1, 7, at("10:00"));
+    driver.commit();
+    let own = lines(&driver).filter(|line| !line.starts_with('/'));
+    assert_eq!(String::from_iter(own), include_str!("waiting_changes.txt"));
 }

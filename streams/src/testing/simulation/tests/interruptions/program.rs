@@ -271,7 +271,8 @@ impl Program {
         };
         let mut rows = first.clone();
         for _ in 0..self.chance.random_range(0..3) {
-            rows = match self.chance.random_range(0..5) {
+            let kind = self.chance.random_range(0..5);
+            rows = match kind {
                 0 => self.join_on(&rows, &first),
                 1 => (rows.regroup(|key, row| (key % 3, *row)))
                     .aggregate(sum(|row: &i64| *row))
@@ -280,6 +281,9 @@ impl Program {
                 3 => rows.versioned(SPAN).named(&self.name("versioned")),
                 _ => rows.at_most_every(SPAN).named(&self.name("held")),
             };
+            if kind < 3 && self.steps.len().is_multiple_of(2) {
+                rows = rows.in_time_order();
+            }
         }
         rows
     }

@@ -1,0 +1,123 @@
+//! Warns of lookups whose table is made in an order that does not suit them.
+
+use super::needs::sources;
+use super::planner::Placed;
+use super::{Node, Rows};
+
+/// The kinds of lookups that get the rows of a step.
+#[derive(Clone, Copy, Default)]
+struct Readers {
+    plain: bool,
+    versioned: bool,
+}
+
+pub(super) fn warnings(placed: &[Placed]) -> Vec<String> {
+    let (mut readers, mut warnings) = (vec![Readers::default(); placed.len()], Vec::new());
+    for (index, Placed { node, .. }) in placed.iter().enumerate().rev() {
+        let own = readers[index];
+        warnings.extend(warning(placed, node, own));
+        let takes_rows = matches!(node.rows, Rows::Passes | Rows::Delays | Rows::Derives);
+        let passes_rows = takes_rows || node.can_sort || !node.is_keyed;
+        for (input, source) in sources(placed, index) {
+            let is = |lookup: Rows| node.rows == lookup && input == 1;
+            readers[source].plain |= is(Rows::LooksUp) || (passes_rows && own.plain);
+            readers[source].versioned |=
+                is(Rows::LooksUpVersions) || (passes_rows && own.versioned);
+        }
+    }
+    warnings
+}
+
+fn warning(placed: &[Placed], node: &Node, readers: Readers) -> Option<String> {
+    let name = &node.name;
+    let remedy = match (node.can_sort, node.in_time_order) {
+        (true, true) => {
+            return readers.plain.then(|| {
+                format!(
+                    "step `{name}` has `in_time_order`, so its rows wait for the watermark, and a \
+                     lookup finds older ones meanwhile. Look them up in a `versioned` table"
+                )
+            });
+        }
+        (true, false) => "give it `in_time_order`",
+        _ if node.rows == Rows::Aggregates && reads_moved_topic(placed, node) => {
+            "put `sort_by_time` before it"
+        }
+        _ => return None,
+    };
+    readers.versioned.then(|| {
+        format!(
+            "step `{name}` takes its input as it arrives, so a lookup in its `versioned` rows can \
+             find another row than that of the event's time. For exact rows, {remedy}"
+        )
+    })
+}
+
+/// Whether only steps without state lie between a moved topic and a node.
+fn reads_moved_topic(placed: &[Placed], node: &Node) -> bool {
+    node.inputs.iter().any(|edge| {
+        let source = &placed[edge.from.node].node;
+        match source.reading() {
+            Some(reading) => reading.moved_format.is_some(),
+            None => !source.is_keyed && reads_moved_topic(placed, source),
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::runtime::Settings;
+    use crate::topology::Plan;
+    use crate::{App, Stream, Table, Topic};
+
+    type Numbers = Table<u32, u64>;
+
+    /// The warnings for a plain lookup in a table, and those for one in its versions.
+    fn warnings(table: fn(&Stream<u32, u64>, &Numbers) -> Numbers) -> [String; 2] {
+        [false, true].map(|is_versioned| {
+            let app = App::new("app");
+            let events = app.stream(&Topic::json("events"));
+            let mut table = table(&events, &app.table(&Topic::json("rows"))).map(|_, row| *row);
+            if is_versioned {
+                table = table.versioned(Duration::from_hours(1));
+            }
+            events.with_table(&table, |_, row| row.copied());
+            let topics = ["events", "rows"].map(|name| (name.to_owned(), 2)).into();
+            let (graph, tolerance) = (app.take_graph(), Settings::new("app").tolerance);
+            let plan = Plan::new("app", &graph, &topics, &Default::default(), tolerance);
+            plan.unwrap().warnings.join("\n")
+        })
+    }
+
+    fn joined(rows: &Numbers) -> Numbers {
+        rows.join_on(rows, |_| 0, |row, _| Some(*row))
+    }
+
+    #[test]
+    fn versions_of_a_step_that_goes_by_arrival_get_a_warning_with_its_remedy() {
+        let [plain, versioned] = warnings(|_, rows| {
+            let first = joined(rows).named("first");
+            first.join(rows, |row, _| *row).in_time_order()
+        });
+        assert!(
+            plain.contains("`table_join` has `in_time_order`"),
+            "{plain}"
+        );
+        assert!(versioned.starts_with("step `first` takes"), "{versioned}");
+        assert_eq!(versioned.lines().count(), 1, "{versioned}");
+
+        let [plain, versioned] = warnings(|events, _| events.key_by(|_| 0).count());
+        assert!(plain.is_empty() && versioned.ends_with("`sort_by_time` before it"));
+    }
+
+    #[test]
+    fn tables_that_suit_their_lookups_get_none() {
+        assert_eq!(warnings(|_, rows| joined(rows))[0], "");
+        assert_eq!(warnings(|_, rows| joined(rows).in_time_order())[1], "");
+        assert_eq!(warnings(|events, _| events.count()), ["", ""]);
+        let sorted = warnings(|events, _| events.key_by(|_| 0).sort_by_time().count());
+        assert_eq!(sorted[1], "");
+    }
+}
