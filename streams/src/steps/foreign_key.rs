@@ -295,6 +295,9 @@ impl<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value> Step
             match side {
                 Side::Left(request) => self.request(pass, request)?,
                 Side::Right(mut change) => {
+                    if change.value.is_none() && self.rows.get(pass.store, &change.key)?.is_none() {
+                        continue;
+                    }
                     if pass.step().needs.time {
                         self.row_times.raise(pass.store, &mut change)?;
                     }

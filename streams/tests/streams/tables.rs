@@ -488,3 +488,15 @@ fn a_group_that_was_empty_for_a_moment_does_not_expire_before_its_last_change() 
     test.watermark("in", "10:14");
     assert_eq!(of_group(), Some(0));
 }
+
+#[test]
+fn the_delete_of_a_right_row_that_is_not_there_changes_no_joined_row() {
+    let test = Fixture::of(|app| {
+        let [left, right] = ["in", "right"].map(|name| app.table(&text(name)));
+        (left.join_on(&right, String::clone, |it, _| Some(it.clone()))).changes()
+    });
+    test.send("absent", "10:00");
+    assert_eq!(test.take(), [Some("absent".to_owned())]);
+    (test.driver.input(&text("right"))).delete("absent".into(), at("10:08"));
+    assert_eq!(test.take(), []);
+}
