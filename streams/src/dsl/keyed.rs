@@ -136,8 +136,9 @@ impl<K: Key, V: Value + Stored> Stream<K, V> {
     /// does not find a row that is newer. With [`Topic::load_first`](crate::Topic::load_first) it
     /// does, and so can one that a step such as [`Stream::map_async`] has held. Live events do not
     /// wait for each other: behind [`Stream::key_by`] an event arrives a commit later, or after a
-    /// takeover, and finds the rows that have come meanwhile. For results that do not depend on
-    /// arrival, use a [`Table::versioned`].
+    /// takeover, and finds the rows that have come meanwhile. And a backlog reaches a join,
+    /// `regroup` or aggregate behind a moved topic out of order, so its rows are not those of the
+    /// event's time. For results that do not depend on arrival, see [`Table::versioned`].
     pub fn with_table<R: Value + Stored, W: Value>(
         &self,
         table: &Table<K, R>,

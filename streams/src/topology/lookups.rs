@@ -1,8 +1,10 @@
 //! Warns of lookups whose table is made in an order that does not suit them.
 
-use super::needs::sources;
+use super::needs::{loaded_first, sources};
 use super::planner::Placed;
 use super::{Node, Rows};
+
+const VERSIONED: &str = "a lookup in its `versioned` rows";
 
 /// The kinds of lookups that get the rows of a step.
 #[derive(Clone, Copy, Default)]
@@ -13,9 +15,10 @@ struct Readers {
 
 pub(super) fn warnings(placed: &[Placed]) -> Vec<String> {
     let (mut readers, mut warnings) = (vec![Readers::default(); placed.len()], Vec::new());
+    let is_loaded_first = loaded_first(placed);
     for (index, Placed { node, .. }) in placed.iter().enumerate().rev() {
         let own = readers[index];
-        warnings.extend(warning(placed, node, own));
+        warnings.extend(warning(placed, node, own, is_loaded_first[index]));
         let takes_rows = matches!(node.rows, Rows::Passes | Rows::Delays | Rows::Derives);
         let passes_rows = takes_rows || node.can_sort || !node.is_keyed;
         for (input, source) in sources(placed, index) {
@@ -28,29 +31,36 @@ pub(super) fn warnings(placed: &[Placed]) -> Vec<String> {
     warnings
 }
 
-fn warning(placed: &[Placed], node: &Node, readers: Readers) -> Option<String> {
-    let name = &node.name;
-    let remedy = match (node.can_sort, node.in_time_order) {
-        (true, true) => {
-            return readers.plain.then(|| {
-                format!(
-                    "step `{name}` has `in_time_order`, so its rows wait for the watermark, and a \
-                     lookup finds older ones meanwhile. Look them up in a `versioned` table"
-                )
-            });
+fn warning(
+    placed: &[Placed],
+    node: &Node,
+    readers: Readers,
+    is_loaded_first: bool,
+) -> Option<String> {
+    let is_moved = reads_moved_topic(placed, node);
+    let (lookup, remedy) = match (node.can_sort, node.in_time_order) {
+        (true, true) if readers.plain => {
+            return Some(format!(
+                "step `{}` has `in_time_order`, so its rows wait for the watermark, and a lookup \
+                 finds older ones meanwhile. Look them up in a `versioned` table",
+                node.name
+            ));
         }
-        (true, false) => "give it `in_time_order`",
-        _ if node.rows == Rows::Aggregates && reads_moved_topic(placed, node) => {
-            "put `sort_by_time` before it"
+        (true, false) if readers.versioned => (VERSIONED, "give it `in_time_order`"),
+        (true, false) if readers.plain && is_moved && !is_loaded_first => (
+            "in a backlog a lookup in its rows",
+            "give it `in_time_order`, and look them up in a `versioned` table",
+        ),
+        (false, _) if readers.versioned && is_moved && node.rows == Rows::Aggregates => {
+            (VERSIONED, "put `sort_by_time` before it")
         }
         _ => return None,
     };
-    readers.versioned.then(|| {
-        format!(
-            "step `{name}` takes its input as it arrives, so a lookup in its `versioned` rows can \
-             find another row than that of the event's time. For exact rows, {remedy}"
-        )
-    })
+    Some(format!(
+        "step `{}` takes its input as it arrives, so {lookup} can find another row than that of \
+         the event's time. For exact rows, {remedy}",
+        node.name
+    ))
 }
 
 /// Whether only steps without state lie between a moved topic and a node.
@@ -113,8 +123,14 @@ mod tests {
     }
 
     #[test]
+    fn a_plain_lookup_gets_one_for_a_join_behind_a_moved_topic() {
+        let [plain, _] = warnings(|_, rows| joined(rows));
+        assert!(plain.contains("so in a backlog a lookup"), "{plain}");
+    }
+
+    #[test]
     fn tables_that_suit_their_lookups_get_none() {
-        assert_eq!(warnings(|_, rows| joined(rows))[0], "");
+        assert_eq!(warnings(|_, rows| rows.join(rows, |row, _| *row))[0], "");
         assert_eq!(warnings(|_, rows| joined(rows).in_time_order())[1], "");
         assert_eq!(warnings(|events, _| events.count()), ["", ""]);
         let sorted = warnings(|events, _| events.key_by(|_| 0).sort_by_time().count());
