@@ -57,9 +57,10 @@ impl Plan {
             if before.is_used && !new.state[name].is_used {
                 with_new_state.extend(self.stages.iter().position(|it| it.name == before.stage));
                 self.warnings.push(format!(
-                    "this program lacks the step `{name}`, which misses all events from now on. The \
-                     rows that it has given stay in later steps and outputs. If this is an earlier \
-                     program that has started by mistake, stop it and restart the other copies"
+                    "this program lacks the step `{name}`, which misses all events from now on. \
+                     The rows that it has given stay in later steps and outputs. If this is an \
+                     earlier program that has started by mistake, stop it and restart the other \
+                     copies"
                 ));
             }
         }
@@ -148,8 +149,8 @@ impl Plan {
         }
     }
 
-    /// A step behind a moved topic that gets `in_time_order`. The changes that `old` has sent it may
-    /// have times that fall, and must not be sorted.
+    /// A step behind a moved topic that gets `in_time_order`. The changes that `old` has sent it
+    /// may have times that fall, and must not be sorted.
     pub(crate) fn new_sorter(&self, topic: &str, old: &stored::Plan) -> Option<&str> {
         let steps = self.stages[self.reader_of(topic)?].steps.iter();
         let is_new =
