@@ -443,6 +443,12 @@ async fn move_to_the_dead(cluster: &mut Cluster, network: &Network, from: &str, 
     let new: Vec<_> = to_ids.iter().copied().filter(|id| *id > 3).collect();
     let brokers = admin.raw().metadata(&[]).await.unwrap().brokers;
     for _ in 0..20 {
+        // After a miss they count as down for a while, and a new replica would go elsewhere.
+        seek(async || {
+            let known = admin.raw().metadata(&[]).await.ok()?.brokers;
+            known.iter().all(|broker| broker.alive).then_some(())
+        })
+        .await;
         if from == "1" {
             insist(&address, &["topic", "alter", "t", "-r", "2"]).await;
         } else {
@@ -454,7 +460,8 @@ async fn move_to_the_dead(cluster: &mut Cluster, network: &Network, from: &str, 
             while !holds(&admin, &brokers[*broker as usize - 1], "t").await {
                 assert!(
                     Instant::now() < give_up_at,
-                    "broker {broker} copies nothing"
+                    "broker {broker} copies nothing from {from}: {:?}",
+                    admin.topic("t").await
                 );
             }
         }
