@@ -9,8 +9,9 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use highwater_client::{Client, Error, Record, Transaction};
 
-/// Short, because tests wait for it.
-const SESSION: Duration = Duration::from_secs(3);
+/// Short, because tests wait for it. But two heartbeats must fit into it, and each waits a third of
+/// it at the coordinator. So a member is lost while answers take a sixth of it.
+const SESSION: Duration = Duration::from_secs(6);
 /// The time that each transaction stays open, so that most faults hit one.
 const WORK: Duration = Duration::from_millis(20);
 const ACCOUNTS: u32 = 4;
