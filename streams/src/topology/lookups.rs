@@ -15,10 +15,10 @@ struct Readers {
 
 pub(super) fn warnings(placed: &[Placed]) -> Vec<String> {
     let (mut readers, mut warnings) = (vec![Readers::default(); placed.len()], Vec::new());
-    let is_loaded_first = loaded_first(placed);
+    let (is_moved, is_loaded_first) = (behind_moved_topics(placed), loaded_first(placed));
     for (index, Placed { node, .. }) in placed.iter().enumerate().rev() {
         let own = readers[index];
-        warnings.extend(warning(placed, node, own, is_loaded_first[index]));
+        warnings.extend(warning(node, own, is_moved[index], is_loaded_first[index]));
         let takes_rows = matches!(node.rows, Rows::Passes | Rows::Delays | Rows::Derives);
         let passes_rows = takes_rows || node.can_sort || !node.is_keyed;
         for (input, source) in sources(placed, index) {
@@ -31,13 +31,7 @@ pub(super) fn warnings(placed: &[Placed]) -> Vec<String> {
     warnings
 }
 
-fn warning(
-    placed: &[Placed],
-    node: &Node,
-    readers: Readers,
-    is_loaded_first: bool,
-) -> Option<String> {
-    let is_moved = reads_moved_topic(placed, node);
+fn warning(node: &Node, readers: Readers, is_moved: bool, is_loaded_first: bool) -> Option<String> {
     let (lookup, remedy) = match (node.can_sort, node.in_time_order) {
         (true, true) if readers.plain => {
             return Some(format!(
@@ -63,15 +57,17 @@ fn warning(
     ))
 }
 
-/// Whether only steps without state lie between a moved topic and a node.
-fn reads_moved_topic(placed: &[Placed], node: &Node) -> bool {
-    node.inputs.iter().any(|edge| {
-        let source = &placed[edge.from.node].node;
-        match source.reading() {
+/// For each node, whether only steps without state lie between a moved topic and it.
+fn behind_moved_topics(placed: &[Placed]) -> Vec<bool> {
+    let mut all: Vec<bool> = Vec::new();
+    for Placed { node, .. } in placed {
+        let mut inputs = node.inputs.iter().map(|edge| edge.from.node);
+        all.push(match node.reading() {
             Some(reading) => reading.moved_format.is_some(),
-            None => !source.is_keyed && reads_moved_topic(placed, source),
-        }
-    })
+            None => inputs.any(|source| all[source] && !placed[source].node.is_keyed),
+        });
+    }
+    all
 }
 
 #[cfg(test)]
