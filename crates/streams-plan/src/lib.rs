@@ -120,6 +120,8 @@ pub const INPUTS_KEY: &str = "inputs";
 
 /// The [`StepState::definition`] of the step that makes a table of a stream.
 pub const LATEST: &str = "latest";
+/// What follows the kind in the definition of a step with `in_time_order`.
+pub const IN_TIME_ORDER: &str = ", in time order";
 
 /// The start of every [`task_key`].
 pub const TASK_KEY_PREFIX: &str = "task/";

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_streams_plan::IN_TIME_ORDER;
+
 use super::Stream;
 use crate::steps::regroup::{self, Exchange};
 use crate::steps::{expiry, foreign_key, suppress, table_join, versioned};
@@ -136,7 +138,7 @@ impl<K: Key, V: Value> Table<K, V> {
         for index in parts.chain([self.updates.subject]) {
             let node = &mut graph.nodes[index];
             (node.in_time_order, node.uses_time) = (true, true);
-            node.definition = format!("{}, in time order", node.kind);
+            node.definition = format!("{}{IN_TIME_ORDER}", node.kind);
         }
         drop(graph);
         self.updates.graph.refuse(problem);

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_streams_plan::{Input, LATEST, Plan, Stage, is_sink};
+use highwater_streams_plan::{IN_TIME_ORDER, Input, LATEST, Plan, Stage, is_sink};
 
 /// What an event that comes a second time can overwrite, from the best case to the worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -161,13 +161,12 @@ impl<'a> Direct<'a> {
                     .outputs
                     .extend(outputs.next().filter(|_| !gets_newest));
             }
-            is_newest.push(
-                match definition.map(|it| it.trim_end_matches(", in time order")) {
-                    Some("aggregate" | "regroup" | "table_join" | "join_on") => true,
-                    None | Some("at_most_every" | "expire_after" | LATEST) => gets_newest,
-                    Some(_) => false,
-                },
-            );
+            let definition = definition.map(|it| it.trim_end_matches(IN_TIME_ORDER));
+            is_newest.push(match definition {
+                Some("aggregate" | "regroup" | "table_join" | "join_on") => true,
+                None | Some("at_most_every" | "expire_after" | LATEST) => gets_newest,
+                Some(_) => false,
+            });
         }
         direct.outputs.extend(outputs);
         direct
