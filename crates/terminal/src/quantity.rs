@@ -51,9 +51,7 @@ pub fn parse_count(text: &str) -> Result<u64, &'static str> {
 /// How many partitions or replicas a topic gets.
 pub fn parse_at_least_one(text: &str) -> Result<u32, &'static str> {
     match parse_digits(text) {
-        None if !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit()) => {
-            Err("use a smaller number")
-        }
+        None if is_digits(text) => Err("use a smaller number"),
         Some(0) | None => Err("use a number, at least 1"),
         Some(number) => Ok(number),
     }
@@ -61,11 +59,11 @@ pub fn parse_at_least_one(text: &str) -> Result<u32, &'static str> {
 
 /// A number of digits only: `from_str` would let a sign pass.
 pub fn parse_digits<N: FromStr>(text: &str) -> Option<N> {
-    if text.bytes().all(|byte| byte.is_ascii_digit()) {
-        text.parse().ok()
-    } else {
-        None
-    }
+    text.parse().ok().filter(|_| is_digits(text))
+}
+
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Bytes with three significant digits in a binary unit: `0 B`, `999 B`, `1.50 KiB`, `12.3 MiB`.
