@@ -56,7 +56,8 @@ fn span() -> Duration {
     Duration::from_millis(SPAN.unsigned_abs())
 }
 
-fn time(millis: i64) -> Time {
+/// Milliseconds after 10:00.
+pub(crate) fn time(millis: i64) -> Time {
     Time::from_millis(at("10:00").as_millis() + millis)
 }
 

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use highwater_kit::setting;
 use highwater_streams::aggregate::sum;
-use highwater_streams::{App, Table, TestDriver, Time, Topic, at};
+use highwater_streams::{App, Table, TestDriver, Topic};
 use rand::prelude::*;
+
+use crate::arrivals::time;
 
 const KEYS: u32 = 6;
 const SPAN: Duration = Duration::from_secs(20);
@@ -76,10 +78,6 @@ struct Case {
     topics: [Topic<u32, u32>; 3],
     /// In the order of their arrival.
     records: Vec<Record>,
-}
-
-fn time(millis: i64) -> Time {
-    Time::from_millis(at("10:00").as_millis() + millis)
 }
 
 impl Case {
