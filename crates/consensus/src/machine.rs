@@ -248,6 +248,13 @@ pub trait Machine: Send + 'static {
         None
     }
 
+    /// Whether `error` may be wrong if another leader has committed entries that this one lacks.
+    /// Such an error is given only after a majority has confirmed the leadership. A deposed leader
+    /// gives [`Refusal::NotLeader`] instead.
+    fn may_be_stale(_error: &Self::Error) -> bool {
+        false
+    }
+
     /// Stores the observations of [`Machine::decide`] before the next command is decided.
     fn heard(&mut self, _heard: Self::Heard) {}
 

@@ -71,7 +71,7 @@ pub(super) struct GroupReplica<M: Machine> {
     /// Callers whose entries are in flight.
     waiters: Waiters<M>,
     /// Pending read index requests.
-    reads: read::Reads,
+    reads: read::Reads<M>,
     change: Option<change::PendingChange>,
     /// Entries for followers that are being read.
     disk_reads: fetch::DiskReads,

@@ -213,6 +213,10 @@ impl Machine for GroupMachine {
         each!(self, machine => machine.refuses_after())
     }
 
+    fn may_be_stale(error: &Error) -> bool {
+        matches!(error, Error::Partition(error) if PartitionReplica::may_be_stale(error))
+    }
+
     fn heard(&mut self, heard: coordinator::Heard) {
         if let Self::Coordinator { replica, .. } = self {
             replica.heard(heard);

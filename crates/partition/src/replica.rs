@@ -93,6 +93,31 @@ impl Machine for PartitionReplica {
         self.machine.decide(&config, &limits, command, now)
     }
 
+    fn may_be_stale(error: &Error) -> bool {
+        match error {
+            // Callers give up on these, or send again under another producer id.
+            Error::OutOfOrderSequence { .. }
+            | Error::UnknownProducerId { .. }
+            | Error::TransactionOpen { .. }
+            | Error::TooManyAborted { .. }
+            | Error::TooManyQueues
+            | Error::OffsetOutOfRange { .. } => true,
+            // A later leader may have stored the batch, and would answer its retry as a duplicate.
+            Error::MessageTooLarge { .. } | Error::InvalidTimestamp { .. } => true,
+            // These hold whatever a later leader adds.
+            Error::DuplicateSequence { .. }
+            | Error::InvalidProducerEpoch { .. }
+            | Error::TransactionEnded { .. }
+            | Error::MissingKey { .. }
+            | Error::Malformed { .. } => false,
+            // Callers try again after these.
+            Error::TooManyProducers(_)
+            | Error::Unverified { .. }
+            | Error::QueueChanged
+            | Error::Refused(_) => false,
+        }
+    }
+
     fn proposed(&mut self, index: RaftIndex, entry: &NewEntry) {
         self.machine.proposed(index, entry);
         self.shared.set_log_end(self.machine.log_end());

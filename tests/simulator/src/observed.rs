@@ -133,6 +133,10 @@ impl Machine for Observed {
         Ok(decision)
     }
 
+    fn may_be_stale(error: &Error) -> bool {
+        GroupMachine::may_be_stale(error)
+    }
+
     fn proposed(&mut self, index: RaftIndex, entry: &NewEntry) {
         self.last_proposed = Some(index);
         self.notes.notes().proposers.insert(self.group);

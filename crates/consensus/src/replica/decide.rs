@@ -96,6 +96,7 @@ impl<M: Machine> GroupReplica<M> {
             .decide(command, gathered.next, context.now, &mut heard);
         self.machine.heard(heard);
         match decided {
+            Err(error) if M::may_be_stale(&error) => self.reads.add_error(reply, error),
             Err(error) => match self.machine.refuses_after() {
                 Some(index) => self.waiters.add(index, Until::Applied, reply, Err(error)),
                 None => reply.answer(Err(error)),

@@ -4,6 +4,8 @@
 //! leadership with a majority, and answers once it has applied that index (Ongaro: "Consensus:
 //! Bridging Theory and Practice", 6.4). All reads of one turn share one such round. A lost round is
 //! repeated with the next heartbeat.
+//!
+//! An error that tells what the log lacks is such a read too: see [`Machine::may_be_stale`].
 
 use std::collections::VecDeque;
 
@@ -14,6 +16,7 @@ use crate::Error;
 use crate::effects::ReadNumber;
 use crate::event::Event;
 use crate::machine::{Machine, Refusal, Role};
+use crate::reply::Reply;
 use crate::request::Answer;
 
 /// Reads of one group that may wait at once. They wait for a round trip, or until leadership is
@@ -22,38 +25,90 @@ const MAX_READS: usize = 16 << 10;
 
 type ReadAnswer = Answer<Result<RaftIndex, Error>>;
 
+/// A caller that waits for the leadership to be confirmed.
+enum Read<M: Machine> {
+    /// It gets the index.
+    Index(ReadAnswer),
+    /// It gets the error that its command has met.
+    Error(Reply<M>, M::Error),
+}
+
+impl<M: Machine> Read<M> {
+    fn answer(self, index: RaftIndex) {
+        match self {
+            // The caller may have stopped waiting.
+            Self::Index(answer) => drop(answer.send(Ok(index))),
+            Self::Error(reply, error) => reply.answer(Err(error)),
+        }
+    }
+
+    fn refuse(self, refusal: Refusal) {
+        match self {
+            Self::Index(answer) => drop(answer.send(Err(refusal.into()))),
+            Self::Error(reply, _) => reply.refuse(refusal),
+        }
+    }
+}
+
 /// Pending reads, by what they wait for.
 ///
 /// Invariant: it is empty unless the replica is a serving leader.
-#[derive(Debug, Default)]
-pub(super) struct Reads {
+pub(super) struct Reads<M: Machine> {
     count: usize,
     /// For the next round to begin.
-    unasked: Vec<ReadAnswer>,
+    unasked: Vec<Read<M>>,
     /// For a majority, in order of number.
-    asked: VecDeque<(ReadNumber, Vec<ReadAnswer>)>,
+    asked: VecDeque<(ReadNumber, Vec<Read<M>>)>,
     /// Reads that wait for their index to be applied, ordered by index.
-    confirmed: VecDeque<(RaftIndex, Vec<ReadAnswer>)>,
+    confirmed: VecDeque<(RaftIndex, Vec<Read<M>>)>,
     last_number: ReadNumber,
 }
 
-impl Reads {
+impl<M: Machine> Reads<M> {
+    pub(super) fn new() -> Self {
+        Self {
+            count: 0,
+            unasked: Vec::new(),
+            asked: VecDeque::new(),
+            confirmed: VecDeque::new(),
+            last_number: ReadNumber::default(),
+        }
+    }
+
+    fn add(&mut self, read: Read<M>) {
+        let most = match read {
+            Read::Index(_) => MAX_READS,
+            // A flood of refused commands leaves room for readers.
+            Read::Error(..) => MAX_READS / 2,
+        };
+        if self.count >= most {
+            return read.refuse(Refusal::Busy {
+                limit: "the limit of reads that wait for a majority",
+            });
+        }
+        self.count += 1;
+        self.unasked.push(read);
+    }
+
+    /// Answers `reply` with `error` once a majority has confirmed the leadership.
+    pub(super) fn add_error(&mut self, reply: Reply<M>, error: M::Error) {
+        self.add(Read::Error(reply, error));
+    }
+
     /// A majority confirmed the round `number`, and with it all before it.
     fn confirm(&mut self, number: ReadNumber, index: RaftIndex) {
-        while let Some((_, answers)) = self.asked.pop_front_if(|(asked, _)| *asked <= number) {
-            self.confirmed.push_back((index, answers));
+        while let Some((_, reads)) = self.asked.pop_front_if(|(asked, _)| *asked <= number) {
+            self.confirmed.push_back((index, reads));
         }
     }
 
     /// Answers all whose index is applied.
     pub(super) fn applied(&mut self, applied: RaftIndex) {
-        while let Some((index, answers)) =
-            self.confirmed.pop_front_if(|(index, _)| *index <= applied)
+        while let Some((index, reads)) = self.confirmed.pop_front_if(|(index, _)| *index <= applied)
         {
-            self.count -= answers.len();
-            for answer in answers {
-                // The caller may have stopped waiting.
-                drop(answer.send(Ok(index)));
+            self.count -= reads.len();
+            for read in reads {
+                read.answer(index);
             }
         }
     }
@@ -61,10 +116,10 @@ impl Reads {
     /// Rejects all pending reads.
     pub(super) fn refuse(&mut self, refusal: &Refusal) {
         self.count = 0;
-        let asked = self.asked.drain(..).flat_map(|(_, answers)| answers);
-        let confirmed = self.confirmed.drain(..).flat_map(|(_, answers)| answers);
-        for answer in self.unasked.drain(..).chain(asked).chain(confirmed) {
-            drop(answer.send(Err(refusal.clone().into())));
+        let asked = self.asked.drain(..).flat_map(|(_, reads)| reads);
+        let confirmed = self.confirmed.drain(..).flat_map(|(_, reads)| reads);
+        for read in self.unasked.drain(..).chain(asked).chain(confirmed) {
+            read.refuse(refusal.clone());
         }
     }
 }
@@ -72,20 +127,13 @@ impl Reads {
 impl<M: Machine> GroupReplica<M> {
     /// Responds with the index that a linearizable read must wait for.
     pub(crate) fn read_index(&mut self, answer: ReadAnswer) {
-        let refusal = match self.role {
-            Role::Leader { serving: true, .. } if self.reads.count < MAX_READS => {
-                self.reads.count += 1;
-                self.reads.unasked.push(answer);
-                return;
-            }
-            Role::Leader { serving: true, .. } => Refusal::Busy {
-                limit: "the limit of reads that wait for a majority",
-            },
-            Role::Leader { .. } => Refusal::NotLeader { leader: None },
-            Role::Follower { leader, .. } => Refusal::NotLeader { leader },
-            Role::Quarantined => self.failed(),
-        };
-        drop(answer.send(Err(refusal.into())));
+        let read = Read::Index(answer);
+        match self.role {
+            Role::Leader { serving: true, .. } => self.reads.add(read),
+            Role::Leader { .. } => read.refuse(Refusal::NotLeader { leader: None }),
+            Role::Follower { leader, .. } => read.refuse(Refusal::NotLeader { leader }),
+            Role::Quarantined => read.refuse(self.failed()),
+        }
     }
 
     /// Starts a confirmation round for new reads. Returns true if Raft has work as a result.
@@ -95,8 +143,8 @@ impl<M: Machine> GroupReplica<M> {
         }
         let number = ReadNumber(self.reads.last_number.0 + 1);
         self.reads.last_number = number;
-        let answers = std::mem::take(&mut self.reads.unasked);
-        self.reads.asked.push_back((number, answers));
+        let reads = std::mem::take(&mut self.reads.unasked);
+        self.reads.asked.push_back((number, reads));
         // Raft silently drops a read before the term's first commit, but a serving leader is past
         // that.
         self.handle(Event::ReadIndex(number), |_| {})?;
@@ -111,5 +159,28 @@ impl<M: Machine> GroupReplica<M> {
             self.reads.confirm(number, index);
         }
         self.reads.applied(self.applied_index());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::machine::{WordError, Words};
+
+    #[test]
+    fn errors_that_wait_leave_room_for_reads() {
+        let mut reads = Reads::<Words>::new();
+        let refused = (0..MAX_READS).filter(|_| {
+            let (reply, mut answered) = Reply::once();
+            reads.add_error(reply, WordError::Missing);
+            let answer = answered.try_recv();
+            matches!(answer, Ok(Err(WordError::Refused(Refusal::Busy { .. }))))
+        });
+        assert_eq!(refused.count(), MAX_READS / 2);
+
+        let (answer, mut answered) = tokio::sync::oneshot::channel();
+        reads.add(Read::Index(answer));
+        assert!(answered.try_recv().is_err(), "it waits for its round");
+        assert_eq!(reads.count, MAX_READS / 2 + 1);
     }
 }

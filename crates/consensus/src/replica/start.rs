@@ -163,7 +163,7 @@ impl<M: Machine> GroupReplica<M> {
             serving_from: RaftIndex(0),
             queue: VecDeque::new(),
             waiters: Waiters::new(),
-            reads: Reads::default(),
+            reads: Reads::new(),
             change: None,
             unsubmitted: None,
             unsynced: VecDeque::new(),

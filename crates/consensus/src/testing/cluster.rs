@@ -57,6 +57,7 @@ impl ReplySink<Words> for Answers {
         self.seen.tell(match outcome {
             Ok(index) => format!("answers {word}: done at {index}"),
             Err(WordError::Bad) => format!("answers {word}: a bad word"),
+            Err(WordError::Missing) => format!("answers {word}: that word is missing"),
             Err(WordError::Refused(refusal)) => format!("answers {word}: {refusal}"),
         });
     }

@@ -51,6 +51,7 @@ pub(crate) struct Words {
 /// `+word` is answered when the pending `word` is applied, and adds nothing. Refusals wait for a
 /// pending `rule`. From `unread` until `read`, nobody reads the replica. After `drift` it
 /// miscounts offsets, and after `unsound` its state fails its check. `wide` needs a segment file.
+/// `?word` is refused, as missing, unless `word` is applied.
 #[derive(Debug)]
 pub(crate) struct Add(pub(crate) String);
 
@@ -58,6 +59,7 @@ pub(crate) struct Add(pub(crate) String);
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum WordError {
     Bad,
+    Missing,
     Refused(Refusal),
 }
 
@@ -109,6 +111,11 @@ impl Machine for Words {
         if word == "bad" {
             return Err(WordError::Bad);
         }
+        if let Some(needed) = word.strip_prefix('?')
+            && !self.applied.iter().any(|word| word == needed)
+        {
+            return Err(WordError::Missing);
+        }
         if let Some(joined) = word.strip_prefix('+') {
             let pending = self.pending.iter().find(|(_, word)| word == joined);
             let after = pending.map(|(index, _)| *index);
@@ -126,6 +133,10 @@ impl Machine for Words {
     fn refuses_after(&self) -> Option<RaftIndex> {
         let mut pending = self.pending.iter();
         pending.find_map(|(index, word)| (word == "rule").then_some(*index))
+    }
+
+    fn may_be_stale(error: &WordError) -> bool {
+        *error == WordError::Missing
     }
 
     fn proposed(&mut self, index: RaftIndex, entry: &NewEntry) {

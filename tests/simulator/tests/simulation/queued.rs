@@ -4,6 +4,8 @@ use highwater_simulator::{self as sim, Counter};
 
 use super::{clean, reach, seeds, with};
 
+/// In this a deposed leader refused dead letters as out of order, which its successor had stored.
+const KEPT: u64 = 351;
 /// Seeds that reach what few do. Others may do so after a change of the simulator.
 const RARE: [u64; 2] = [6, 12];
 
@@ -35,7 +37,7 @@ pub(super) const COUNTERS: [Counter; 21] = [
 #[test]
 fn no_queue_breaks_a_promise_and_each_rare_state_is_reached() {
     let queued = with(|it| it.queued = true);
-    let mut counts = clean(seeds(2, 6).chain(RARE), &queued);
+    let mut counts = clean(seeds(2, 6).chain(RARE).chain([KEPT]), &queued);
     counts += clean(
         seeds(0, 1),
         &with(|it| (it.queued, it.tiers) = (true, true)),
