@@ -5,7 +5,6 @@ use highwater_access::{Change, Login, ResourceType};
 use highwater_operations::{AccessControl, within};
 use highwater_proto::{ApiError, v1};
 use tonic::{Request, Response, Status};
-use v1::access_service_server::AccessService;
 
 use super::decode::{caller, invalid};
 
@@ -15,9 +14,8 @@ type Answer<T> = Result<Response<T>, Status>;
 #[derive(Clone)]
 pub(crate) struct Access(pub(crate) AccessControl);
 
-#[tonic::async_trait]
-impl AccessService for Access {
-    async fn describe_users(
+impl Access {
+    pub(crate) async fn describe_users(
         &self,
         request: Request<v1::DescribeUsersRequest>,
     ) -> Answer<v1::DescribeUsersResponse> {
@@ -30,7 +28,7 @@ impl AccessService for Access {
         Ok(Response::new(v1::DescribeUsersResponse { users }))
     }
 
-    async fn alter_user(
+    pub(crate) async fn alter_user(
         &self,
         request: Request<v1::AlterUserRequest>,
     ) -> Answer<v1::AlterAccessResponse> {
@@ -40,7 +38,7 @@ impl AccessService for Access {
         Ok(Response::new(outcome.encode()))
     }
 
-    async fn describe_rules(
+    pub(crate) async fn describe_rules(
         &self,
         request: Request<v1::DescribeRulesRequest>,
     ) -> Answer<v1::DescribeRulesResponse> {
@@ -50,7 +48,7 @@ impl AccessService for Access {
         Ok(Response::new(v1::DescribeRulesResponse { rules }))
     }
 
-    async fn alter_rules(
+    pub(crate) async fn alter_rules(
         &self,
         request: Request<v1::AlterRulesRequest>,
     ) -> Answer<v1::AlterAccessResponse> {
@@ -60,7 +58,7 @@ impl AccessService for Access {
         Ok(Response::new(outcome.encode()))
     }
 
-    async fn explain_access(
+    pub(crate) async fn explain_access(
         &self,
         request: Request<v1::ExplainAccessRequest>,
     ) -> Answer<v1::ExplainAccessResponse> {
@@ -80,7 +78,7 @@ impl AccessService for Access {
         Ok(Response::new(explaining.await?.encode()))
     }
 
-    async fn describe_quotas(
+    pub(crate) async fn describe_quotas(
         &self,
         request: Request<v1::DescribeQuotasRequest>,
     ) -> Answer<v1::DescribeQuotasResponse> {
@@ -93,7 +91,7 @@ impl AccessService for Access {
         Ok(Response::new(v1::DescribeQuotasResponse { quotas }))
     }
 
-    async fn alter_quota(
+    pub(crate) async fn alter_quota(
         &self,
         request: Request<v1::AlterQuotaRequest>,
     ) -> Answer<v1::AlterAccessResponse> {

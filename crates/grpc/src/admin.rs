@@ -12,7 +12,6 @@ use highwater_operations::{
 use highwater_proto::v1;
 use highwater_storage::Offset;
 use tonic::{Request, Response, Status};
-use v1::admin_service_server::AdminService;
 
 use super::decode::{caller, optional_topic_id, partition};
 use super::encode::{broker_ids, health_finding, item_error, millis, topic_id};
@@ -24,9 +23,8 @@ pub(crate) struct Admin {
     pub(crate) metrics: Arc<Metrics>,
 }
 
-#[tonic::async_trait]
-impl AdminService for Admin {
-    async fn create_topic(
+impl Admin {
+    pub(crate) async fn create_topic(
         &self,
         request: Request<v1::CreateTopicRequest>,
     ) -> Result<Response<v1::CreateTopicResponse>, Status> {
@@ -49,7 +47,7 @@ impl AdminService for Admin {
         }))
     }
 
-    async fn describe_topic(
+    pub(crate) async fn describe_topic(
         &self,
         request: Request<v1::DescribeTopicRequest>,
     ) -> Result<Response<v1::DescribeTopicResponse>, Status> {
@@ -66,7 +64,7 @@ impl AdminService for Admin {
         Ok(Response::new(topic_description(described)))
     }
 
-    async fn alter_topic(
+    pub(crate) async fn alter_topic(
         &self,
         request: Request<v1::AlterTopicRequest>,
     ) -> Result<Response<v1::AlterTopicResponse>, Status> {
@@ -84,7 +82,7 @@ impl AdminService for Admin {
         Ok(Response::new(v1::AlterTopicResponse {}))
     }
 
-    async fn delete_topic(
+    pub(crate) async fn delete_topic(
         &self,
         request: Request<v1::DeleteTopicRequest>,
     ) -> Result<Response<v1::DeleteTopicResponse>, Status> {
@@ -101,7 +99,7 @@ impl AdminService for Admin {
         }))
     }
 
-    async fn add_partitions(
+    pub(crate) async fn add_partitions(
         &self,
         request: Request<v1::AddPartitionsRequest>,
     ) -> Result<Response<v1::AddPartitionsResponse>, Status> {
@@ -120,7 +118,7 @@ impl AdminService for Admin {
         Ok(Response::new(v1::AddPartitionsResponse {}))
     }
 
-    async fn trim_partitions(
+    pub(crate) async fn trim_partitions(
         &self,
         request: Request<v1::TrimPartitionsRequest>,
     ) -> Result<Response<v1::TrimPartitionsResponse>, Status> {

@@ -3,7 +3,6 @@
 use highwater_operations as ops;
 use highwater_proto::v1;
 use tonic::{Request, Response, Status};
-use v1::clock_service_server::ClockService;
 
 use super::decode::caller;
 
@@ -11,9 +10,8 @@ use super::decode::caller;
 #[derive(Clone)]
 pub(crate) struct Clock(pub(crate) ops::Cluster);
 
-#[tonic::async_trait]
-impl ClockService for Clock {
-    async fn trust_clock(
+impl Clock {
+    pub(crate) async fn trust_clock(
         &self,
         request: Request<v1::TrustClockRequest>,
     ) -> Result<Response<v1::TrustClockResponse>, Status> {

@@ -4,7 +4,6 @@ use highwater_net::clients::{Client, Protocol};
 use highwater_operations as ops;
 use highwater_proto::v1;
 use tonic::{Request, Response, Status};
-use v1::connections_service_server::ConnectionsService;
 
 use super::decode::caller;
 use super::encode::millis;
@@ -16,9 +15,8 @@ const PAGE: usize = 256;
 #[derive(Clone)]
 pub(crate) struct Connections(pub(crate) ops::Cluster);
 
-#[tonic::async_trait]
-impl ConnectionsService for Connections {
-    async fn list_connections(
+impl Connections {
+    pub(crate) async fn list_connections(
         &self,
         request: Request<v1::ListConnectionsRequest>,
     ) -> Result<Response<v1::ListConnectionsResponse>, Status> {

@@ -11,7 +11,6 @@ use highwater_operations::{
 use highwater_proto::{ApiError, PartitionIndex, Reason, TopicIdPartition, v1};
 use prost::Message as _;
 use tonic::{Request, Response, Status};
-use v1::groups_service_server::GroupsService;
 
 use super::decode::{caller, partition, partitions, topic_id};
 use super::encode::item_error;
@@ -98,9 +97,8 @@ pub(super) fn offset_to_commit(offset: &v1::OffsetToCommit) -> OffsetToCommit<'_
     }
 }
 
-#[tonic::async_trait]
-impl GroupsService for Groups {
-    async fn heartbeat(
+impl Groups {
+    pub(crate) async fn heartbeat(
         &self,
         request: Request<v1::HeartbeatRequest>,
     ) -> Result<Response<v1::HeartbeatResponse>, Status> {
@@ -147,7 +145,7 @@ impl GroupsService for Groups {
         }))
     }
 
-    async fn commit_offsets(
+    pub(crate) async fn commit_offsets(
         &self,
         request: Request<v1::CommitOffsetsRequest>,
     ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
@@ -167,7 +165,7 @@ impl GroupsService for Groups {
         }))
     }
 
-    async fn fetch_offsets(
+    pub(crate) async fn fetch_offsets(
         &self,
         request: Request<v1::FetchOffsetsRequest>,
     ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
@@ -212,7 +210,7 @@ impl GroupsService for Groups {
         }))
     }
 
-    async fn delete_offsets(
+    pub(crate) async fn delete_offsets(
         &self,
         request: Request<v1::DeleteOffsetsRequest>,
     ) -> Result<Response<v1::DeleteOffsetsResponse>, Status> {
@@ -233,7 +231,7 @@ impl GroupsService for Groups {
         }))
     }
 
-    async fn describe_groups(
+    pub(crate) async fn describe_groups(
         &self,
         request: Request<v1::DescribeGroupsRequest>,
     ) -> Result<Response<v1::DescribeGroupsResponse>, Status> {
@@ -255,7 +253,7 @@ impl GroupsService for Groups {
         Ok(Response::new(v1::DescribeGroupsResponse { groups }))
     }
 
-    async fn list_groups(
+    pub(crate) async fn list_groups(
         &self,
         request: Request<v1::ListGroupsRequest>,
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
@@ -272,7 +270,7 @@ impl GroupsService for Groups {
         }))
     }
 
-    async fn delete_group(
+    pub(crate) async fn delete_group(
         &self,
         request: Request<v1::DeleteGroupRequest>,
     ) -> Result<Response<v1::DeleteGroupResponse>, Status> {

@@ -11,7 +11,6 @@ use highwater_proto::{ApiError, v1};
 use highwater_storage::Offset;
 use tonic::{Request, Response, Status};
 use v1::offset_spec::Spec;
-use v1::offsets_service_server::OffsetsService;
 
 use super::decode::{caller, invalid, isolation, partition};
 use super::encode::item_error;
@@ -47,11 +46,8 @@ impl Offsets {
             .find_offset(caller, named, None, at, isolation, wait)
             .await
     }
-}
 
-#[tonic::async_trait]
-impl OffsetsService for Offsets {
-    async fn list_offsets(
+    pub(crate) async fn list_offsets(
         &self,
         request: Request<v1::ListOffsetsRequest>,
     ) -> Result<Response<v1::ListOffsetsResponse>, Status> {

@@ -7,7 +7,6 @@ use highwater_operations::{
 };
 use highwater_proto::{ApiError, BrokerId, PartitionIndex, v1};
 use tonic::{Request, Response, Status};
-use v1::placement_service_server::PlacementService;
 
 use super::decode::{caller, optional_topic_id, partition};
 use super::encode::broker_ids;
@@ -54,9 +53,8 @@ fn encode_move(moving: Move) -> v1::Move {
     }
 }
 
-#[tonic::async_trait]
-impl PlacementService for Placement {
-    async fn move_replicas(
+impl Placement {
+    pub(crate) async fn move_replicas(
         &self,
         request: Request<v1::MoveReplicasRequest>,
     ) -> Result<Response<v1::MoveReplicasResponse>, Status> {
@@ -69,7 +67,7 @@ impl PlacementService for Placement {
         Ok(Response::new(v1::MoveReplicasResponse { moves }))
     }
 
-    async fn set_replication_factor(
+    pub(crate) async fn set_replication_factor(
         &self,
         request: Request<v1::SetReplicationFactorRequest>,
     ) -> Result<Response<v1::SetReplicationFactorResponse>, Status> {
@@ -86,7 +84,7 @@ impl PlacementService for Placement {
         Ok(Response::new(v1::SetReplicationFactorResponse { moves }))
     }
 
-    async fn cancel_moves(
+    pub(crate) async fn cancel_moves(
         &self,
         request: Request<v1::CancelMovesRequest>,
     ) -> Result<Response<v1::CancelMovesResponse>, Status> {
@@ -98,7 +96,7 @@ impl PlacementService for Placement {
         Ok(Response::new(v1::CancelMovesResponse { moves }))
     }
 
-    async fn list_moves(
+    pub(crate) async fn list_moves(
         &self,
         request: Request<v1::ListMovesRequest>,
     ) -> Result<Response<v1::ListMovesResponse>, Status> {
@@ -112,7 +110,7 @@ impl PlacementService for Placement {
         Ok(Response::new(v1::ListMovesResponse { moves }))
     }
 
-    async fn transfer_leader(
+    pub(crate) async fn transfer_leader(
         &self,
         request: Request<v1::TransferLeaderRequest>,
     ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
@@ -124,7 +122,7 @@ impl PlacementService for Placement {
         Ok(Response::new(v1::TransferLeaderResponse {}))
     }
 
-    async fn decommission_broker(
+    pub(crate) async fn decommission_broker(
         &self,
         request: Request<v1::DecommissionBrokerRequest>,
     ) -> Result<Response<v1::DecommissionBrokerResponse>, Status> {
@@ -136,7 +134,7 @@ impl PlacementService for Placement {
         Ok(Response::new(v1::DecommissionBrokerResponse { moves }))
     }
 
-    async fn cancel_decommission(
+    pub(crate) async fn cancel_decommission(
         &self,
         request: Request<v1::CancelDecommissionRequest>,
     ) -> Result<Response<v1::CancelDecommissionResponse>, Status> {
@@ -146,7 +144,7 @@ impl PlacementService for Placement {
         Ok(Response::new(v1::CancelDecommissionResponse { moves }))
     }
 
-    async fn replace_broker(
+    pub(crate) async fn replace_broker(
         &self,
         request: Request<v1::ReplaceBrokerRequest>,
     ) -> Result<Response<v1::ReplaceBrokerResponse>, Status> {

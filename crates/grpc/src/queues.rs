@@ -10,7 +10,6 @@ use highwater_proto::queue::Start;
 use highwater_proto::v1;
 use highwater_topic::config_keys::{self, Overrides, Setting};
 use tonic::{Request, Response, Status};
-use v1::queues_service_server::QueuesService;
 
 use super::decode::{caller, partition};
 use super::groups::Groups;
@@ -53,9 +52,8 @@ fn topic_of(queue: &v1::QueueDescription) -> Option<&str> {
     queue.partition.as_ref().map(|it| it.topic.as_str())
 }
 
-#[tonic::async_trait]
-impl QueuesService for Queues {
-    async fn heartbeat(
+impl Queues {
+    pub(crate) async fn heartbeat(
         &self,
         request: Request<v1::QueueHeartbeatRequest>,
     ) -> Result<Response<v1::QueueHeartbeatResponse>, Status> {
@@ -83,7 +81,7 @@ impl QueuesService for Queues {
         }))
     }
 
-    async fn take(
+    pub(crate) async fn take(
         &self,
         request: Request<v1::TakeRequest>,
     ) -> Result<Response<v1::TakeResponse>, Status> {
@@ -97,7 +95,7 @@ impl QueuesService for Queues {
         Ok(response)
     }
 
-    async fn settle(
+    pub(crate) async fn settle(
         &self,
         request: Request<v1::SettleRequest>,
     ) -> Result<Response<v1::SettleResponse>, Status> {
@@ -106,7 +104,7 @@ impl QueuesService for Queues {
         Ok(Response::new(settling.await?))
     }
 
-    async fn describe(
+    pub(crate) async fn describe(
         &self,
         request: Request<v1::DescribeQueuesRequest>,
     ) -> Result<Response<v1::DescribeQueuesResponse>, Status> {
@@ -119,7 +117,7 @@ impl QueuesService for Queues {
         Ok(Response::new(v1::DescribeQueuesResponse { queues }))
     }
 
-    async fn reset(
+    pub(crate) async fn reset(
         &self,
         request: Request<v1::ResetQueuesRequest>,
     ) -> Result<Response<v1::ResetQueuesResponse>, Status> {
@@ -136,7 +134,7 @@ impl QueuesService for Queues {
         Ok(Response::new(v1::ResetQueuesResponse {}))
     }
 
-    async fn delete(
+    pub(crate) async fn delete(
         &self,
         request: Request<v1::DeleteQueuesRequest>,
     ) -> Result<Response<v1::DeleteQueuesResponse>, Status> {
@@ -148,7 +146,7 @@ impl QueuesService for Queues {
         Ok(Response::new(v1::DeleteQueuesResponse {}))
     }
 
-    async fn describe_configs(
+    pub(crate) async fn describe_configs(
         &self,
         request: Request<v1::DescribeGroupConfigsRequest>,
     ) -> Result<Response<v1::GroupConfigs>, Status> {
@@ -158,7 +156,7 @@ impl QueuesService for Queues {
         Ok(Response::new(configs(&overrides)))
     }
 
-    async fn alter_configs(
+    pub(crate) async fn alter_configs(
         &self,
         request: Request<v1::AlterGroupConfigsRequest>,
     ) -> Result<Response<v1::GroupConfigs>, Status> {

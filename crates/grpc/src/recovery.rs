@@ -10,7 +10,6 @@ use highwater_operations::{
 use highwater_proto::transaction::Outcome;
 use highwater_proto::{BrokerId, PartitionIndex, v1};
 use tonic::{Request, Response, Status};
-use v1::recovery_service_server::RecoveryService;
 
 use super::decode::{caller, partition};
 use super::encode::{broker_ids, count, millis, topic_id};
@@ -20,9 +19,8 @@ use super::transactions::{identity, name_owner};
 #[derive(Clone)]
 pub(crate) struct Recovery(pub(crate) ops::Recovery);
 
-#[tonic::async_trait]
-impl RecoveryService for Recovery {
-    async fn describe_leaderless(
+impl Recovery {
+    pub(crate) async fn describe_leaderless(
         &self,
         request: Request<v1::DescribeLeaderlessRequest>,
     ) -> Result<Response<v1::DescribeLeaderlessResponse>, Status> {
@@ -36,7 +34,7 @@ impl RecoveryService for Recovery {
         Ok(Response::new(v1::DescribeLeaderlessResponse { partitions }))
     }
 
-    async fn recover_partition(
+    pub(crate) async fn recover_partition(
         &self,
         request: Request<v1::RecoverPartitionRequest>,
     ) -> Result<Response<v1::RecoverPartitionResponse>, Status> {

@@ -4,16 +4,14 @@ use highwater_operations::{self as ops, HoldCause, KeptPoint, Position, Root};
 use highwater_proto::{ApiError, Reason, v1};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
-use v1::remote_service_server::RemoteService;
 
 use super::decode::caller;
 
 /// The remote service.
 pub(crate) struct Remote(pub(crate) ops::Backups);
 
-#[tonic::async_trait]
-impl RemoteService for Remote {
-    async fn describe_remote(
+impl Remote {
+    pub(crate) async fn describe_remote(
         &self,
         request: Request<v1::DescribeRemoteRequest>,
     ) -> Result<Response<v1::DescribeRemoteResponse>, Status> {
@@ -37,7 +35,7 @@ impl RemoteService for Remote {
         }))
     }
 
-    async fn list_points(
+    pub(crate) async fn list_points(
         &self,
         request: Request<v1::ListPointsRequest>,
     ) -> Result<Response<v1::ListPointsResponse>, Status> {
@@ -47,7 +45,7 @@ impl RemoteService for Remote {
         Ok(Response::new(v1::ListPointsResponse { points }))
     }
 
-    async fn request_point(
+    pub(crate) async fn request_point(
         &self,
         request: Request<v1::RequestPointRequest>,
     ) -> Result<Response<v1::RequestPointResponse>, Status> {
@@ -55,7 +53,7 @@ impl RemoteService for Remote {
         Ok(Response::new(v1::RequestPointResponse { after_number }))
     }
 
-    async fn verify_point(
+    pub(crate) async fn verify_point(
         &self,
         request: Request<v1::VerifyPointRequest>,
     ) -> Result<Response<v1::VerifyPointResponse>, Status> {
@@ -82,7 +80,7 @@ impl RemoteService for Remote {
         }))
     }
 
-    async fn restore(
+    pub(crate) async fn restore(
         &self,
         request: Request<v1::RestoreRequest>,
     ) -> Result<Response<v1::RestoreResponse>, Status> {
@@ -110,7 +108,7 @@ impl RemoteService for Remote {
         }))
     }
 
-    async fn release_hold(
+    pub(crate) async fn release_hold(
         &self,
         request: Request<v1::ReleaseHoldRequest>,
     ) -> Result<Response<v1::ReleaseHoldResponse>, Status> {

@@ -48,6 +48,9 @@ use crate::unary::{ANY_SIZE, Method};
 use crate::upkeep::Upkeep;
 
 /// Adds methods to routes. The traits of the protos hold the types of each to its `.proto` file.
+///
+/// The services do not implement those traits. Under the lifetime bounds that `async_trait` adds,
+/// the compiler proves anew for each method that the whole broker is `Send`, which takes a minute.
 macro_rules! table {
     (
         $routes:expr;
@@ -58,8 +61,11 @@ macro_rules! table {
             let service = Arc::new($service);
             $(
                 let path = concat!("/highwater.v1.", stringify!($api), "/", stringify!($name));
-                let method =
-                    Method::new(&service, |service, request| $api::$call(service, request));
+                let method = Method::new(
+                    &service,
+                    |service, request| Box::pin(service.$call(request)),
+                    |api: &(dyn $api + 'static), request| api.$call(request),
+                );
                 routes = method.add_to(routes, path);
             )+
         )+

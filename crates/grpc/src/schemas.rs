@@ -5,16 +5,14 @@ use highwater_proto::{ApiError, Reason, v1};
 use highwater_schema::{Definition, SchemaId, Setting, Settings};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
-use v1::schema_service_server::SchemaService;
 
 use super::decode::caller;
 
 /// The schema service.
 pub(crate) struct Schemas(pub(crate) ops::Schemas);
 
-#[tonic::async_trait]
-impl SchemaService for Schemas {
-    async fn register_schema(
+impl Schemas {
+    pub(crate) async fn register_schema(
         &self,
         request: Request<v1::RegisterSchemaRequest>,
     ) -> Result<Response<v1::RegisterSchemaResponse>, Status> {
@@ -34,7 +32,7 @@ impl SchemaService for Schemas {
         }))
     }
 
-    async fn find_schema(
+    pub(crate) async fn find_schema(
         &self,
         request: Request<v1::FindSchemaRequest>,
     ) -> Result<Response<v1::FindSchemaResponse>, Status> {
@@ -48,7 +46,7 @@ impl SchemaService for Schemas {
         }))
     }
 
-    async fn check_schema(
+    pub(crate) async fn check_schema(
         &self,
         request: Request<v1::CheckSchemaRequest>,
     ) -> Result<Response<v1::CheckSchemaResponse>, Status> {
@@ -61,7 +59,7 @@ impl SchemaService for Schemas {
         Ok(Response::new(v1::CheckSchemaResponse { problems }))
     }
 
-    async fn get_schema(
+    pub(crate) async fn get_schema(
         &self,
         request: Request<v1::GetSchemaRequest>,
     ) -> Result<Response<v1::GetSchemaResponse>, Status> {
@@ -81,7 +79,7 @@ impl SchemaService for Schemas {
         }))
     }
 
-    async fn get_schema_version(
+    pub(crate) async fn get_schema_version(
         &self,
         request: Request<v1::GetSchemaVersionRequest>,
     ) -> Result<Response<v1::GetSchemaVersionResponse>, Status> {
@@ -96,7 +94,7 @@ impl SchemaService for Schemas {
         }))
     }
 
-    async fn list_schema_versions(
+    pub(crate) async fn list_schema_versions(
         &self,
         request: Request<v1::ListSchemaVersionsRequest>,
     ) -> Result<Response<v1::ListSchemaVersionsResponse>, Status> {
@@ -108,7 +106,7 @@ impl SchemaService for Schemas {
         Ok(Response::new(v1::ListSchemaVersionsResponse { versions }))
     }
 
-    async fn delete_schema_versions(
+    pub(crate) async fn delete_schema_versions(
         &self,
         request: Request<v1::DeleteSchemaVersionsRequest>,
     ) -> Result<Response<v1::DeleteSchemaVersionsResponse>, Status> {
@@ -120,7 +118,7 @@ impl SchemaService for Schemas {
         Ok(Response::new(v1::DeleteSchemaVersionsResponse { versions }))
     }
 
-    async fn get_schema_settings(
+    pub(crate) async fn get_schema_settings(
         &self,
         request: Request<v1::GetSchemaSettingsRequest>,
     ) -> Result<Response<v1::GetSchemaSettingsResponse>, Status> {
@@ -132,7 +130,7 @@ impl SchemaService for Schemas {
         }))
     }
 
-    async fn alter_schema_settings(
+    pub(crate) async fn alter_schema_settings(
         &self,
         request: Request<v1::AlterSchemaSettingsRequest>,
     ) -> Result<Response<v1::AlterSchemaSettingsResponse>, Status> {

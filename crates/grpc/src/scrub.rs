@@ -4,7 +4,6 @@ use highwater_operations as ops;
 use highwater_proto::{PartitionIndex, v1};
 use highwater_storage::{LogId, RaftIndex};
 use tonic::{Request, Response, Status};
-use v1::scrub_service_server::ScrubService;
 
 use super::decode::caller;
 
@@ -12,9 +11,8 @@ use super::decode::caller;
 #[derive(Clone)]
 pub(crate) struct Scrub(pub(crate) ops::Scrubbing);
 
-#[tonic::async_trait]
-impl ScrubService for Scrub {
-    async fn scrub(
+impl Scrub {
+    pub(crate) async fn scrub(
         &self,
         request: Request<v1::ScrubRequest>,
     ) -> Result<Response<v1::ScrubResponse>, Status> {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use highwater_operations as ops;
 use highwater_proto::v1;
 use tonic::{Request, Response, Status};
-use v1::slow_log_service_server::SlowLogService;
 
 use super::decode::caller;
 
@@ -13,9 +12,8 @@ use super::decode::caller;
 #[derive(Clone)]
 pub(crate) struct SlowLog(pub(crate) ops::Cluster);
 
-#[tonic::async_trait]
-impl SlowLogService for SlowLog {
-    async fn list_slow_operations(
+impl SlowLog {
+    pub(crate) async fn list_slow_operations(
         &self,
         request: Request<v1::ListSlowOperationsRequest>,
     ) -> Result<Response<v1::ListSlowOperationsResponse>, Status> {

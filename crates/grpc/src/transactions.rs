@@ -13,7 +13,6 @@ use highwater_proto::{ApiError, v1};
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 use v1::transaction_owner::Owner as WireOwner;
-use v1::transactions_service_server::TransactionsService;
 
 use super::decode::{caller, invalid, partition};
 use super::encode::topic_id;
@@ -23,9 +22,8 @@ use super::produce;
 /// The transactions service.
 pub(crate) struct Transactions(pub(crate) ops::Transactions);
 
-#[tonic::async_trait]
-impl TransactionsService for Transactions {
-    async fn end_transaction(
+impl Transactions {
+    pub(crate) async fn end_transaction(
         &self,
         request: Request<v1::EndTransactionRequest>,
     ) -> Result<Response<v1::EndTransactionResponse>, Status> {
@@ -53,7 +51,7 @@ impl TransactionsService for Transactions {
         }))
     }
 
-    async fn commit_and_produce(
+    pub(crate) async fn commit_and_produce(
         &self,
         request: Request<v1::CommitAndProduceRequest>,
     ) -> Result<Response<v1::CommitAndProduceResponse>, Status> {
@@ -84,7 +82,7 @@ impl TransactionsService for Transactions {
         Ok(Response::new(response.unwrap_or_default()))
     }
 
-    async fn list_transactions(
+    pub(crate) async fn list_transactions(
         &self,
         request: Request<v1::ListTransactionsRequest>,
     ) -> Result<Response<v1::ListTransactionsResponse>, Status> {
@@ -110,7 +108,7 @@ impl TransactionsService for Transactions {
         }))
     }
 
-    async fn describe_transaction(
+    pub(crate) async fn describe_transaction(
         &self,
         request: Request<v1::DescribeTransactionRequest>,
     ) -> Result<Response<v1::DescribeTransactionResponse>, Status> {
@@ -125,7 +123,7 @@ impl TransactionsService for Transactions {
         }))
     }
 
-    async fn abort_transaction(
+    pub(crate) async fn abort_transaction(
         &self,
         request: Request<v1::AbortTransactionRequest>,
     ) -> Result<Response<v1::AbortTransactionResponse>, Status> {

@@ -22,9 +22,11 @@ type Answer<'a, T> = BoxFuture<'a, Result<Response<T>, Status>>;
 pub(crate) struct Method(Arc<dyn Fn(Request<Bytes>) -> Answer<'static, Bytes> + Send + Sync>);
 
 impl Method {
-    pub(crate) fn new<S, Q, R>(
+    /// `_declared` is the same method of the generated trait. Only its types are used.
+    pub(crate) fn new<S, Q, R, Api: ?Sized>(
         service: &Arc<S>,
         call: for<'a> fn(&'a S, Request<Q>) -> Answer<'a, R>,
+        _declared: for<'a> fn(&'a Api, Request<Q>) -> Answer<'a, R>,
     ) -> Self
     where
         S: Send + Sync + 'static,

@@ -3,7 +3,6 @@
 use highwater_operations as ops;
 use highwater_proto::{BrokerId, v1};
 use tonic::{Request, Response, Status};
-use v1::upkeep_service_server::UpkeepService;
 
 use super::decode::caller;
 use super::encode::count;
@@ -12,9 +11,8 @@ use super::placement::planned;
 /// The upkeep service.
 pub(crate) struct Upkeep(pub(crate) ops::Cluster, pub(crate) ops::Placement);
 
-#[tonic::async_trait]
-impl UpkeepService for Upkeep {
-    async fn balance(
+impl Upkeep {
+    pub(crate) async fn balance(
         &self,
         request: Request<v1::BalanceRequest>,
     ) -> Result<Response<v1::BalanceResponse>, Status> {
@@ -26,7 +24,7 @@ impl UpkeepService for Upkeep {
         }))
     }
 
-    async fn check_stop(
+    pub(crate) async fn check_stop(
         &self,
         request: Request<v1::CheckStopRequest>,
     ) -> Result<Response<v1::CheckStopResponse>, Status> {
@@ -40,7 +38,7 @@ impl UpkeepService for Upkeep {
         }))
     }
 
-    async fn set_maintenance(
+    pub(crate) async fn set_maintenance(
         &self,
         request: Request<v1::SetMaintenanceRequest>,
     ) -> Result<Response<v1::SetMaintenanceResponse>, Status> {
@@ -52,7 +50,7 @@ impl UpkeepService for Upkeep {
         Ok(Response::new(v1::SetMaintenanceResponse {}))
     }
 
-    async fn count_leaderships(
+    pub(crate) async fn count_leaderships(
         &self,
         request: Request<v1::CountLeadershipsRequest>,
     ) -> Result<Response<v1::CountLeadershipsResponse>, Status> {
@@ -64,7 +62,7 @@ impl UpkeepService for Upkeep {
         }))
     }
 
-    async fn describe_broker_config(
+    pub(crate) async fn describe_broker_config(
         &self,
         request: Request<v1::DescribeBrokerConfigRequest>,
     ) -> Result<Response<v1::DescribeBrokerConfigResponse>, Status> {
@@ -81,7 +79,7 @@ impl UpkeepService for Upkeep {
         Ok(Response::new(v1::DescribeBrokerConfigResponse { values }))
     }
 
-    async fn alter_cluster_config(
+    pub(crate) async fn alter_cluster_config(
         &self,
         request: Request<v1::AlterClusterConfigRequest>,
     ) -> Result<Response<v1::AlterClusterConfigResponse>, Status> {
@@ -94,7 +92,7 @@ impl UpkeepService for Upkeep {
         Ok(Response::new(v1::AlterClusterConfigResponse {}))
     }
 
-    async fn read_recent_log(
+    pub(crate) async fn read_recent_log(
         &self,
         request: Request<v1::ReadRecentLogRequest>,
     ) -> Result<Response<v1::ReadRecentLogResponse>, Status> {
