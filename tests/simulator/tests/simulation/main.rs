@@ -34,6 +34,8 @@ const OVERRULING: [u64; 2] = [7, 23];
 const RARE: [u64; 2] = [40, 98];
 /// The same with a cached partition.
 const RARE_CACHED: u64 = 5;
+/// The same with rights and feature levels that change.
+const RARE_ADMINISTERED: u64 = 109;
 /// The same with recoveries.
 const RARE_RECOVERED: u64 = 13;
 /// The same with clients that ask where partitions end.
@@ -98,7 +100,7 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
         "{counts}"
     );
     let administered = with(|it| it.administered = true);
-    counts += clean(seeds(2, 4), &administered);
+    counts += clean(seeds(2, 4).chain([RARE_ADMINISTERED]), &administered);
     let recovered = with(|it| it.recovered = true);
     counts += clean(
         seeds(1, 4).chain([RARE_RECOVERED, KEPT_RECOVERED]),

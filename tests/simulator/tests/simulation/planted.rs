@@ -8,7 +8,7 @@ use super::with;
 const SEEDS: u64 = 200;
 
 /// Each bug, the promise that it breaks, and a seed that shows it. That is tried first, and may be
-/// another one after a change of the simulator.
+/// another one after a change of the simulator: `--nocapture` shows those, which cost a search.
 const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::AckBeforeSync, Check::AckIsDurable, 1),
     (Bug::ReplyBeforeSync, Check::HealthyReplicasGoOn, 2),
@@ -27,12 +27,12 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::ReferenceBeforeBytes, Check::AckIsDurable, 0),
     (Bug::LeaderCountsItself, Check::AckIsDurable, 1),
     (Bug::NoSyncAtRecovery, Check::LogsComeBack, 0),
-    (Bug::SyncRetried, Check::LogsComeBack, 107),
+    (Bug::SyncRetried, Check::LogsComeBack, 34),
     (Bug::LogClearedBeforeSnapshot, Check::LogsComeBack, 0),
     (Bug::ConflictKept, Check::StateFollowsLog, 9),
-    (Bug::ProposalNotFenced, Check::StoredOnce, 17),
+    (Bug::ProposalNotFenced, Check::StoredOnce, 53),
     (Bug::IndefiniteTakenForFailed, Check::FailedMeansFailed, 5),
-    (Bug::MembersNotDurable, Check::Liveness, 94),
+    (Bug::MembersNotDurable, Check::Liveness, 2),
     (Bug::RetentionPastLogStart, Check::NoAckedLoss, 0),
     (Bug::OrphansDeleted, Check::HealthyReplicasGoOn, 0),
     (Bug::DamageNotRepaired, Check::Liveness, 3),
@@ -45,7 +45,7 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::LeaseUnderPause, Check::OffsetsOnlyGrow, 9),
     (Bug::RightsOfOldImage, Check::RevocationHolds, 0),
     (Bug::RightsCheckedBeforePlan, Check::RevocationHolds, 0),
-    (Bug::LevelRaisedPastBroker, Check::LevelFitsBrokers, 2),
+    (Bug::LevelRaisedPastBroker, Check::LevelFitsBrokers, 8),
     (Bug::OldBrokerAdmitted, Check::LevelFitsBrokers, 1),
     (Bug::LevelRaisedUnused, Check::LevelFollowsUse, 0),
     (Bug::SilenceNotAwaited, Check::OnlyLostAbandoned, 1),
@@ -55,7 +55,7 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::EndNotConfirmed, Check::EndIsCurrent, 7),
     (Bug::NoReadBack, Check::NoAckedLoss, 1),
     (Bug::EvictedBeforeRecorded, Check::KeptForItsTime, 0),
-    (Bug::CopiedWithGap, Check::KeptForItsTime, 25),
+    (Bug::CopiedWithGap, Check::KeptForItsTime, 38),
     (Bug::CommitsNotPaused, Check::PointsRestore, 1),
     (Bug::TailLeftOut, Check::PointsRestore, 1),
     (Bug::StaleWithoutTail, Check::PointsRestore, 1),
@@ -77,7 +77,12 @@ fn every_planted_bug_is_found() {
     let is_missed = |(bug, check, finder): &(Bug, Check, u64)| {
         let options = with(|it| it.bug = Some(*bug));
         let mut seeds = std::iter::once(*finder).chain(0..SEEDS);
-        !seeds.any(|seed| sim::run(seed, &options).is_err_and(|it| it.violation.check == *check))
+        let found = seeds
+            .find(|seed| sim::run(*seed, &options).is_err_and(|it| it.violation.check == *check));
+        if let Some(seed) = found.filter(|seed| seed != finder) {
+            eprintln!("{bug:?} is found by seed {seed}, and not by {finder}");
+        }
+        found.is_none()
     };
     let missed = Vec::from_iter(FINDERS.into_iter().filter(is_missed));
     assert!(missed.is_empty(), "no seed goes red for {missed:?}");
