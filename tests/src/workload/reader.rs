@@ -15,8 +15,10 @@ use super::{RETRY_PAUSE, Shared};
 use crate::history::{Moment, ReadOutcome};
 use crate::stamp::Place;
 
-/// How long one poll waits for records, in milliseconds.
+/// How long one poll waits for records while other partitions wait for their turn, in milliseconds.
 const POLL_MS: u32 = 50;
+/// The same for a reader's only partition. Empty polls take the processor from the brokers.
+const SOLE_POLL_MS: u32 = 400;
 /// Bytes that a subscription may be ahead: few, so that credit runs out all the time.
 const CREDIT_BYTES: u64 = 32 << 10;
 
@@ -68,12 +70,16 @@ struct Reader {
 
 impl Reader {
     async fn poll(mut self, format: v1::RecordFormat) {
+        let wait_ms = match self.positions.len() {
+            1 => SOLE_POLL_MS,
+            _ => POLL_MS,
+        };
         while !self.shared.is_stopped() {
             for place in self.positions.keys().copied().collect::<Vec<_>>() {
                 let (from, number) = (self.positions[&place], self.number);
                 let history = &self.shared.history;
                 let id = history.note(|ledger| ledger.begin_read(place, number, from));
-                let outcome = read_page(&mut self.router, place, from, format, POLL_MS).await;
+                let outcome = read_page(&mut self.router, place, from, format, wait_ms).await;
                 history.note(|ledger| ledger.end_read(id, outcome.clone()));
                 self.go_on_after(place, &outcome).await;
             }
