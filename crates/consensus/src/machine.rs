@@ -121,7 +121,7 @@ pub enum Decision<R> {
         /// The answer.
         response: R,
         /// Delays the response until this index is applied, as for a duplicate of a batch that is
-        /// still in flight. `None` responds immediately.
+        /// still in flight. `None` waits for no entry. See also [`Machine::may_be_stale`].
         after: Option<RaftIndex>,
     },
 }
@@ -248,10 +248,10 @@ pub trait Machine: Send + 'static {
         None
     }
 
-    /// Whether `error` may be wrong if another leader has committed entries that this one lacks.
-    /// Such an error is given only after a majority has confirmed the leadership. A deposed leader
-    /// gives [`Refusal::NotLeader`] instead.
-    fn may_be_stale(_error: &Self::Error) -> bool {
+    /// Whether an error or a [`Decision::Answer`] may be wrong if another leader has committed
+    /// entries that this one lacks. It is then given only after a majority has confirmed the
+    /// leadership, and a deposed leader gives a [`Refusal`] instead.
+    fn may_be_stale(_outcome: Result<&Self::Response, &Self::Error>) -> bool {
         false
     }
 

@@ -13,6 +13,8 @@ use super::reply::{Outcome, Reply};
 pub(super) struct Waiters<M: Machine> {
     /// For their index to be applied.
     applied: Queue<M>,
+    /// Callers that wait for their index to be applied, and then become reads.
+    unconfirmed: Queue<M>,
     /// Callers that wait for their index to be on the leader's disk.
     synced: Queue<M>,
     /// Callers that wait for their index to be applied and on more voters than a majority.
@@ -24,6 +26,8 @@ pub(super) struct Waiters<M: Machine> {
 pub(super) enum Until {
     /// It is applied.
     Applied,
+    /// It is applied, and then a majority has confirmed the leadership.
+    Confirmed,
     /// It is on the leader's own disk.
     Synced,
     /// It is applied, and on the disks of this many voters.
@@ -45,6 +49,7 @@ impl<M: Machine> Waiters<M> {
     pub(super) fn new() -> Self {
         Self {
             applied: Queue::new(),
+            unconfirmed: Queue::new(),
             synced: Queue::new(),
             held: Queue::new(),
         }
@@ -60,6 +65,7 @@ impl<M: Machine> Waiters<M> {
     ) {
         let (queue, holders) = match until {
             Until::Applied => (&mut self.applied, 0),
+            Until::Confirmed => (&mut self.unconfirmed, 0),
             Until::Synced => (&mut self.synced, 0),
             Until::Held(holders) => (&mut self.held, holders),
         };
@@ -74,6 +80,14 @@ impl<M: Machine> Waiters<M> {
     /// Answers the callers that wait for an index up to `applied` to be applied.
     pub(super) fn applied(&mut self, applied: RaftIndex) {
         self.applied.answer(applied);
+    }
+
+    /// Takes a caller whose index is at most `applied`, and who now waits for a majority to confirm
+    /// the leadership.
+    pub(super) fn next_to_confirm(&mut self, applied: RaftIndex) -> Option<(Reply<M>, Outcome<M>)> {
+        let queue = &mut self.unconfirmed.0;
+        let waiter = queue.pop_front_if(|waiter| waiter.index <= applied)?;
+        Some((waiter.reply, waiter.outcome))
     }
 
     /// Whether any request waits for [`Waiters::synced`].
@@ -124,7 +138,7 @@ impl<M: Machine> Waiters<M> {
 
     /// The entries from `from` on never reached the log.
     pub(super) fn refuse_from(&mut self, from: RaftIndex, refusal: &Refusal) {
-        for queue in [&mut self.applied, &mut self.synced, &mut self.held] {
+        for queue in self.queues() {
             let kept = queue.end(from.previous());
             for waiter in queue.0.drain(kept..) {
                 waiter.reply.refuse(refusal.clone());
@@ -134,7 +148,7 @@ impl<M: Machine> Waiters<M> {
 
     /// Leadership ended. The proposed entries may or may not commit.
     pub(super) fn abandon(&mut self) {
-        for queue in [&mut self.applied, &mut self.synced, &mut self.held] {
+        for queue in self.queues() {
             for waiter in queue.0.drain(..) {
                 waiter.reply.refuse(match waiter.outcome {
                     Ok(_) => Refusal::Indefinite,
@@ -143,6 +157,15 @@ impl<M: Machine> Waiters<M> {
                 });
             }
         }
+    }
+
+    fn queues(&mut self) -> [&mut Queue<M>; 4] {
+        [
+            &mut self.applied,
+            &mut self.unconfirmed,
+            &mut self.synced,
+            &mut self.held,
+        ]
     }
 }
 

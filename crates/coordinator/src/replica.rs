@@ -30,6 +30,7 @@ use super::machine::{CoordinatorMachine, Limits};
 use super::published::CoordinatorView;
 use super::sessions::Sessions;
 use super::snapshot::BadSnapshot;
+use super::transaction::Answer;
 
 /// One Raft replica of a coordinator: the state machine, the timers that it keeps while it is the
 /// leader, and the view that it publishes to other threads.
@@ -331,6 +332,19 @@ impl Machine for CoordinatorReplica {
             Command::ExpireOffsets { .. } => self.machine.decide(command, now),
             command => self.machine.decide(command, dated),
         }
+    }
+
+    fn may_be_stale(outcome: Result<&Response, &Error>) -> bool {
+        // These rely on the absence of state.
+        matches!(
+            outcome,
+            Ok(Response::Transaction(
+                Answer::Refused(_)
+                    | Answer::Claimed(_)
+                    | Answer::Traced(_)
+                    | Answer::Transactions(_)
+            ))
+        )
     }
 
     fn heard(&mut self, heard: Heard) {

@@ -213,8 +213,16 @@ impl Machine for GroupMachine {
         each!(self, machine => machine.refuses_after())
     }
 
-    fn may_be_stale(error: &Error) -> bool {
-        matches!(error, Error::Partition(error) if PartitionReplica::may_be_stale(error))
+    fn may_be_stale(outcome: Result<&Response, &Error>) -> bool {
+        match outcome {
+            Ok(Response::Partition(response)) => PartitionReplica::may_be_stale(Ok(response)),
+            Err(Error::Partition(error)) => PartitionReplica::may_be_stale(Err(error)),
+            Ok(Response::Coordinator(response)) => CoordinatorReplica::may_be_stale(Ok(response)),
+            Err(Error::Coordinator(error)) => CoordinatorReplica::may_be_stale(Err(error)),
+            // A controller is confirmed before it gets a client's command. No machine gives the
+            // other errors.
+            Ok(Response::Controller(_)) | Err(_) => false,
+        }
     }
 
     fn heard(&mut self, heard: coordinator::Heard) {

@@ -162,7 +162,7 @@ impl TransactionUpkeep {
             // The commit can be answered: the client's next request queues after the completion.
             coordinator.view.wake(&[owner.delivery_key(number)]);
         }
-        match sent.answer(&coordinator).await {
+        match sent.answer().await {
             Ok(Answer::Done) if phase == Phase::Ongoing => {
                 self.metrics.timed_out.inc();
                 info!(%owner, timeout_ms, "aborted a transaction that timed out");

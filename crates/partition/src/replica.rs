@@ -93,7 +93,10 @@ impl Machine for PartitionReplica {
         self.machine.decide(&config, &limits, command, now)
     }
 
-    fn may_be_stale(error: &Error) -> bool {
+    fn may_be_stale(outcome: Result<&Response, &Error>) -> bool {
+        let Err(error) = outcome else {
+            return matches!(outcome, Ok(Response::LogEndsElsewhere));
+        };
         match error {
             // Callers give up on these, or send again under another producer id.
             Error::OutOfOrderSequence { .. }

@@ -133,8 +133,8 @@ impl Machine for Observed {
         Ok(decision)
     }
 
-    fn may_be_stale(error: &Error) -> bool {
-        GroupMachine::may_be_stale(error)
+    fn may_be_stale(outcome: Result<&Response, &Error>) -> bool {
+        GroupMachine::may_be_stale(outcome)
     }
 
     fn proposed(&mut self, index: RaftIndex, entry: &NewEntry) {

@@ -11,7 +11,7 @@ use highwater_machines::{self as replica, GroupMachine, HostedCoordinator};
 use highwater_proto::{ApiError, Reason};
 use highwater_storage::mutex::lock;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api_error;
 
@@ -49,13 +49,13 @@ pub async fn ask_about_transaction(
 ) -> Result<Answer, ApiError> {
     let Command::Act(owner, _) = &command else {
         let sent = SentCommand::new(coordinator, command, bytes, hook);
-        return sent.answer(coordinator).await;
+        return sent.answer().await;
     };
     let watch = coordinator.view.watch(&owner.watch_key());
     let by = Instant::now() + COMPLETION_WAIT;
     loop {
         let sent = SentCommand::new(coordinator, command.clone(), bytes, hook.clone());
-        let answer = sent.answer(coordinator).await;
+        let answer = sent.answer().await;
         let must_wait =
             matches!(&answer, Err(error) if error.reason == Reason::ConcurrentTransactions);
         if !must_wait || timeout_at(by, watch.changed()).await.is_err() {
@@ -95,9 +95,8 @@ impl SentCommand {
     ///
     /// # Errors
     /// What the coordinator refuses.
-    pub async fn answer(self, coordinator: &HostedCoordinator) -> Result<Answer, ApiError> {
-        let (replica, by) = (&coordinator.partition, Instant::now() + STEP_LIMIT);
-        let Ok(Ok(outcome)) = timeout_at(by, self.0).await else {
+    pub async fn answer(self) -> Result<Answer, ApiError> {
+        let Ok(Ok(outcome)) = timeout(STEP_LIMIT, self.0).await else {
             return Err(api_error::of_raft_to_coordinator(&Refusal::Indefinite));
         };
         let answer = match outcome {
@@ -110,15 +109,6 @@ impl SentCommand {
             }
             Err(error) => return Err(api_error::of_replica(error)),
         };
-        // These answers rely on the absence of state, and a deposed leader may lack newer state.
-        if matches!(
-            answer,
-            Answer::Refused(_) | Answer::Claimed(_) | Answer::Traced(_) | Answer::Transactions(_)
-        ) {
-            let confirmed = replica.shards.confirm_leadership(replica.group, by).await;
-            let deposed = Refusal::NotLeader { leader: None };
-            confirmed.map_err(|_| api_error::of_raft_to_coordinator(&deposed))?;
-        }
         match answer {
             Answer::Refused(error) => Err(api_error::of_coordinator(&error)),
             answer => Ok(answer),

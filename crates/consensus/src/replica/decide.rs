@@ -96,7 +96,12 @@ impl<M: Machine> GroupReplica<M> {
             .decide(command, gathered.next, context.now, &mut heard);
         self.machine.heard(heard);
         match decided {
-            Err(error) if M::may_be_stale(&error) => self.reads.add_error(reply, error),
+            Err(error) if M::may_be_stale(Err(&error)) => {
+                self.confirm(self.machine.refuses_after(), reply, Err(error));
+            }
+            Ok(Decision::Answer { response, after }) if M::may_be_stale(Ok(&response)) => {
+                self.confirm(after, reply, Ok(response));
+            }
             Err(error) => match self.machine.refuses_after() {
                 Some(index) => self.waiters.add(index, Until::Applied, reply, Err(error)),
                 None => reply.answer(Err(error)),

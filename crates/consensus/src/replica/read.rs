@@ -5,7 +5,7 @@
 //! Bridging Theory and Practice", 6.4). All reads of one turn share one such round. A lost round is
 //! repeated with the next heartbeat.
 //!
-//! An error that tells what the log lacks is such a read too: see [`Machine::may_be_stale`].
+//! An answer that tells what the log lacks is such a read too: see [`Machine::may_be_stale`].
 
 use std::collections::VecDeque;
 
@@ -16,8 +16,9 @@ use crate::Error;
 use crate::effects::ReadNumber;
 use crate::event::Event;
 use crate::machine::{Machine, Refusal, Role};
-use crate::reply::Reply;
+use crate::reply::{Outcome, Reply};
 use crate::request::Answer;
+use crate::waiters::Until;
 
 /// Reads of one group that may wait at once. They wait for a round trip, or until leadership is
 /// lost.
@@ -29,8 +30,8 @@ type ReadAnswer = Answer<Result<RaftIndex, Error>>;
 enum Read<M: Machine> {
     /// It gets the index.
     Index(ReadAnswer),
-    /// It gets the error that its command has met.
-    Error(Reply<M>, M::Error),
+    /// It gets the outcome of a command that has written nothing.
+    Outcome(Reply<M>, Outcome<M>),
 }
 
 impl<M: Machine> Read<M> {
@@ -38,14 +39,14 @@ impl<M: Machine> Read<M> {
         match self {
             // The caller may have stopped waiting.
             Self::Index(answer) => drop(answer.send(Ok(index))),
-            Self::Error(reply, error) => reply.answer(Err(error)),
+            Self::Outcome(reply, outcome) => reply.answer(outcome),
         }
     }
 
     fn refuse(self, refusal: Refusal) {
         match self {
             Self::Index(answer) => drop(answer.send(Err(refusal.into()))),
-            Self::Error(reply, _) => reply.refuse(refusal),
+            Self::Outcome(reply, _) => reply.refuse(refusal),
         }
     }
 }
@@ -79,7 +80,7 @@ impl<M: Machine> Reads<M> {
         let most = match read {
             Read::Index(_) => MAX_READS,
             // A flood of refused commands leaves room for readers.
-            Read::Error(..) => MAX_READS / 2,
+            Read::Outcome(..) => MAX_READS / 2,
         };
         if self.count >= most {
             return read.refuse(Refusal::Busy {
@@ -88,11 +89,6 @@ impl<M: Machine> Reads<M> {
         }
         self.count += 1;
         self.unasked.push(read);
-    }
-
-    /// Answers `reply` with `error` once a majority has confirmed the leadership.
-    pub(super) fn add_error(&mut self, reply: Reply<M>, error: M::Error) {
-        self.add(Read::Error(reply, error));
     }
 
     /// A majority confirmed the round `number`, and with it all before it.
@@ -136,8 +132,23 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
+    /// Gives `outcome` once `after` is applied and a majority has confirmed the leadership. The
+    /// commit of `after` confirms nothing: followers may have stored it before the command came.
+    pub(super) fn confirm(
+        &mut self,
+        after: Option<RaftIndex>,
+        reply: Reply<M>,
+        outcome: Outcome<M>,
+    ) {
+        let after = after.unwrap_or_default();
+        self.waiters.add(after, Until::Confirmed, reply, outcome);
+    }
+
     /// Starts a confirmation round for new reads. Returns true if Raft has work as a result.
     pub(super) fn ask_reads(&mut self) -> Result<bool, Error> {
+        while let Some((reply, outcome)) = self.waiters.next_to_confirm(self.applied_index()) {
+            self.reads.add(Read::Outcome(reply, outcome));
+        }
         if self.reads.unasked.is_empty() {
             return Ok(false);
         }
@@ -172,7 +183,7 @@ mod tests {
         let mut reads = Reads::<Words>::new();
         let refused = (0..MAX_READS).filter(|_| {
             let (reply, mut answered) = Reply::once();
-            reads.add_error(reply, WordError::Missing);
+            reads.add(Read::Outcome(reply, Err(WordError::Missing)));
             let answer = answered.try_recv();
             matches!(answer, Ok(Err(WordError::Refused(Refusal::Busy { .. }))))
         });

@@ -90,6 +90,9 @@ impl Words {
     }
 }
 
+/// The answer to "nowhere". It depends on all proposals, and a deposed leader must not give it.
+const NOWHERE: RaftIndex = RaftIndex(999);
+
 impl Machine for Words {
     type Command = Add;
     /// The index at which the word stands.
@@ -116,6 +119,12 @@ impl Machine for Words {
         {
             return Err(WordError::Missing);
         }
+        if word == "nowhere" {
+            return Ok(Decision::Answer {
+                response: NOWHERE,
+                after: self.pending.last().map(|(index, _)| *index),
+            });
+        }
         if let Some(joined) = word.strip_prefix('+') {
             let pending = self.pending.iter().find(|(_, word)| word == joined);
             let after = pending.map(|(index, _)| *index);
@@ -135,8 +144,8 @@ impl Machine for Words {
         pending.find_map(|(index, word)| (word == "rule").then_some(*index))
     }
 
-    fn may_be_stale(error: &WordError) -> bool {
-        *error == WordError::Missing
+    fn may_be_stale(outcome: Result<&RaftIndex, &WordError>) -> bool {
+        matches!(outcome, Ok(&NOWHERE) | Err(WordError::Missing))
     }
 
     fn proposed(&mut self, index: RaftIndex, entry: &NewEntry) {

@@ -227,7 +227,7 @@ impl Transactions {
         number: u64,
         sent: Sent,
     ) -> Result<Committed, ApiError> {
-        let answer = match sent.end.answer(&place.coordinator).await {
+        let answer = match sent.end.answer().await {
             Ok(answer) => answer,
             // A copy of the request came first. This waits for its outcome.
             Err(error) if error.reason == Reason::ConcurrentTransactions => {

@@ -14,6 +14,7 @@ use super::{ControllerClient, ControllerLocation, ControllerReply, not_controlle
 impl ControllerClient {
     /// As [`execute_here`](Self::execute_here), once a majority has confirmed this controller. One
     /// that has been replaced would refuse a command, or find nothing to change, by old metadata.
+    /// The confirmation comes first, so that without a majority the command fails for certain.
     ///
     /// # Errors
     /// As [`ask`](Self::ask), and `NOT_CONTROLLER` without a search for another.
