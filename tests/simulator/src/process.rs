@@ -13,7 +13,7 @@ use highwater_consensus::{
 use highwater_controller::{self as controller, CONTROLLER_GROUP, ClusterView, ControllerReplica};
 use highwater_coordinator::{self as coordinator, CoordinatorReplica};
 use highwater_machines::{Command, GroupMachine};
-use highwater_partition::{Leaderships, Limits, PartitionReplica, PartitionShared};
+use highwater_partition::{Leaderships, Limits, PartitionReplica, PartitionRole, PartitionShared};
 use highwater_proto::internal::v1::PartitionSnapshot;
 use highwater_storage::{
     AppliedState, LogReader, LogSpec, Pressure, RaftIndex, RecoveredLog, Store,
@@ -32,7 +32,7 @@ use super::disk::SyncInFlight;
 use super::managed::Agent;
 use super::node::Placed;
 use super::observed::{Notebook, Notes, Observed};
-use super::plan::Plan;
+use super::plan::{Plan, is_plain};
 use super::queues::DEAD_LETTER_GROUP;
 
 /// None that a run reaches.
@@ -336,8 +336,10 @@ impl Process {
     /// ticks through.
     pub(super) fn turn(&mut self, now: Timestamp) -> Turned {
         self.is_turn_planned = false;
-        let groups = self.hosted.keys();
-        let statuses = groups.filter_map(|group| Some((*group, self.shard.status(*group)?)));
+        let led = self.hosted.iter().filter(|(group, hosted)| {
+            is_plain(**group) && !matches!(hosted.shared.role(), PartitionRole::Following { .. })
+        });
+        let statuses = led.filter_map(|(group, _)| Some((*group, self.shard.status(*group)?)));
         let before = statuses.map(|(group, it)| (group, (it.members, it.applied)));
         self.before_turn = before.collect();
         if self.store.checkpoint_pressure() < Pressure::TurnsMustWait {
@@ -376,7 +378,8 @@ impl Process {
         failed
     }
 
-    /// The members of a group and its applied index when the last turn began.
+    /// The members and the applied index of a plain group that was led here when the last turn
+    /// began.
     pub(super) fn before_turn(&self, group: GroupId) -> Option<&(Members, RaftIndex)> {
         self.before_turn.get(&group)
     }

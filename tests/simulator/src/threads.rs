@@ -185,7 +185,7 @@ impl World {
 
     pub(super) fn begin_new_file(&mut self, id: NodeId, file: NewFile) {
         let takes = self.jitter.within(20..=10 * MS);
-        let event = Event::NewFile(id, self.nodes[id.0].life, file);
+        let event = Event::NewFile(id, self.nodes[id.0].life, Box::new(file));
         self.schedule.after(takes, event);
     }
 

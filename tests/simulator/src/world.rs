@@ -50,7 +50,7 @@ pub(super) enum Event {
     Heartbeat(NodeId, u64, u64),
     Checkpoint(NodeId, u64),
     DiskRead(NodeId, u64, Box<DiskRead>),
-    NewFile(NodeId, u64, NewFile),
+    NewFile(NodeId, u64, Box<NewFile>),
     Pull(NodeId, u64, Box<Pulling>),
     Upkeep(NodeId, u64),
     Clean(NodeId, u64, Box<Cleaning>),

@@ -32,7 +32,8 @@ pub(super) struct Handle {
 
 impl Handle {
     pub(super) fn new(fs: &SimFs, machine: &mut Machine, id: FileId, name: &str) -> Self {
-        *machine.handles.entry(id).or_default() += 1;
+        machine.handles += 1;
+        machine.usage.hold(id, &machine.disk);
         Self {
             fs: fs.clone(),
             id,
@@ -76,13 +77,9 @@ impl Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        let mut machine = self.fs.machine();
-        if let Some(count) = machine.handles.get_mut(&self.id) {
-            *count -= 1;
-            if *count == 0 {
-                machine.handles.remove(&self.id);
-            }
-        }
+        let machine = &mut *self.fs.machine();
+        machine.handles -= 1;
+        machine.usage.release(self.id, &machine.disk);
     }
 }
 

@@ -27,8 +27,9 @@ mod inode;
 mod names;
 #[cfg(test)]
 mod tests;
+mod usage;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::path::{Component, Path};
@@ -38,6 +39,7 @@ use self::disk::Disk;
 use self::handle::{Handle, Slices};
 use self::inode::{Inode, to_usize};
 use self::names::{Change, FileId, Name, Node, parent};
+use self::usage::Usage;
 use super::{DirEntry, Error, File, Fs, FsOperation, LockGuard, Result};
 use crate::mutex::lock;
 use crate::sync::{Mutex, MutexGuard};
@@ -82,7 +84,8 @@ pub struct Image {
 struct Machine {
     disk: Disk,
     locks: BTreeSet<Name>,
-    handles: HashMap<FileId, usize>,
+    handles: usize,
+    usage: Usage,
     handle_limit: Option<u64>,
     steps: u64,
     dies_at: Option<u64>,
@@ -115,9 +118,10 @@ impl SimFs {
 
     fn with_disk(disk: Disk) -> Self {
         let machine = Machine {
+            usage: Usage::of(&disk),
             disk,
             locks: BTreeSet::new(),
-            handles: HashMap::new(),
+            handles: 0,
             handle_limit: None,
             steps: 0,
             dies_at: None,
@@ -205,7 +209,7 @@ impl SimFs {
 
     /// How many file handles and maps are open.
     pub fn open_handles(&self) -> usize {
-        self.machine().handles.values().sum()
+        self.machine().handles
     }
 
     /// Changes the bytes of a file as a failing disk does: at once, durably, and without telling.
@@ -294,15 +298,8 @@ impl Machine {
         }
     }
 
-    /// Space is taken by every file that has a name or a handle.
     fn free_bytes(&self) -> u64 {
-        let named = self.disk.names.iter().filter_map(|(_, node)| match node {
-            Node::File(id) => Some(id),
-            Node::Dir => None,
-        });
-        let living: BTreeSet<FileId> = named.chain(self.handles.keys().copied()).collect();
-        let used = living.iter().map(|id| self.disk.inode(*id).len()).sum();
-        self.disk.capacity_bytes.saturating_sub(used)
+        self.disk.capacity_bytes.saturating_sub(self.usage.bytes())
     }
 
     fn create(&mut self, name: &str, len: u64) -> io::Result<FileId> {
@@ -319,6 +316,7 @@ impl Machine {
         let id = self.disk.next_file_id;
         self.disk.next_file_id += 1;
         self.disk.inodes.insert(id, Arc::new(Inode::new(len)));
+        self.usage.hold(id, &self.disk);
         self.disk
             .names
             .change(Change::Add(name.to_owned(), Node::File(id)));
@@ -348,8 +346,10 @@ impl Fs for SimFs {
         self.step(FsOperation::Rename, &from, |machine| {
             machine.file_id(&from)?;
             machine.expect_directory(parent(&to))?;
-            if machine.disk.names.get(&to) == Some(Node::Dir) {
-                return Err(io::ErrorKind::IsADirectory.into());
+            match machine.disk.names.get(&to) {
+                Some(Node::Dir) => return Err(io::ErrorKind::IsADirectory.into()),
+                Some(Node::File(id)) if from != to => machine.usage.release(id, &machine.disk),
+                _ => {}
             }
             machine
                 .disk
@@ -362,7 +362,8 @@ impl Fs for SimFs {
     fn remove_file(&self, path: &Path) -> Result<()> {
         let name = name_of(path);
         self.step(FsOperation::RemoveFile, &name, |machine| {
-            machine.file_id(&name)?;
+            let id = machine.file_id(&name)?;
+            machine.usage.release(id, &machine.disk);
             machine.disk.names.change(Change::Remove(name.clone()));
             Ok(())
         })
@@ -407,6 +408,7 @@ impl Fs for SimFs {
         self.step(FsOperation::SyncDir, &name, |machine| {
             machine.expect_directory(&name)?;
             machine.disk.names.sync(&name);
+            machine.usage.sweep(&mut machine.disk);
             Ok(())
         })
     }

@@ -99,7 +99,8 @@ impl Names {
         directory: &'a str,
     ) -> impl Iterator<Item = (&'a str, Node)> {
         self.seen
-            .iter()
+            .range(directory.to_owned()..)
+            .take_while(move |(name, _)| name.starts_with(directory))
             .filter(move |(name, _)| parent(name) == directory)
             .map(|(name, node)| (name.rsplit('/').next().unwrap_or(name), *node))
     }

@@ -263,3 +263,30 @@ fn copy_on_write_needs_room_for_what_was_written_before() {
     fs.set_capacity_bytes(10_000);
     file.write_all_at(b"new", 0).unwrap();
 }
+
+#[test]
+fn a_file_takes_space_until_its_name_and_its_last_handle_are_gone() {
+    let (fs, file) = with_file();
+    fs.set_capacity_bytes(10_000);
+    drop(fs.create(path("other"), 1000).unwrap());
+    fs.rename(path("other"), path("other")).unwrap();
+    fs.rename(path("other"), path("file")).unwrap();
+    assert_eq!(fs.free_bytes().unwrap(), 808);
+    assert_eq!(fs.crash(CrashMode::Process, 0).free_bytes().unwrap(), 9000);
+    drop(file);
+    assert_eq!(fs.free_bytes().unwrap(), 9000);
+    fs.remove_file(path("file")).unwrap();
+    assert_eq!(fs.free_bytes().unwrap(), 10_000);
+}
+
+#[test]
+fn a_removed_file_is_forgotten_once_no_power_loss_can_bring_it_back() {
+    let (fs, _) = with_file();
+    fs.create_dir_all(path("folder")).unwrap();
+    fs.remove_file(path("file")).unwrap();
+    fs.sync_dir(path("folder")).unwrap();
+    let after = fs.crash(CrashMode::PowerDropped, 0);
+    assert_eq!(bytes_of(&after, "file")[..3], *b"old");
+    fs.sync_dir(path("")).unwrap();
+    assert!(fs.machine().disk.inodes.is_empty());
+}
