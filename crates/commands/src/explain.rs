@@ -17,7 +17,10 @@ pub fn explain(what: impl Into<String>, error: &Error) -> Failure {
         | Error::Delivery { source: api, .. } => explain_api(what.into(), error, api),
         Error::DeliveryTimeout {
             last: Some(last), ..
-        } => Failure::new(what, format!("{error}; the last attempt: {}", last.message)),
+        } => {
+            let why = format!("{error}; the last attempt: {}", last.message);
+            with_remedy(Failure::new(what, why), last.reason, "TOPIC")
+        }
         _ => Failure::new(what, error),
     };
     failure.because(error)
@@ -126,15 +129,12 @@ fn explain_api(what: String, error: &Error, api: &ApiError) -> Failure {
         Error::Partition { topic, .. } => topic,
         _ => "TOPIC",
     };
-    match remedy(api.reason, topic) {
-        Some(remedy) => failure.remedy(remedy),
-        None => failure,
-    }
+    with_remedy(failure, api.reason, topic)
 }
 
-/// Advice specific to the command line, which the broker's message cannot give.
-fn remedy(reason: Reason, topic: &str) -> Option<String> {
-    Some(match reason {
+/// Adds advice specific to the command line, which the broker's message cannot give.
+fn with_remedy(failure: Failure, reason: Reason, topic: &str) -> Failure {
+    let remedy = match reason {
         Reason::InvalidReplicationFactor => {
             "see how many brokers there are: highwater cluster brokers".into()
         }
@@ -152,8 +152,12 @@ fn remedy(reason: Reason, topic: &str) -> Option<String> {
         Reason::OffsetOutOfRange => {
             format!("to see the valid offsets: highwater topic describe {topic}")
         }
-        _ => return None,
-    })
+        Reason::NotLeaderOrFollower | Reason::LeaderNotAvailable => {
+            format!("if no leader is elected, see why: highwater topic explain {topic}")
+        }
+        _ => return failure,
+    };
+    failure.remedy(remedy)
 }
 
 /// The failure to do `what` because there is no topic `name` among those that are `known`.
@@ -294,6 +298,17 @@ mod tests {
         let text = explain("cannot produce", &error).to_string();
         assert!(text.contains("t/3: 500 MiB are left (DISK_FULL)"), "{text}");
         assert!(text.contains("highwater topic trim"), "{text}");
+    }
+
+    #[test]
+    fn a_record_that_found_no_leader_says_where_to_see_why() {
+        let error = Error::DeliveryTimeout {
+            waited: std::time::Duration::from_secs(120),
+            maybe_stored: false,
+            last: Some(ApiError::new(Reason::NotLeaderOrFollower, "not here")),
+        };
+        let text = explain("cannot produce", &error).to_string();
+        assert!(text.ends_with("highwater topic explain TOPIC"), "{text}");
     }
 
     #[test]
