@@ -20,6 +20,8 @@ use crate::positions::{self, Position};
 
 /// The error heading if the whole command fails.
 const WHAT: &str = "cannot trim topics";
+/// The error heading if the other partitions are trimmed all the same.
+const WHAT_OF_ONE: &str = "cannot trim a partition";
 
 /// Options of `highwater topic trim`.
 #[derive(Debug, Args)]
@@ -86,7 +88,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     for name in options.selection.names(&admin).await? {
         let what = format!("cannot trim topic \"{name}\"");
         match find(&admin, &what, &name, &options).await {
-            Ok(found) => plan.extend(planned(&name, &found, &what, context)),
+            Ok(found) => plan.extend(planned(&name, &found, context)),
             Err(failure) => context.report(&failure),
         }
     }
@@ -147,12 +149,7 @@ async fn find(
 
 /// What is to be done in each partition of `topic`. Offsets beyond the end are reported: nothing
 /// can be kept from there.
-fn planned(
-    topic: &str,
-    found: &[(Position, bool)],
-    what: &str,
-    context: &CommandContext,
-) -> Vec<Trimmed> {
+fn planned(topic: &str, found: &[(Position, bool)], context: &CommandContext) -> Vec<Trimmed> {
     let mut planned = Vec::new();
     for (position, is_open) in found {
         let Position {
@@ -168,7 +165,7 @@ fn planned(
             );
             if *offset > held.end {
                 let remedy = "try again when it has ended; see: highwater transaction list";
-                context.report(&Failure::new(what, why).remedy(remedy));
+                context.report(&Failure::new(WHAT_OF_ONE, why).remedy(remedy));
                 continue;
             }
             context.note(&why);
@@ -178,10 +175,9 @@ fn planned(
                 "{topic}/{partition}: offset {offset} does not exist yet; the next offset is {}",
                 held.end
             );
-            context.report(
-                &Failure::new(what, why)
-                    .remedy("to delete all records whatever their number: --before end"),
-            );
+            let remedy =
+                format!("to empty it: highwater topic trim {topic} -p {partition} --before end");
+            context.report(&Failure::new(WHAT_OF_ONE, why).remedy(remedy));
             continue;
         }
         planned.push(Trimmed {
