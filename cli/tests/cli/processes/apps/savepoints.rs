@@ -210,6 +210,8 @@ async fn a_savepoint_that_does_not_fit_changes_nothing() {
             text.replacen(r#""partition":0"#, r#""partition":1"#, 1),
             "its checksum is wrong",
         ),
+        (text[..text.len() - 5].to_owned(), "its end is missing"),
+        (text.replacen('\n', "\n{\n", 1), "line 2 cannot be read"),
         (text.repeat(2), "it goes on after its end"),
         ("words".to_owned(), "it is no savepoint"),
     ] {

@@ -126,6 +126,8 @@ fn folder_of(path: &Path) -> &Path {
 
 pub(super) struct Reader {
     file: BufReader<File>,
+    /// How many were read.
+    lines: u64,
     checksum: crc32fast::Hasher,
 }
 
@@ -137,6 +139,7 @@ impl Reader {
         }
         let mut reader = Self {
             file: BufReader::new(File::open(path)?),
+            lines: 0,
             checksum: crc32fast::Hasher::new(),
         };
         let line = reader.line()?;
@@ -154,11 +157,8 @@ impl Reader {
     /// `None` at the end, if the checksum is right.
     pub(super) fn record(&mut self) -> io::Result<Option<SavedRecord>> {
         let line = self.line()?;
-        if line.is_empty() {
-            return Err(damaged("its end is missing"));
-        }
         if line.starts_with(br#"{"crc32""#) {
-            let End { crc32 } = serde_json::from_slice(&line).map_err(damaged)?;
+            let End { crc32 } = self.parse(&line)?;
             if !self.file.fill_buf()?.trim_ascii().is_empty() {
                 return Err(damaged("it goes on after its end"));
             }
@@ -168,12 +168,24 @@ impl Reader {
                 .ok_or(damaged("its checksum is wrong"));
         }
         self.checksum.update(&line);
-        serde_json::from_slice(&line).map(Some).map_err(damaged)
+        self.parse(&line).map(Some)
+    }
+
+    /// Parses the line that was read last.
+    fn parse<'a, T: Deserialize<'a>>(&mut self, line: &'a [u8]) -> io::Result<T> {
+        match serde_json::from_slice(line) {
+            Ok(value) => Ok(value),
+            Err(error) if error.is_eof() && self.file.fill_buf()?.is_empty() => {
+                Err(damaged("its end is missing"))
+            }
+            Err(_) => Err(damaged(format_args!("line {} cannot be read", self.lines))),
+        }
     }
 
     fn line(&mut self) -> io::Result<Vec<u8>> {
         let mut line = Vec::new();
         (self.file.by_ref().take(MAX_LINE_BYTES)).read_until(b'\n', &mut line)?;
+        self.lines += 1;
         line.truncate(line.trim_ascii_end().len());
         Ok(line)
     }
