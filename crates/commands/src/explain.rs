@@ -146,7 +146,7 @@ fn with_remedy(failure: Failure, reason: Reason, topic: &str) -> Failure {
             "make room: highwater topic trim or highwater topic delete; see highwater cluster info"
                 .into()
         }
-        Reason::DataLoss | Reason::StorageError => {
+        Reason::DataLoss | Reason::StorageError | Reason::CoordinatorNotAvailable => {
             "see what is wrong: highwater cluster health".into()
         }
         Reason::OffsetOutOfRange => {
@@ -309,6 +309,13 @@ mod tests {
         };
         let text = explain("cannot produce", &error).to_string();
         assert!(text.ends_with("highwater topic explain TOPIC"), "{text}");
+    }
+
+    #[test]
+    fn a_coordinator_without_a_leader_points_to_the_health_of_the_cluster() {
+        let error = Error::Api(ApiError::new(Reason::CoordinatorNotAvailable, "no leader"));
+        let text = explain("cannot list transactions", &error).to_string();
+        assert!(text.ends_with("highwater cluster health"), "{text}");
     }
 
     #[test]
