@@ -443,20 +443,19 @@ fn guarded<T>(folder: &Path, call: impl FnOnce() -> fjall::Result<T>) -> Result<
     use ErrorKind::{PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
     let cause = match catch_panic(call) {
         Ok(Ok(value)) => return Ok(value),
-        Ok(Err(fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error))))
-            if matches!(
-                error.kind(),
-                StorageFull | QuotaExceeded | PermissionDenied | ReadOnlyFilesystem
-            ) =>
-        {
-            return Err(unusable(folder, &error));
+        Ok(Err(fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)))) => {
+            match error.kind() {
+                StorageFull | QuotaExceeded | PermissionDenied | ReadOnlyFilesystem => {
+                    return Err(unusable(folder, &error));
+                }
+                _ => error.to_string(),
+            }
         }
         Ok(Err(fjall::Error::Poisoned)) => {
             "its files could not be merged. One is damaged, or the disk lacks room for eight times \
              the state"
                 .to_owned()
         }
-        Ok(Err(fjall::Error::Io(error))) => error.to_string(),
         Ok(Err(error)) => format!("one of its files cannot be read ({error:?})"),
         Err(panic) => panic,
     };

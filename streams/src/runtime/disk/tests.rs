@@ -65,6 +65,15 @@ fn a_full_disk_is_no_damage_and_the_error_says_what_to_do() {
     assert!(matches!(error, Error::Store { is_damaged, .. } if !is_damaged));
 }
 
+#[test]
+fn a_missing_table_is_damage_in_the_words_of_the_system() {
+    let folder = tempfile::tempdir().unwrap();
+    let missing = fjall::LsmError::Io(std::io::Error::new(ErrorKind::NotFound, "no such file"));
+    let error = guarded::<()>(folder.path(), || Err(fjall::Error::Storage(missing))).unwrap_err();
+    let expected = "it is damaged (no such file)";
+    assert!(matches!(error, Error::Store { problem, .. } if problem == expected));
+}
+
 fn put(saved: &mut Saved, key: &str) -> Result<()> {
     let change = (key.as_bytes().into(), Some([b'v'; 1 << 16][..].into()));
     saved.write(vec![change], 7, None)
