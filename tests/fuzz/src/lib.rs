@@ -13,7 +13,9 @@ mod mirror;
 mod parts;
 mod peer;
 mod records;
+mod registry;
 mod remote;
+mod rules;
 mod schema;
 mod storage;
 mod streams;
@@ -92,6 +94,7 @@ targets! {
     credentials::sasl, sasl_seeds, 1;
     credentials::token, token_seeds, 1;
     credentials::certificate, certificate_seeds, 4;
+    rules::access_rule, seeds, 1;
     storage::segment, segment_seeds, 16;
     storage::journal, journal_seeds, 16;
     storage::checkpoint, checkpoint_seeds, 16;
@@ -102,6 +105,7 @@ targets! {
     schema::avro, avro_seeds, 64;
     schema::protobuf, protobuf_seeds, 64;
     schema::json_schema, json_seeds, 64;
+    registry::registry_record, seeds, 4;
     records::record_input, input_seeds, 16;
     records::record_output, output_seeds, 4;
     arguments::argument, seeds, 4;

@@ -186,6 +186,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     (
         "highwater-fuzz",
         &[
+            "highwater-access",
             "highwater-auth",
             "highwater-backup",
             "highwater-client",
@@ -196,6 +197,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-kafka",
             "highwater-partition",
             "highwater-proto",
+            "highwater-registry",
             "highwater-schema",
             "highwater-storage",
             "highwater-streams",
