@@ -9,17 +9,22 @@ use crate::failure::Failure;
 
 /// The failure to do `what` because of `error`.
 pub fn explain(what: impl Into<String>, error: &Error) -> Failure {
+    explain_for_topic(what, "TOPIC", error)
+}
+
+/// The same where the `topic` is known, so that the advice can name it.
+pub fn explain_for_topic(what: impl Into<String>, topic: &str, error: &Error) -> Failure {
     let failure = match error {
         Error::Connect { addresses, .. } => explain_connect(what, addresses, error),
         Error::Tls { addresses, problem } => explain_tls(what, addresses, problem),
         Error::Api(api)
         | Error::Partition { source: api, .. }
-        | Error::Delivery { source: api, .. } => explain_api(what.into(), error, api),
+        | Error::Delivery { source: api, .. } => explain_api(what.into(), topic, error, api),
         Error::DeliveryTimeout {
             last: Some(last), ..
         } => {
             let why = format!("{error}; the last attempt: {}", last.message);
-            with_remedy(Failure::new(what, why), last.reason, "TOPIC")
+            with_remedy(Failure::new(what, why), last.reason, topic)
         }
         _ => Failure::new(what, error),
     };
@@ -114,21 +119,17 @@ fn is_not_a_broker(problem: &str) -> bool {
     .any(|sign| problem.contains(sign))
 }
 
-fn explain_api(what: String, error: &Error, api: &ApiError) -> Failure {
-    let place = match error {
+fn explain_api(what: String, topic: &str, error: &Error, api: &ApiError) -> Failure {
+    let (topic, place) = match error {
         Error::Partition {
             topic, partition, ..
-        } => format!("{topic}/{partition}: "),
-        _ => String::new(),
+        } => (&**topic, format!("{topic}/{partition}: ")),
+        _ => (topic, String::new()),
     };
     let failure = Failure::new(
         what,
         format!("{place}{} ({})", api.message, api.reason_name()),
     );
-    let topic = match error {
-        Error::Partition { topic, .. } => topic,
-        _ => "TOPIC",
-    };
     with_remedy(failure, api.reason, topic)
 }
 
@@ -307,8 +308,8 @@ mod tests {
             maybe_stored: false,
             last: Some(ApiError::new(Reason::NotLeaderOrFollower, "not here")),
         };
-        let text = explain("cannot produce", &error).to_string();
-        assert!(text.ends_with("highwater topic explain TOPIC"), "{text}");
+        let text = explain_for_topic("cannot produce", "orders", &error).to_string();
+        assert!(text.ends_with("highwater topic explain orders"), "{text}");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use highwater_terminal::counted;
 
 use super::BATCH_BYTES_MAX;
 use crate::broker_watch::Activity;
-use highwater_commands::explain::explain;
+use highwater_commands::explain::explain_for_topic;
 use highwater_commands::failure::Failure;
 
 /// What has happened to the records so far. Answers are counted in the order of the input.
@@ -167,7 +167,7 @@ impl Refusal {
 }
 
 fn explain_record(what: String, topic: &str, error: &Error) -> Failure {
-    let (failure, most) = (explain(what, error), BATCH_BYTES_MAX >> 20);
+    let (failure, most) = (explain_for_topic(what, topic, error), BATCH_BYTES_MAX >> 20);
     match error {
         _ if error.reason() == Reason::InvalidRecord && has_validation(error) => failure.remedy(
             format!("to encode JSON with a schema: --schema {topic}-value"),
