@@ -10,3 +10,4 @@ mod members;
 mod moves;
 mod object_storage;
 mod replication;
+mod topics;

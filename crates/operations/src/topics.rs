@@ -4,6 +4,7 @@
 mod configs;
 mod describe;
 mod trim;
+mod unknown_outcome;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,6 +33,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 use uuid::Uuid;
 
+use self::unknown_outcome::create_with_retries;
 use super::confirmation::{confirm, confirm_by};
 use super::limits::within;
 use super::ownership::Ownership;
@@ -81,9 +83,9 @@ impl Topics {
         confirm_by(&self.controller, caller, may).await?;
         self.check_configs(topic.configs.len())?;
         self.check_assignments(&topic.assignments).await?;
-        let create = |validate_only| {
+        let command = |topic_id, validate_only| {
             Command::CreateTopic(CreateTopic {
-                topic_id: TopicId(Uuid::new_v4()),
+                topic_id,
                 name: topic.name.clone(),
                 partitions: topic.partitions,
                 replication_factor: topic.replication_factor,
@@ -93,17 +95,17 @@ impl Topics {
                 validate_only,
             })
         };
+        let check = |validate_only| command(TopicId(Uuid::new_v4()), validate_only);
         let mut needed = Feature::needed_by_topic(&topic.name, &topic.configs);
         // Only the controller knows the default number of replicas.
         if Feature::needed_with_replicas(1, &topic.configs).is_some() {
-            let replicas =
-                created_in(&self.change(create, needed, true).await?)?.replication_factor;
+            let replicas = created_in(&self.change(check, needed, true).await?)?.replication_factor;
             let with_replicas = Feature::needed_with_replicas(replicas, &topic.configs);
             needed = Feature::higher(needed, with_replicas);
         }
         // Only a valid request counts, and only the controller knows its number of partitions.
         if !topic.validate_only && caller.has_quota(QuotaKind::Mutations) {
-            let planned = created_in(&self.change(create, needed, true).await?)?;
+            let planned = created_in(&self.change(check, needed, true).await?)?;
             let partitions = planned.partitions.into();
             caller.spend(QuotaKind::Mutations, partitions).await?;
         }
@@ -118,7 +120,8 @@ impl Topics {
                 )
             })
         });
-        let creating = self.change(create, needed, topic.validate_only);
+        let create = |id| self.change(move |only| command(id, only), needed, topic.validate_only);
+        let creating = create_with_retries(deadline, create, |id| self.creation_of(id));
         let created = created_in(&audited(audit, creating).await?)?;
         if let Some(id) = created.id {
             let partitions = created.partitions;
@@ -128,6 +131,17 @@ impl Topics {
             info!(topic = topic.name, %id, partitions, "topic created");
         }
         Ok(created)
+    }
+
+    /// The controller's response to the creation of a topic, if this broker knows the topic.
+    fn creation_of(&self, id: TopicId) -> Option<controller::Response> {
+        let image = self.partitions.cluster.image();
+        let topic = image.topic(id)?;
+        Some(controller::Response::TopicCreated {
+            topic_id: Some(id),
+            partitions: topic.partitions.len().try_into().ok()?,
+            replication_factor: topic.replication_factor,
+        })
     }
 
     /// Changes configs of a topic.
