@@ -8,7 +8,9 @@ use std::time::Instant;
 
 use highwater_broker::Broker;
 use highwater_broker::fs::{Fault, FsOperation, SimFs};
-use highwater_client::{Admin, Client, Moves, Reason, Record, TransactionOwner, TransactionState};
+use highwater_client::{
+    Admin, Client, Moves, Reason, Reassignment, Record, TransactionOwner, TransactionState,
+};
 use highwater_kit::PATIENCE;
 use highwater_kit::network::Network;
 use highwater_proto::v1::ReplicaStanding;
@@ -450,7 +452,8 @@ async fn move_to_the_dead(cluster: &mut Cluster, network: &Network, from: &str, 
         })
         .await;
         if from == "1" {
-            insist(&address, &["topic", "alter", "t", "-r", "2"]).await;
+            let raise = || Reassignment::replication_factor("t", 2);
+            seek(async || admin.reassign(raise()).await.ok()).await;
         } else {
             let moves = Moves::new().partition("t", 0, &to_ids);
             admin.reassign(moves).await.unwrap();
@@ -470,7 +473,9 @@ async fn move_to_the_dead(cluster: &mut Cluster, network: &Network, from: &str, 
             let explained = printed(&attempt(&address, &["topic", "explain", "t"]).await);
             let said = explained[0]["explanation"].as_str()?;
             let plan = admin.lost_partitions(&["t".to_owned()]).await.ok()?;
-            let is_hit = plan.iter().any(|one| one.is_lossless || from == "1");
+            // Brokers that die after the end of the move leave no leader either.
+            let is_moving = !admin.reassignments(Some("t")).await.ok()?.is_empty();
+            let is_hit = is_moving && plan.iter().any(|one| one.is_lossless || from == "1");
             let is_over = explained[0]["progress"] == "stuck" || said.contains("replicas move");
             let metadata = admin.raw().metadata(&[]).await.ok()?;
             let is_known = new
