@@ -20,11 +20,20 @@ pub fn explain_for_topic(what: impl Into<String>, topic: &str, error: &Error) ->
         Error::Api(api)
         | Error::Partition { source: api, .. }
         | Error::Delivery { source: api, .. } => explain_api(what.into(), topic, error, api),
-        Error::DeliveryTimeout {
-            last: Some(last), ..
-        } => {
-            let why = format!("{error}; the last attempt: {}", last.message);
-            with_remedy(Failure::new(what, why), last.reason, topic)
+        Error::DeliveryTimeout { last, .. } => {
+            let why = match last {
+                Some(last) => format!("{error}; the last attempt: {}", last.message),
+                None => error.to_string(),
+            };
+            let reason = match last.as_ref().map(|last| last.reason) {
+                // No leader was known, or the last one is gone.
+                None
+                | Some(
+                    Reason::BrokerNotAvailable | Reason::NetworkException | Reason::RequestTimedOut,
+                ) => Reason::LeaderNotAvailable,
+                Some(reason) => reason,
+            };
+            with_remedy(Failure::new(what, why), reason, topic)
         }
         _ => Failure::new(what, error),
     };
@@ -303,13 +312,19 @@ mod tests {
 
     #[test]
     fn a_record_that_found_no_leader_says_where_to_see_why() {
-        let error = Error::DeliveryTimeout {
-            waited: std::time::Duration::from_secs(120),
-            maybe_stored: false,
-            last: Some(ApiError::new(Reason::NotLeaderOrFollower, "not here")),
-        };
-        let text = explain_for_topic("cannot produce", "orders", &error).to_string();
-        assert!(text.ends_with("highwater topic explain orders"), "{text}");
+        for reason in [
+            None,
+            Some(Reason::NetworkException),
+            Some(Reason::NotLeaderOrFollower),
+        ] {
+            let error = Error::DeliveryTimeout {
+                waited: std::time::Duration::from_secs(120),
+                maybe_stored: false,
+                last: reason.map(|reason| ApiError::new(reason, "not here")),
+            };
+            let text = explain_for_topic("cannot produce", "orders", &error).to_string();
+            assert!(text.ends_with("highwater topic explain orders"), "{text}");
+        }
     }
 
     #[test]
