@@ -121,7 +121,9 @@ impl Topics {
             })
         });
         let create = |id| self.change(move |only| command(id, only), needed, topic.validate_only);
-        let creating = create_with_retries(deadline, create, |id| self.creation_of(id));
+        let timeout = self.config.requests.timeout();
+        let retry_until = wait_deadline(Instant::now(), timeout, caller.deadline());
+        let creating = create_with_retries(retry_until, create, |id| self.creation_of(id));
         let created = created_in(&audited(audit, creating).await?)?;
         if let Some(id) = created.id {
             let partitions = created.partitions;
@@ -133,7 +135,8 @@ impl Topics {
         Ok(created)
     }
 
-    /// The controller's response to the creation of a topic, if this broker knows the topic.
+    /// The controller's response to the creation of a topic, if this broker knows the topic. It
+    /// catches up whenever the controller says that a topic exists.
     fn creation_of(&self, id: TopicId) -> Option<controller::Response> {
         let image = self.partitions.cluster.image();
         let topic = image.topic(id)?;
