@@ -20,10 +20,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
-use crate::ReservedPort;
+use crate::{PATIENCE, ReservedPort};
 
-/// A broker that is not there by then is not coming.
-pub const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// A broker that was asked to stop and is still there by then hangs.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// What the broker prints on stdout before the address when it serves.
@@ -191,7 +189,7 @@ impl Broker {
     /// Starts the process and waits until it serves.
     ///
     /// # Errors
-    /// When it exits or takes longer than [`START_TIMEOUT`]; with the end of its log.
+    /// When it exits or takes longer than [`PATIENCE`]; with the end of its log.
     pub fn start(&mut self) -> Result<()> {
         self.spawn()?;
         self.wait_ready()
@@ -237,7 +235,7 @@ impl Broker {
     /// As [`Broker::start`].
     pub fn wait_ready(&mut self) -> Result<()> {
         anyhow::ensure!(
-            self.is_ready_within(START_TIMEOUT)?,
+            self.is_ready_within(PATIENCE)?,
             "the broker is not ready in time\n{}",
             self.log_tail()
         );

@@ -30,6 +30,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+pub use highwater_kit::PATIENCE;
 use highwater_proto::{Offset, PartitionIndex, TopicId, v1};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -52,8 +53,6 @@ const PACE: Duration = Duration::from_millis(500);
 const SWING: Duration = Duration::from_millis(200);
 /// How long stopped writers keep trying to learn the outcome of their batches.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a test waits for something that a healthy broker does at once.
-pub const PATIENCE: Duration = Duration::from_secs(30);
 /// Number of the reader that reads everything at the end.
 const AUDITOR: u32 = u32::MAX;
 

@@ -2,8 +2,9 @@
 
 use std::net::TcpListener;
 
+use highwater_kit::PATIENCE;
 use highwater_kit::cluster::Cluster;
-use highwater_kit::process::{Broker, Finished, START_TIMEOUT};
+use highwater_kit::process::{Broker, Finished};
 use highwater_kit::wait_for;
 use highwater_proto::v1::DescribeClusterResponse;
 use highwater_tests::checker::FinalLog;
@@ -43,7 +44,7 @@ fn start(scene: &mut Scene, numbers: &[u32]) {
 
 /// Waits until a broker has ended by itself, with this in its error.
 fn assert_ends(scene: &mut Scene, number: u32, expected: &str) {
-    let ending = |broker: &mut Broker| broker.wait_exit(START_TIMEOUT);
+    let ending = |broker: &mut Broker| broker.wait_exit(PATIENCE);
     let status = scene.cluster.change(number, ending).unwrap();
     let log = scene.cluster.broker(number).log();
     assert_eq!(status.code(), Some(1), "{log}");
@@ -217,7 +218,7 @@ fn a_process_that_wakes_after_its_broker_was_restarted_elsewhere_ends() {
     successor.set("server.peer.advertised", "\"\"");
     copy_folder(live.cluster.broker(3).data_dir(), successor.data_dir()).unwrap();
     successor.spawn().unwrap();
-    assert!(successor.is_ready_within(2 * START_TIMEOUT).unwrap());
+    assert!(successor.is_ready_within(PATIENCE).unwrap());
     live.cluster.thaw(3).unwrap();
     assert_ends(&mut live, 3, "broker 3 is already running at");
     assert!(successor.is_running());
