@@ -89,7 +89,9 @@ def test_clients_go_on_with_a_topic_that_was_made_again(
     last_epoch = partitions_on(brokers[1], topic)[0]["LeaderEpoch"]
     refreshing = {"topic.metadata.refresh.interval.ms": 300}
     producer = Producer({**client.settings, **refreshing})
-    with Member(client, group, topic, refreshing) as member:
+    # In a classic group, librdkafka assigns nothing if it joins just as the topic goes, and does
+    # not join again if the topic is back by its next refresh.
+    with Member(client, group, topic, {**refreshing, **GROUP_PROTOCOLS["kip-848"]}) as member:
 
         def round_trip(text: str) -> bool:
             producer.produce(topic, text)
