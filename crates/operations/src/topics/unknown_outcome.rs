@@ -17,18 +17,21 @@ pub(super) async fn create_with_retries<T, F: Future<Output = Result<T, ApiError
     create: impl Fn(TopicId) -> F,
     find: impl Fn(TopicId) -> Option<T>,
 ) -> Result<T, ApiError> {
-    let mut ids = Vec::new();
-    let mut attempt = || {
+    let attempt = |ids: &mut Vec<TopicId>| {
         let id = TopicId(Uuid::new_v4());
         ids.push(id);
         create(id)
     };
-    let unknown = match attempt().await {
+    let mut ids = Vec::new();
+    let unknown = match attempt(&mut ids).await {
         Err(error) if is_unknown(&error) => error,
         known => return known,
     };
     for _ in 0..RETRIES {
-        match timeout_at(deadline, attempt()).await {
+        if let Some(created) = ids.iter().copied().find_map(&find) {
+            return Ok(created);
+        }
+        match timeout_at(deadline, attempt(&mut ids)).await {
             Ok(Ok(created)) => return Ok(created),
             Ok(Err(error)) if is_unknown(&error) => {}
             // A refusal says nothing about the earlier attempts, so the caller does not get it.
@@ -53,8 +56,8 @@ mod tests {
     const UNKNOWN: Result<(), Reason> = Err(RequestTimedOut);
     const EXISTS: Result<(), Reason> = Err(TopicAlreadyExists);
 
-    /// The attempt whose topic the caller gets, if the metadata has that of attempt `stored`. After
-    /// its `answers` the controller is silent.
+    /// The attempt whose topic the caller gets. After its `answers` the controller is silent, and
+    /// until a further attempt the metadata has the topic of attempt `stored`.
     async fn outcome(
         answers: &[Result<(), Reason>],
         stored: Option<usize>,
@@ -72,7 +75,10 @@ mod tests {
                 }
             }
         };
-        let find = |id| stored.filter(|attempt| ids.borrow()[*attempt] == id);
+        let find = |id| {
+            let ids = ids.borrow();
+            stored.filter(|attempt| ids.len() == answers.len() && ids[*attempt] == id)
+        };
         let created = create_with_retries(Instant::now(), create, find).await;
         created.map_err(|error| error.reason)
     }
@@ -94,6 +100,11 @@ mod tests {
                 Ok(stored)
             );
         }
+    }
+
+    #[tokio::test]
+    async fn a_topic_that_is_found_is_not_asked_for_again() {
+        assert_eq!(outcome(&[UNKNOWN], Some(0)).await, Ok(0));
     }
 
     #[tokio::test]
