@@ -25,6 +25,10 @@ settings! {
         /// Heartbeats in a row that may be missed before a broker counts as down. A lower value
         /// causes more needless elections.
         pub missed_heartbeats: u32 = 3, in 1..=1000;
+        /// How long a follower waits for its leader, plus up to a second, before it starts an
+        /// election although the leader's broker is up. A higher value keeps leaders on overloaded
+        /// brokers, and delays the elections after a restart of the whole cluster.
+        pub election_timeout_ms: u32 = 1_000, in 1_000..=10_000;
         /// How long a broker's sync, or one of its shards, may stall before the broker counts as
         /// down. A broker that cannot acknowledge writes must not lead.
         pub stall_timeout_ms: u32 = 5_000, in 100..=600_000;

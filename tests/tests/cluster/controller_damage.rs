@@ -75,11 +75,12 @@ fn remove(data_dir: &Path) {
 
 #[test]
 fn a_damaged_replica_of_the_controller_is_replaced_and_the_data_of_partitions_stays() {
-    let mut scene = Scene::new();
+    // On a busy machine, the elections of so many partitions take longer than the default timeout.
+    let patient = setup().set("cluster.election_timeout_ms", 3_000);
+    let mut scene = Scene::steady_with(patient, BROKERS);
     let places = scene.topic("events", 3);
-    // Makes the controller's log so long that it has files. With more replicas, the elections of
-    // these partitions would starve the controller on a busy machine.
-    scene.topic_with("wide", 240, 1, &[]);
+    // Makes the controller's log so long that it has files.
+    scene.topic("wide", 120);
     let load = scene.load(places.clone());
     wait_for_acks_in(&load, &places, 50);
     let damages: [(u32, Damage); 3] = [(1, flip), (2, truncate), (3, remove)];
