@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use highwater_client::{Client, Compression, ConsumedRecord, Producer, Record, StartOffset};
+use highwater_kit::PATIENCE;
 use highwater_proto::Offset;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -17,7 +18,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 
 use super::router::Router;
-use super::{PATIENCE, now_ms, read_all};
+use super::{now_ms, read_all};
 use crate::checker::FinalLog;
 use crate::history::{History, ReadRecord, SendOutcome, Session};
 use crate::stamp::{Parts, Place, Stamp};

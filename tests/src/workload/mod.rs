@@ -30,7 +30,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-pub use highwater_kit::PATIENCE;
+use highwater_kit::PATIENCE;
 use highwater_proto::{Offset, PartitionIndex, TopicId, v1};
 use tokio::runtime::Handle;
 use tokio::sync::watch;

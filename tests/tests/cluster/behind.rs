@@ -5,13 +5,13 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use highwater_client::Client;
-use highwater_kit::wait_for;
+use highwater_kit::{PATIENCE, wait_for};
 use highwater_proto::v1::groups_service_client::GroupsServiceClient;
 use highwater_proto::{ApiError, Offset, v1};
 use highwater_tests::checker::Circumstances;
 use highwater_tests::stamp::Place;
+use highwater_tests::workload::Load;
 use highwater_tests::workload::router::Router;
-use highwater_tests::workload::{Load, PATIENCE};
 use tonic::{Response, Status};
 
 use crate::cluster::scene::{BROKERS, Scene, wait_for_acks_in};

@@ -190,7 +190,7 @@ impl Play {
 
     /// Waits until every record was processed, and looks whether anything happened that must not.
     fn settle(&mut self) {
-        let deadline = std::time::Instant::now() + highwater_tests::workload::PATIENCE;
+        let deadline = std::time::Instant::now() + highwater_kit::PATIENCE;
         loop {
             self.read();
             let violations = &self.ownership.violations;

@@ -8,11 +8,10 @@ use std::path::PathBuf;
 use highwater_client::{Admin, Reason, Reassignment, Record, StartOffset};
 use highwater_kit::cluster::Cluster;
 use highwater_kit::process::Setup;
-use highwater_kit::wait_for;
+use highwater_kit::{PATIENCE, wait_for};
 use highwater_proto::{Offset, v1};
 use highwater_tests::data_files::{FileKind, files};
 use highwater_tests::stamp::Place;
-use highwater_tests::workload::PATIENCE;
 
 use crate::cluster::damage::{ILL, assert_equal_replicas, held, replicas};
 use crate::cluster::recover::{client, findings};

@@ -2,8 +2,7 @@
 
 use highwater_client::{Admin, Reassignment};
 use highwater_kit::cluster::Cluster;
-use highwater_kit::wait_for;
-use highwater_tests::workload::PATIENCE;
+use highwater_kit::{PATIENCE, wait_for};
 
 use crate::cluster::scene::{Scene, setup};
 

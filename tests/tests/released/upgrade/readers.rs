@@ -8,8 +8,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use highwater_kit::PATIENCE;
 use highwater_tests::group_diary::{Happening, Ownership};
-use highwater_tests::workload::PATIENCE;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_client::{Client, Error, Moves, NewTopic, Record, StartOffset};
-use highwater_tests::workload::PATIENCE;
+use highwater_kit::PATIENCE;
 use tokio::runtime::Runtime;
 
 use crate::upgrade::scene::Scene;
