@@ -78,7 +78,8 @@ async fn grow_in_each_task(has_timer: bool, events: &'static AtomicU32) {
         .await;
     until(&mut copy, runs(TASKS as usize)).await;
     send_to_each_task(&cluster).await;
-    until(&mut copy, |_| events.load(Relaxed) == TASKS).await;
+    // A copy that had to join again has seen some events twice.
+    until(&mut copy, |_| events.load(Relaxed) >= TASKS).await;
     copy.stop().await.unwrap();
     cluster.run(growing(app())).await;
     assert_small_commits(&cluster, "app-process-state").await;

@@ -66,6 +66,8 @@ fn app() -> App {
         .workers(2)
         .state(Backend::Memory)
         .commit_every(Duration::from_millis(30))
+        // Outlasts the pauses of a busy machine, and ends in time for a test that waits for that.
+        .session_timeout(PATIENCE / 4)
 }
 
 fn words(app: &App) -> Stream<String, String> {
