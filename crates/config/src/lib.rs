@@ -25,6 +25,7 @@ mod live;
 mod log_level;
 mod named_listener;
 mod otlp;
+mod raft;
 mod reference;
 mod remote;
 mod requests;

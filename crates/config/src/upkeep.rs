@@ -95,22 +95,6 @@ settings! {
 }
 
 impl ShardsConfig {
-    /// The same for the Raft layer. `max_batch_bytes` is the largest batch that is let in.
-    pub fn to_raft(&self, max_batch_bytes: u32) -> raft::Config {
-        let others = raft::Config::default();
-        let entry_bytes = others.entry_bytes.max(max_batch_bytes as usize);
-        raft::Config {
-            mailbox_messages: self.mailbox_requests,
-            mailbox_bytes: self.mailbox_bytes.max(entry_bytes),
-            fair_share_bytes: self.fair_share_bytes,
-            gathering: std::time::Duration::from_millis(self.gather_ms.into()),
-            uncommitted_bytes: self.max_uncommitted_bytes,
-            log_copy_bytes: self.seeding_bytes,
-            entry_bytes,
-            ..others
-        }
-    }
-
     /// Threads to start.
     #[must_use]
     pub fn thread_count(&self) -> usize {

@@ -413,7 +413,7 @@ fn start_shards(
     let mut random = rand::rng();
     let spec = ShardsSpec {
         store: Arc::clone(store),
-        config: raft_config(config),
+        config: config.to_raft(),
         count,
         seed: &mut || random.random(),
         transport: &mut || peers.transport(),
@@ -421,31 +421,4 @@ fn start_shards(
         clock,
     };
     highwater_machines::start_shards(spec).map_err(Error::Raft)
-}
-
-fn raft_config(config: &Config) -> highwater_consensus::Config {
-    let limits = config.shards.to_raft(config.requests.max_produce_bytes);
-    let tick_ms = u32::try_from(limits.tick_interval_ms).unwrap_or(u32::MAX);
-    highwater_consensus::Config {
-        election_ticks: config.cluster.election_timeout_ms.div_ceil(tick_ms),
-        sync_stall_ticks: config.cluster.stall_timeout_ms.div_ceil(tick_ms),
-        ..limits
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn raft_waits_at_least_as_long_as_the_timeouts_of_the_cluster() {
-        let ticks = |it: highwater_consensus::Config| (it.election_ticks, it.sync_stall_ticks);
-        let mut config = Config::default();
-        let defaults = highwater_consensus::Config::default();
-        assert_eq!(ticks(raft_config(&config)), ticks(defaults));
-
-        config.cluster.election_timeout_ms = 2_501;
-        config.cluster.stall_timeout_ms = 60_000;
-        assert_eq!(ticks(raft_config(&config)), (26, 600));
-    }
 }

@@ -163,10 +163,7 @@ impl Peers {
                 stall_ms: u64::from(cluster.stall_timeout_ms),
             },
         );
-        let raft = spec
-            .config
-            .shards
-            .to_raft(spec.config.requests.max_produce_bytes);
+        let raft = spec.config.to_raft();
         let (wanted, to_pull) = mpsc::channel(MAX_WANTED);
         let counting = Counting::new(spec.metrics.refused.clone());
         let shared = Shared {
