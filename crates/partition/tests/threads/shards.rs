@@ -126,15 +126,36 @@ fn a_shutdown_answers_everybody_and_ends_every_thread() {
     });
 }
 
+/// Strikes before a producer has had a sync for each of its batches.
+fn failed_sync() -> Fault {
+    Fault::new(FsOperation::SyncData, "journal").after(BATCHES - 1)
+}
+
+/// How many batches each producer had acknowledged. The fault must fail the data directory.
+fn acknowledged_despite(fault: Fault) -> [u64; 2] {
+    let fs = SimFs::new(1);
+    let (shards, threads) = start(&fs);
+    drop(GROUPS.map(|id| create(&shards, id)));
+    fs.inject(fault);
+    let counts = acknowledged(GROUPS.map(|id| spawn_producer(&fs, &shards, id)));
+    threads.stop();
+    assert!(shards.stalled_for().is_some(), "nobody noticed the fault");
+    counts
+}
+
 #[test]
 fn a_failed_journal_answers_everybody() {
     explore(100, || {
-        let fs = SimFs::new(1);
-        let (shards, threads) = start(&fs);
-        drop(GROUPS.map(|id| create(&shards, id)));
-        fs.inject(Fault::new(FsOperation::SyncData, "journal").after(2));
-        let producers = GROUPS.map(|id| spawn_producer(&fs, &shards, id));
-        assert!(acknowledged(producers).iter().all(|count| *count < BATCHES));
-        threads.stop();
+        let counts = acknowledged_despite(failed_sync().lasting());
+        assert!(counts.iter().all(|count| *count < BATCHES), "{counts:?}");
+    });
+}
+
+/// Any count is right here. The sync may be that of the next file, which is empty, and groups are
+/// synced in the current one until the thread that prepares files reports its failure.
+#[test]
+fn one_failed_sync_fails_the_journal_and_loses_nothing() {
+    explore(100, || {
+        acknowledged_despite(failed_sync());
     });
 }
