@@ -236,7 +236,8 @@ impl<M: Machine> GroupReplica<M> {
         Ok(())
     }
 
-    /// Transfers leadership to the best successor. Returns true while it leads and has a successor.
+    /// Transfers leadership to the best successor. Returns true while it leads and has a successor
+    /// whose broker is up.
     pub(super) fn transfer_away(&mut self) -> Result<bool, Error> {
         let Consensus::Running(group) = &self.consensus else {
             return Ok(false);
@@ -244,7 +245,7 @@ impl<M: Machine> GroupReplica<M> {
         if !matches!(self.role, Role::Leader { .. }) {
             return Ok(false);
         }
-        match group.successor() {
+        match group.successor().filter(|id| !group.is_gone(*id)) {
             Some(successor) if !group.is_handing_over() => {
                 self.handle(Event::TransferLeader(successor), |_| {})?;
                 Ok(true)

@@ -74,7 +74,7 @@ impl Group {
     }
 
     /// Whether a member's broker was reported down.
-    pub(super) fn is_gone(&self, id: ReplicaId) -> bool {
+    pub(crate) fn is_gone(&self, id: ReplicaId) -> bool {
         self.quiescence.gone.contains(&id)
     }
 
