@@ -4917,6 +4917,9 @@ pub struct Heartbeat {
     /// The sender's last check has found the cluster's bucket: it should lead rather than one whose check has failed.
     #[prost(bool, tag = "11")]
     pub reads_bucket: bool,
+    /// The sender is about to stop: new replicas should go to other brokers.
+    #[prost(bool, tag = "12")]
+    pub is_stopping: bool,
 }
 /// Whether a shard makes progress.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

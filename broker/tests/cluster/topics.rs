@@ -1,4 +1,4 @@
-//! Topics that are created while the controller changes.
+//! Topics that are created while the controller changes or a broker stops.
 
 use std::cell::Cell;
 
@@ -35,5 +35,21 @@ async fn topics_are_created_although_the_controller_loses_its_majority_meanwhile
     let (created, ()) = tokio::join!(join_all((0..16).map(&create)), interrupt);
     for (name, id) in created.concat() {
         assert_eq!(client.describe(&name).await.unwrap().topic_id, id);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_has_just_stopped_gets_no_replicas() {
+    // It counts as up for ten seconds more.
+    let mut cluster = Cluster::start_with(|_, config| config.cluster.missed_heartbeats = 100).await;
+    for id in 1..=3 {
+        cluster.until_up(id).await;
+    }
+    cluster.stop(3).await;
+    let client = cluster.client(1);
+    client.create("orders", 3, 2).await.unwrap();
+    for partition in 0..3 {
+        let replicas = client.replicas("orders", partition).await;
+        assert!(!replicas.contains(&3), "{replicas:?}");
     }
 }

@@ -138,14 +138,11 @@ impl Node {
         }
     }
 
-    /// Transfers this broker's leaderships to other brokers, if there are any.
+    /// Announces this broker's stop and transfers its leaderships, if there are other brokers.
     pub async fn hand_over(&self) {
-        self.peers.leave();
-        let handover = self.shards.transfer_all_away();
-        if tokio::time::timeout(HANDOVER_LIMIT, handover)
-            .await
-            .is_err()
-        {
+        let handover = tokio::time::timeout(HANDOVER_LIMIT, self.shards.transfer_all_away());
+        let ((), handed_over) = tokio::join!(self.peers.announce_stop(), handover);
+        if handed_over.is_err() {
             warn!("not every leadership could be handed over");
         }
     }

@@ -14,6 +14,7 @@ mod room;
 mod search;
 mod traces;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -194,7 +195,8 @@ impl ControllerClient {
             }
             command => {
                 let disks = self.disks_for(&command).await;
-                let command = avoiding(self.with_defaults(command), &self.absence());
+                let (absence, stopping) = (self.absence(), self.peers.stopping());
+                let command = avoiding(self.with_defaults(command), &absence, &stopping);
                 disks.into_iter().fold(command, Command::within)
             }
         };
@@ -320,8 +322,8 @@ impl ControllerClient {
 }
 
 /// Adds to the command the brokers that should get no new replicas.
-fn avoiding(mut command: Command, absence: &Absence) -> Command {
-    let absent = &absence.all();
+fn avoiding(mut command: Command, absence: &Absence, stopping: &BTreeSet<BrokerId>) -> Command {
+    let absent = &(&absence.all() | stopping);
     match &mut command {
         Command::CreateTopic(create) => create.avoid.clone_from(absent),
         Command::AddPartitions(add) => add.avoid.clone_from(absent),
@@ -434,8 +436,6 @@ pub fn unexpected() -> ApiError {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use tonic::Status;
     use tonic::transport::Endpoint;
 
@@ -455,7 +455,8 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_broker_that_is_up_is_avoided_and_keeps_its_id() {
+    fn a_dead_or_stopping_broker_that_is_up_is_avoided_and_keeps_its_id() {
+        let stopping = [BrokerId(4)].into();
         let absence = Absence {
             down: [BrokerId(2)].into(),
             dead: [BrokerId(3)].into(),
@@ -467,16 +468,17 @@ mod tests {
             avoid: BTreeSet::new(),
             validate_only: false,
         });
-        let Command::SetReplicationFactor(set) = avoiding(lowering, &absence) else {
+        let Command::SetReplicationFactor(set) = avoiding(lowering, &absence, &stopping) else {
             unreachable!()
         };
-        assert_eq!(set.avoid, [2, 3].map(BrokerId).into());
+        assert_eq!(set.avoid, [2, 3, 4].map(BrokerId).into());
         let replacing = Command::AllowReplacement {
             broker: BrokerId(3),
             avoid: BTreeSet::new(),
             validate_only: false,
         };
-        let Command::AllowReplacement { avoid, .. } = avoiding(replacing, &absence) else {
+        let Command::AllowReplacement { avoid, .. } = avoiding(replacing, &absence, &stopping)
+        else {
             unreachable!()
         };
         assert_eq!(avoid, absence.down);

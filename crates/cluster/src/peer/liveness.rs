@@ -47,6 +47,8 @@ pub struct Pulse {
     /// Whether it should be given no leadership: it is about to stop, its clock is wrong, or its
     /// disk was full a moment ago.
     pub(crate) is_leaving: bool,
+    /// Whether it is about to stop, and should be given no replicas either.
+    pub(crate) is_stopping: bool,
     /// Whether its disk is too full for records.
     pub is_full: bool,
     /// Whether its last check has found the cluster's bucket.
@@ -97,6 +99,8 @@ struct Other {
     sent: u64,
     /// The last of them that it heard.
     answered: u64,
+    /// The first of them that announced this broker's stop.
+    first_with_stop: Option<u64>,
     heard: Option<Heard>,
     is_up: bool,
     /// When any broker last reportedly heard from it; initially, when monitoring began.
@@ -117,6 +121,7 @@ struct Heard {
     at_ms: u64,
     sync_age_ms: u64,
     is_leaving: bool,
+    is_stopping: bool,
     is_full: bool,
     reads_bucket: bool,
     shards: Vec<Shard>,
@@ -192,6 +197,21 @@ impl Liveness {
             .get(&broker)
             .and_then(|other| other.heard.as_ref());
         heard.is_some_and(|heard| heard.is_leaving)
+    }
+
+    /// The brokers that last reported that they are about to stop.
+    pub(super) fn stopping(&self) -> impl Iterator<Item = BrokerId> {
+        let stopping = self.others.iter().filter(|(_, other)| other.is_stopping());
+        stopping.map(|(broker, _)| *broker)
+    }
+
+    /// Whether each broker that is up has heard of this one's stop. One that stops too is only
+    /// told, since it may never answer.
+    pub(super) fn is_stop_known(&self) -> bool {
+        self.others.values().filter(|it| it.is_up).all(|other| {
+            let is_settled = |first| other.answered >= first || other.is_stopping();
+            other.first_with_stop.is_some_and(is_settled)
+        })
     }
 
     /// Whether a broker last reported a full disk.
@@ -295,6 +315,7 @@ impl Liveness {
             at_ms: now_ms,
             sync_age_ms: u64::from(beat.sync_age_ms),
             is_leaving: beat.is_leaving,
+            is_stopping: beat.is_stopping,
             is_full: beat.is_full,
             reads_bucket: beat.reads_bucket,
             shards: follow(&shards_before, &beat.shards, now_ms),
@@ -342,6 +363,9 @@ impl Liveness {
                 other.down_at_ms = now_ms;
             }
             other.sent += 1;
+            if pulse.is_stopping {
+                other.first_with_stop.get_or_insert(other.sent);
+            }
         }
         let limits = &self.limits;
         let is_heard = |(_, other): &(&BrokerId, &Other)| other.is_heard(limits, now_ms);
@@ -354,6 +378,10 @@ impl Liveness {
 }
 
 impl Other {
+    fn is_stopping(&self) -> bool {
+        self.heard.as_ref().is_some_and(|heard| heard.is_stopping)
+    }
+
     /// Counts its short runs, with each heartbeat.
     fn time_run(&mut self, has_restarted: bool, now_ms: u64) {
         let heard_ms = self.heard.as_ref().map(|heard| heard.at_ms);
@@ -412,6 +440,7 @@ impl Other {
             sync_age_ms: u32::try_from(pulse.sync_age_ms).unwrap_or(u32::MAX),
             // Older versions know only this field.
             is_leaving: pulse.is_leaving || pulse.is_full,
+            is_stopping: pulse.is_stopping,
             is_full: pulse.is_full,
             reads_bucket: pulse.reads_bucket,
             time_ms: pulse.time_ms,

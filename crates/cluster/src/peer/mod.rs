@@ -16,6 +16,7 @@
 //! - `speaker` checks a peer's claimed identity against its certificate, if TLS is on.
 //! - `duplicates` refuses a second process for a broker that is running.
 //! - `log_copy` transfers whole logs over separate calls, for replicas that start from scratch.
+//! - `stopping` announces this broker's stop.
 //! - `strangers` remembers brokers of other clusters that were met.
 //! - `liveness` detects which brokers are up; `LeaderTable` tracks the leaders.
 //!
@@ -41,6 +42,7 @@ mod room;
 mod routes;
 mod shared;
 mod speaker;
+mod stopping;
 mod strangers;
 mod supervisor;
 #[cfg(test)]
@@ -191,7 +193,7 @@ impl Peers {
                 snapshot_bytes: raft.snapshot_bytes,
             },
             up: watch::Sender::default(),
-            is_leaving: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
             was_full: AtomicBool::new(false),
             is_peer_full: AtomicBool::new(false),
@@ -266,11 +268,6 @@ impl Peers {
     /// The leader of each group that has replicas on other brokers, including groups led here.
     pub fn leaders(&self) -> &Arc<LeaderTable> {
         &self.shared.leaders
-    }
-
-    /// Tells the other brokers that this one is about to stop, so that they hand it no leadership.
-    pub fn leave(&self) {
-        self.shared.is_leaving.store(true, Ordering::Relaxed);
     }
 
     /// Changes the rate of log copies in each direction.

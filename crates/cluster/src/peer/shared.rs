@@ -130,6 +130,7 @@ impl Groups for Shards<GroupMachine> {
             shards: shards.collect(),
             sync_age_ms: u64::try_from(sync_age.as_millis()).unwrap_or(u64::MAX),
             is_leaving: false,
+            is_stopping: false,
             is_full: false,
             reads_bucket: false,
             time_ms: 0,
@@ -223,7 +224,7 @@ pub(super) struct Shared {
     pub(super) message_limits: wire::Limits,
     pub(super) up: watch::Sender<Arc<BTreeSet<BrokerId>>>,
     /// Whether this broker is about to stop.
-    pub(super) is_leaving: AtomicBool,
+    pub(super) is_stopping: AtomicBool,
     /// Whether its disk has no room for records.
     pub(super) is_full: AtomicBool,
     /// Whether it had none a moment ago.
@@ -296,13 +297,14 @@ impl Shared {
     /// Sends heartbeats and detects silent peers. Call it once per interval.
     pub(super) fn tick(&self, groups: &dyn Groups) {
         let is_leaving = [
-            &self.is_leaving,
+            &self.is_stopping,
             &self.is_clock_wrong,
             &self.was_full,
             &self.bucket.is_lacking,
         ];
         let pulse = Pulse {
             is_leaving: is_leaving.iter().any(|why| why.load(Ordering::Relaxed)),
+            is_stopping: self.is_stopping.load(Ordering::Relaxed),
             is_full: self.is_full.load(Ordering::Relaxed),
             reads_bucket: self.bucket.is_readable.load(Ordering::Relaxed),
             time_ms: self.clock.untrusted_ms(),

@@ -86,6 +86,36 @@ fn a_broker_that_is_about_to_stop_is_up_and_says_so() {
 }
 
 #[test]
+fn a_stop_is_known_once_its_heartbeat_is_answered() {
+    let mut pair = Pair::up();
+    pair.b_pulse.is_stopping = true;
+    pair.b_to_a = false;
+    pair.intervals(1);
+    pair.b_to_a = true;
+    pair.intervals(1);
+    assert!(pair.a.stopping().eq([B]) && !pair.b.is_stop_known());
+    pair.intervals(1);
+    assert!(pair.b.is_stop_known());
+
+    pair.b_pulse.is_stopping = false;
+    pair.b_run += 1;
+    pair.intervals(1);
+    assert_eq!(pair.a.stopping().next(), None);
+}
+
+#[test]
+fn a_stop_awaits_no_answer_of_a_broker_that_is_down_or_stops_too() {
+    assert!(Pair::new().a.is_stop_known());
+
+    let mut pair = Pair::up();
+    pair.b_pulse.is_stopping = true;
+    pair.intervals(1);
+    assert!(!pair.a.is_stop_known(), "B waits to be told");
+    pair.a.tick(&pair.b_pulse, pair.now_ms + 100);
+    assert!(pair.a.is_stop_known());
+}
+
+#[test]
 fn three_short_runs_in_a_row_are_a_crash_loop_until_one_lasts() {
     let mut pair = Pair::up();
     pair.intervals(700);
