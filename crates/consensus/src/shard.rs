@@ -179,6 +179,7 @@ impl<M: Machine> Shard<M> {
         self.drive(&mut context);
         self.go_on_catching_up(&mut context);
         self.answer_leaving();
+        self.answer_capture();
         context.outbox.append(&mut self.step_down_notices);
         self.catch_up_scheduler = context.catch_up_scheduler;
         self.postponed = context.postponed;

@@ -9,6 +9,8 @@
 //!   is damaged.
 //! - Captured state may be newer than J. Replay recognizes the records it already reflects, because
 //!   positions, generations and terms only grow.
+//! - If captured state needs turns that came after J, the journal is synced first. Otherwise it is
+//!   not, because a journal without room waits for the checkpoint.
 //! - Only checkpoints delete segments, once neither retained checkpoint nor the journal references
 //!   them.
 //! - A store may write only what differs from an earlier checkpoint ([`base`]).
@@ -81,6 +83,8 @@ pub struct CapturedLog {
     pub(crate) retired: Vec<Sealed>,
     /// Segments whose last frames may be in the applied state, and in no journal.
     pub(crate) cached: Vec<Arc<Frontier>>,
+    /// Whether the entry must not become durable before the turns that it reflects.
+    pub(crate) needs_journal: bool,
 }
 
 impl CapturedLog {
@@ -188,6 +192,7 @@ impl Checkpoint {
         let (journal, covered_bytes) = (begun.journal, begun.covered_bytes);
         let number = self.progress.newest() + 1;
         self.sync_cached(&captured)?;
+        let needs_journal = captured.iter().any(|log| log.needs_journal);
         // Shards wait for the registry, so entries are encoded outside its lock.
         let encode = |log| self.place(log).map(|log| (log.entry.encode().into(), log));
         let captured: Result<Vec<_>> = captured.into_iter().map(encode).collect();
@@ -200,6 +205,9 @@ impl Checkpoint {
             self.contents(&mut registry, number, journal)
         };
         let directory = &self.directory;
+        if needs_journal {
+            directory.journal.sync()?;
+        }
         self.write(&contents)?;
         self.begun = None;
         for log in directory.registry().logs.values() {

@@ -17,6 +17,8 @@ pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
         "rewritten entries cannot be applied again"
     );
     drop_front(log, applied.index);
+    // Before the durable ends are read: another thread may raise them.
+    let needs_journal = needs_journal(log);
     let synced = log
         .heads
         .last()
@@ -47,7 +49,24 @@ pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
         snapshot: applied.snapshot.into(),
         retired: std::mem::take(&mut log.retired),
         cached: log.cached_frontiers(),
+        needs_journal,
     }
+}
+
+/// Whether the entry is whole only with turns that may not be synced yet.
+///
+/// Frames beyond the durable end of a file are usually a tail, which a crash may take until its
+/// ticket is done. They are more than that if a head follows them, or if they came from a head and
+/// so were durable already.
+fn needs_journal(log: &Log) -> bool {
+    let needed_until = match log.heads.is_empty() {
+        true => log.moved_heads_end,
+        false => log.next_index,
+    };
+    let sealed = (log.sealed.iter()).map(|it| (&it.frontier, it.segment.end()));
+    let active = (log.active.iter()).map(|it| (&it.frontier, it.segment.end()));
+    let mut files = sealed.chain(active);
+    files.any(|(frontier, end)| frontier.durable().next_index < end.next_index.min(needed_until))
 }
 
 /// The damage that recovery or a reader found. It stays marked until it is repaired.

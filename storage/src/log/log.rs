@@ -44,6 +44,8 @@ pub struct Log {
     pub(super) sealed: Vec<Sealed>,
     pub(super) active: Option<Active>,
     pub(super) heads: Vec<Head>,
+    /// The index after the frames that last moved from heads to a file.
+    pub(super) moved_heads_end: RaftIndex,
     /// The file that was ordered for the next segment.
     pub(super) next_file: Option<Arc<NextFile>>,
     /// Segments removed since the last capture.
@@ -108,6 +110,7 @@ impl Log {
             sealed: parts.sealed,
             active: None,
             heads: parts.heads,
+            moved_heads_end: RaftIndex(0),
             next_file: None,
             retired: vec![],
             damage: parts.damage,
@@ -207,7 +210,8 @@ impl Log {
     }
 
     /// Captures the log for a checkpoint. `applied` is the group's state at or below the last
-    /// durable index.
+    /// durable index. The turns that wrote to the log must be submitted before the checkpoint is
+    /// finished.
     pub fn capture(&mut self, applied: AppliedState) -> CapturedLog {
         super::capture::capture(self, applied)
     }

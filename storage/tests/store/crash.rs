@@ -26,6 +26,9 @@ const DEFAULT_SEEDS: std::ops::Range<u64> = 0..2;
 /// The same with `THOROUGH`.
 const THOROUGH_SEEDS: std::ops::Range<u64> = 0..8;
 
+/// Workloads for each of those seeds that crash only after their checkpoints.
+const SHORT_WORKLOADS: u64 = 50;
+
 /// How many crashes the thorough run has to see.
 const LEAST_CRASHES: u64 = 10_000;
 
@@ -223,4 +226,24 @@ fn everything_promised_survives_a_crash_after_any_step() {
             },
         "only {crashes} crashes"
     );
+}
+
+/// A checkpoint meets each log in one state, and some states are rare. So this takes many
+/// workloads, and crashes them only where a start first depends on a new checkpoint.
+#[test]
+fn everything_promised_survives_a_crash_right_after_a_checkpoint() {
+    let seeds = seeds();
+    for seed in seeds.start * SHORT_WORKLOADS..seeds.end * SHORT_WORKLOADS {
+        let mut workload = Workload::new(seed);
+        for round in 0..8 {
+            workload.run(round % 3).expect("a disk without faults");
+            workload.checkpoint().expect("a disk without faults");
+            for mode in [CrashMode::Process, CrashMode::PowerTorn] {
+                let _told = Told(format!("workload seed {seed}, round {round}, {mode:?}"));
+                let fs = workload.fs.crash(mode, seed);
+                let opened = open(&fs, seed).unwrap_or_else(|error| panic!("{error}"));
+                check(&workload.model, workload.fs.steps(), mode, &opened);
+            }
+        }
+    }
 }

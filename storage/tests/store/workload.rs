@@ -296,9 +296,11 @@ impl Workload {
             self.turn()?;
         }
         checkpoint.sync_segments()?;
-        if self.random.random_ratio(1, 3) {
+        while self.random.random_ratio(1, 2) {
             self.turn()?;
-            self.sync()?;
+            if self.random.random_ratio(1, 3) {
+                self.sync()?;
+            }
         }
         let (mut captured, mut ids) = (Vec::new(), Vec::new());
         let changed = checkpoint.changed().to_vec();

@@ -29,7 +29,7 @@ impl<M: Machine> Shard<M> {
         });
     }
 
-    /// Captures logs for one time slice, and answers after the last.
+    /// Captures logs for one time slice.
     pub(super) fn go_on_capturing(&mut self, context: &mut TurnContext<'_>) {
         let Some(mut capture) = self.capture.take() else {
             return;
@@ -37,12 +37,19 @@ impl<M: Machine> Shard<M> {
         let slice = TimeSlice::of(context.time_slice);
         while let Some(log) = capture.left.pop() {
             capture.captured.extend(self.capture_log(log, context));
-            if !capture.left.is_empty() && slice.is_over() {
-                self.capture = Some(capture);
-                return;
+            if slice.is_over() {
+                break;
             }
         }
-        drop(capture.answer.send(capture.captured));
+        self.capture = Some(capture);
+    }
+
+    /// Answers if all logs are captured. The turn must be submitted, so that the checkpoint can
+    /// sync what it reflects.
+    pub(super) fn answer_capture(&mut self) {
+        if let Some(capture) = self.capture.take_if(|capture| capture.left.is_empty()) {
+            drop(capture.answer.send(capture.captured));
+        }
     }
 
     /// `None` if the log is not here.

@@ -5,6 +5,7 @@ mod damage;
 mod differential;
 mod disk;
 mod format;
+mod heads;
 mod inspect;
 mod next_file;
 mod order;
