@@ -156,14 +156,7 @@ impl Log {
         }
         self.append_to_files(turn, &all, &headers, purpose)?;
         self.heads.clear();
-        self.moved_heads_end = self.next_index;
-        // A running checkpoint finds the heads' frames in no segment that it synced, so it counts
-        // none of them as committed. Its journal holds them from here on, and so must also hold the
-        // commit index.
-        turn.add_lazily(&Record::HardStateSet {
-            log: self.shared.id(),
-            hard_state: self.durable_hard_state(),
-        });
+        self.last_moved_from_head = self.last_index();
         Ok(())
     }
 

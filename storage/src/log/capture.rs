@@ -19,10 +19,7 @@ pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
     drop_front(log, applied.index);
     // Before the durable ends are read: another thread may raise them.
     let needs_journal = needs_journal(log);
-    let synced = log
-        .heads
-        .last()
-        .map_or(log.synced_index(), |head| head.end().next_index.previous());
+    let synced = log.synced_index().max(last_of_heads(log));
     let mut hard_state = log.hard_state;
     // A commit index that came from others can be ahead of what this disk holds.
     hard_state.commit = hard_state.commit.min(synced.max(applied.index));
@@ -53,16 +50,21 @@ pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
     }
 }
 
+/// The last frame that is or was in a head. The checkpoint makes the log durable up to there.
+fn last_of_heads(log: &Log) -> RaftIndex {
+    match log.heads.is_empty() {
+        true => log.last_moved_from_head,
+        false => log.last_index(),
+    }
+}
+
 /// Whether the entry is whole only with turns that may not be synced yet.
 ///
 /// Frames beyond the durable end of a file are usually a tail, which a crash may take until its
 /// ticket is done. They are more than that if a head follows them, or if they came from a head and
 /// so were durable already.
 fn needs_journal(log: &Log) -> bool {
-    let needed_until = match log.heads.is_empty() {
-        true => log.moved_heads_end,
-        false => log.next_index,
-    };
+    let needed_until = last_of_heads(log).next();
     let sealed = (log.sealed.iter()).map(|it| (&it.frontier, it.segment.end()));
     let active = (log.active.iter()).map(|it| (&it.frontier, it.segment.end()));
     let mut files = sealed.chain(active);

@@ -44,8 +44,8 @@ pub struct Log {
     pub(super) sealed: Vec<Sealed>,
     pub(super) active: Option<Active>,
     pub(super) heads: Vec<Head>,
-    /// The index after the frames that last moved from heads to a file.
-    pub(super) moved_heads_end: RaftIndex,
+    /// The last frame that moved from a head to a file.
+    pub(super) last_moved_from_head: RaftIndex,
     /// The file that was ordered for the next segment.
     pub(super) next_file: Option<Arc<NextFile>>,
     /// Segments removed since the last capture.
@@ -110,7 +110,7 @@ impl Log {
             sealed: parts.sealed,
             active: None,
             heads: parts.heads,
-            moved_heads_end: RaftIndex(0),
+            last_moved_from_head: RaftIndex(0),
             next_file: None,
             retired: vec![],
             damage: parts.damage,

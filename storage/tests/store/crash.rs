@@ -28,6 +28,8 @@ const THOROUGH_SEEDS: std::ops::Range<u64> = 0..8;
 
 /// Workloads for each of those seeds that crash only after their checkpoints.
 const SHORT_WORKLOADS: u64 = 50;
+/// In these, a cached log moves a committed head to a file during a checkpoint.
+const CACHED_HEAD_SEEDS: [u64; 2] = [4348, 5712];
 
 /// How many crashes the thorough run has to see.
 const LEAST_CRASHES: u64 = 10_000;
@@ -233,7 +235,8 @@ fn everything_promised_survives_a_crash_after_any_step() {
 #[test]
 fn everything_promised_survives_a_crash_right_after_a_checkpoint() {
     let seeds = seeds();
-    for seed in seeds.start * SHORT_WORKLOADS..seeds.end * SHORT_WORKLOADS {
+    let seeds = seeds.start * SHORT_WORKLOADS..seeds.end * SHORT_WORKLOADS;
+    for seed in seeds.chain(CACHED_HEAD_SEEDS) {
         let mut workload = Workload::new(seed);
         for round in 0..8 {
             workload.run(round % 3).expect("a disk without faults");
