@@ -45,7 +45,7 @@ use crate::directory::{Directory, Registry};
 use crate::error::{Error, Result, Scope};
 use crate::fs;
 use crate::journal::Start;
-use crate::log::{Frontier, Sealed, sync_or_poison};
+use crate::log::{Frontier, Omitted, sync_or_poison};
 use crate::sync::Ordering;
 use crate::{LogId, SlowKind};
 
@@ -80,7 +80,7 @@ pub(crate) struct Begun {
 pub struct CapturedLog {
     pub(crate) entry: LogEntry,
     pub(crate) snapshot: LazySnapshot,
-    pub(crate) retired: Vec<Sealed>,
+    pub(crate) retired: Omitted,
     /// Segments whose last frames may be in the applied state, and in no journal.
     pub(crate) cached: Vec<Arc<Frontier>>,
     /// Whether the entry must not become durable before the turns that it reflects.
@@ -271,7 +271,7 @@ impl Checkpoint {
 
     /// Puts one captured log into the registry.
     fn take(&self, registry: &mut Registry, captured: CapturedLog, entry: Bytes, number: u64) {
-        for sealed in captured.retired {
+        for sealed in captured.retired.take() {
             sealed.frontier.retire();
             registry.retired.push((number, sealed));
         }

@@ -156,7 +156,7 @@ impl Log {
         }
         self.append_to_files(turn, &all, &headers, purpose)?;
         self.heads.clear();
-        self.last_moved_from_head = self.last_index();
+        self.last_needed = self.last_index();
         Ok(())
     }
 

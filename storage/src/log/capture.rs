@@ -19,7 +19,7 @@ pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
     drop_front(log, applied.index);
     // Before the durable ends are read: another thread may raise them.
     let needs_journal = needs_journal(log);
-    let synced = log.synced_index().max(last_of_heads(log));
+    let synced = log.synced_index().max(last_needed(log));
     let mut hard_state = log.hard_state;
     // A commit index that came from others can be ahead of what this disk holds.
     hard_state.commit = hard_state.commit.min(synced.max(applied.index));
@@ -44,27 +44,25 @@ pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
     CapturedLog {
         entry,
         snapshot: applied.snapshot.into(),
-        retired: std::mem::take(&mut log.retired),
+        retired: log.retired.capture(),
         cached: log.cached_frontiers(),
         needs_journal,
     }
 }
 
-/// The last frame that is or was in a head. The checkpoint makes the log durable up to there.
-fn last_of_heads(log: &Log) -> RaftIndex {
+/// The last frame that the checkpoint must make durable. It holds the heads itself, and no hole may
+/// open before them.
+fn last_needed(log: &Log) -> RaftIndex {
     match log.heads.is_empty() {
-        true => log.last_moved_from_head,
+        true => log.last_needed,
         false => log.last_index(),
     }
 }
 
-/// Whether the entry is whole only with turns that may not be synced yet.
-///
-/// Frames beyond the durable end of a file are usually a tail, which a crash may take until its
-/// ticket is done. They are more than that if a head follows them, or if they came from a head and
-/// so were durable already.
+/// Whether a needed frame lies beyond the durable end of its file, so that only a turn may have it.
+/// Other frames there are a tail, which a crash may take until its ticket is done.
 fn needs_journal(log: &Log) -> bool {
-    let needed_until = last_of_heads(log).next();
+    let needed_until = last_needed(log).next();
     let sealed = (log.sealed.iter()).map(|it| (&it.frontier, it.segment.end()));
     let active = (log.active.iter()).map(|it| (&it.frontier, it.segment.end()));
     let mut files = sealed.chain(active);
@@ -128,11 +126,13 @@ fn segments(log: &Log) -> Vec<SegmentEntry> {
         limit: NO_LIMIT,
         head: head.encode(),
     });
-    let mut segments: Vec<SegmentEntry> = sealed.chain(active).chain(heads).collect();
+    // Newest first: the journal syncs them in order meanwhile, and no durable frame may stand
+    // behind an end that is out of date.
+    let mut segments: Vec<SegmentEntry> = sealed.chain(active).chain(heads).rev().collect();
     // Each segment is limited by later generations, or by a truncation that no segment follows yet.
     let mut limit = log.next_index;
     let mut is_last = true;
-    for segment in segments.iter_mut().rev() {
+    for segment in &mut segments {
         // The active segment stays open when a rewrite takes later generations.
         let is_newest = segment.spec.generation.next() == log.next_generation;
         let is_open = is_last && (is_newest || log.active.is_some());
@@ -140,6 +140,7 @@ fn segments(log: &Log) -> Vec<SegmentEntry> {
         limit = limit.min(segment.spec.first_index);
         is_last = false;
     }
+    segments.reverse();
     segments
 }
 
@@ -176,8 +177,7 @@ fn drop_front(log: &mut Log, applied: RaftIndex) {
     if count > 0 {
         let end = log.sealed[count - 1].segment.end();
         move_start(log, end.next_index, end.next_offset);
-        let leaving: Vec<Sealed> = log.sealed.drain(..count).collect();
-        log.retired.extend(leaving);
+        log.retired.add_unjournaled(log.sealed.drain(..count));
         log.show();
     }
     let first_gap = |log: &Log| log.gaps().find(|gap| gap.from <= log.start.index);

@@ -113,7 +113,7 @@ impl Head {
             .into()
     }
 
-    fn encoded(&self) -> Vec<EncodedFrame> {
+    pub(crate) fn encoded(&self) -> Vec<EncodedFrame> {
         let encode = |frame: &Frame| {
             frame::encode(&frame.clone().into(), frame.base_offset, self.spec.salt)
                 .expect("it was encoded before")

@@ -79,7 +79,7 @@ impl Log {
     /// Drops all frames. Generations keep increasing, so no old data is overwritten.
     pub(super) fn begin_after(&mut self, index: RaftIndex, term: Term, next_offset: Offset) {
         self.seal_active();
-        self.retired.append(&mut self.sealed);
+        self.retired.add(self.sealed.drain(..));
         self.directory.note_leaving();
         self.heads.clear();
         self.cleaned = Cleaned::default();

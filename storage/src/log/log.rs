@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::head::Head;
 use super::lost_tail::LostTail;
 use super::next_file::NextFile;
+use super::retired::Retired;
 use super::shared::{Frontier, LogShared, View};
 use super::{
     AppliedState, Cleaned, Damage, DamagedRange, HardState, LogReader, LogSpec, SegmentInfo,
@@ -44,12 +45,12 @@ pub struct Log {
     pub(super) sealed: Vec<Sealed>,
     pub(super) active: Option<Active>,
     pub(super) heads: Vec<Head>,
-    /// The last frame that moved from a head to a file.
-    pub(super) last_moved_from_head: RaftIndex,
+    /// No checkpoint may be durable before the frames up to here are: they have moved from a head
+    /// to a file, or made up for a lost tail.
+    pub(super) last_needed: RaftIndex,
     /// The file that was ordered for the next segment.
     pub(super) next_file: Option<Arc<NextFile>>,
-    /// Segments removed since the last capture.
-    pub(super) retired: Vec<Sealed>,
+    pub(super) retired: Retired,
     pub(super) damage: Option<Damage>,
     /// The term of the applied state with which it resumed in spite of damage.
     pub(super) resumed_in: Term,
@@ -110,9 +111,9 @@ impl Log {
             sealed: parts.sealed,
             active: None,
             heads: parts.heads,
-            last_moved_from_head: RaftIndex(0),
+            last_needed: RaftIndex(0),
             next_file: None,
-            retired: vec![],
+            retired: Retired::default(),
             damage: parts.damage,
             resumed_in: Term(0),
             lost_tail: parts.lost_tail,
@@ -238,18 +239,13 @@ impl Log {
             // New frames are durable through the journal, so earlier ones must be synced in their
             // segments.
             self.seal_active();
-            let frontiers: Vec<_> = self
-                .sealed
-                .iter()
-                .map(|sealed| Arc::clone(&sealed.frontier))
-                .collect();
+            let frontiers = Vec::from_iter(self.recoverable_frontiers());
             self.directory.frontiers.sync(&frontiers)?;
-            for sealed in &self.sealed {
-                let (generation, end) = (sealed.segment.spec().generation, sealed.segment.end());
+            for frontier in frontiers {
                 turn.add(&Record::SegmentSynced {
                     log: self.id(),
-                    generation,
-                    end,
+                    generation: frontier.generation(),
+                    end: frontier.durable(),
                 });
             }
         }
@@ -425,7 +421,7 @@ impl Log {
     pub(crate) fn into_deleted(mut self) -> Deleted {
         self.seal_active();
         let mut segments = std::mem::take(&mut self.sealed);
-        segments.append(&mut self.retired);
+        segments.extend(self.retired.capture().take());
         segments.iter().for_each(|sealed| sealed.frontier.retire());
         self.shared.show(View {
             next_offset: self.next_offset,

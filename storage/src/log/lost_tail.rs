@@ -88,6 +88,7 @@ impl Log {
     /// makes that durable.
     pub fn forget_lost_tail(&mut self) {
         self.lost_tail = None;
+        self.last_needed = self.last_index();
         self.shared.note_change();
         self.show();
     }
@@ -97,11 +98,15 @@ impl Log {
         if !self.spec.write_caching {
             return vec![];
         }
+        let all = self.recoverable_frontiers();
+        all.filter(|frontier| !frontier.is_done()).collect()
+    }
+
+    /// The segments from which a start may build the log.
+    pub(super) fn recoverable_frontiers(&self) -> impl Iterator<Item = Arc<Frontier>> {
         let sealed = self.sealed.iter().map(|sealed| &sealed.frontier);
-        let all = sealed.chain(self.active.iter().map(|active| &active.frontier));
-        all.filter(|frontier| !frontier.is_done())
-            .map(Arc::clone)
-            .collect()
+        let present = sealed.chain(self.active.iter().map(|active| &active.frontier));
+        self.retired.unjournaled().chain(present.map(Arc::clone))
     }
 }
 

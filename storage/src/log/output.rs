@@ -67,7 +67,8 @@ impl Log {
     pub(super) fn swap_in(&mut self, places: Range<usize>, output: &mut Output, cleaned: Cleaned) {
         let copies = output.sealed.drain(..);
         let copies: Vec<_> = copies.map(|segment| self.durable(segment)).collect();
-        self.retired.extend(self.sealed.splice(places, copies));
+        let originals = self.sealed.splice(places, copies);
+        self.retired.add_unjournaled(originals);
         self.cleaned = cleaned;
         self.shared.note_change();
         self.directory.note_leaving();

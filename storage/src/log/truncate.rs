@@ -95,7 +95,7 @@ impl Log {
                 };
             }
             next_offset = last.segment.spec().base_offset;
-            self.retired.extend(self.sealed.pop());
+            self.retired.add(self.sealed.pop());
         }
         next_offset
     }

@@ -107,8 +107,7 @@ impl Build {
         self.heads.push(head);
     }
 
-    /// A file begins where the heads before it began. Otherwise the record that opened it is lost,
-    /// and so are the heads' frames that it held.
+    /// The heads' frames had moved to a file, and are lost with the record that opened it.
     pub(super) fn give_up_heads(&mut self) {
         if let Some(first) = self.heads.first() {
             let (index, offset) = (first.spec().first_index, first.spec().base_offset);

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use super::build::Build;
 use super::evidence::{Evidence, Reach};
 use super::replay::{Chain, LogReplay, SegmentReplay};
+use crate::config::BLOCK_BYTES;
 use crate::cursor::Cursor;
 use crate::error::{Error, Result};
 use crate::frame::FrameHeader;
@@ -124,7 +125,7 @@ impl Rebuilder<'_> {
 
     /// Adds what a segment file has, or has to have.
     fn add_file(&mut self, build: &mut Build, segment: SegmentReplay) -> Result<Reach> {
-        build.give_up_heads();
+        self.end_heads(build, segment.spec.first_index)?;
         let SegmentReplay {
             spec,
             limit,
@@ -185,6 +186,38 @@ impl Rebuilder<'_> {
             }
         }
         Ok(Reach::Joined)
+    }
+
+    /// Ends the heads before a file that begins at `first_index`, because heads follow all files.
+    ///
+    /// A new file takes over the frames of all heads, so there are usually none. But a capture may
+    /// have dropped them for a checkpoint that was not finished or is lost. They get files now.
+    fn end_heads(&mut self, build: &mut Build, first_index: RaftIndex) -> Result<()> {
+        if first_index != build.next_index || self.evidence.damaged_group.is_some() {
+            build.give_up_heads();
+        }
+        for head in std::mem::take(&mut build.heads) {
+            let spec = SegmentSpec {
+                generation: build.take_generation(),
+                file_bytes: head.end().position.next_multiple_of(BLOCK_BYTES),
+                ..*head.spec()
+            };
+            let written = self.write_head(build, spec, &head);
+            let sealed = written.map_err(|error| of_new_file(build, error))?;
+            build.sealed.push(sealed);
+        }
+        Ok(())
+    }
+
+    fn write_head(
+        &mut self,
+        build: &Build,
+        spec: SegmentSpec,
+        head: &Head,
+    ) -> segment::Result<SealedSegment> {
+        let mut active = (self.files).reopen(build.log, &build.directory, spec, spec.start())?;
+        active.append(&head.encoded())?;
+        self.seal(build, active)
     }
 
     /// A segment that needs nothing but to be there.
@@ -254,12 +287,17 @@ impl Rebuilder<'_> {
                 break;
             }
         }
+        Ok((self.seal(build, active)?, headers))
+    }
+
+    /// Closes a segment that was written, and has it synced before the start ends.
+    fn seal(&mut self, build: &Build, active: ActiveSegment) -> segment::Result<SealedSegment> {
         self.unsynced.push(Arc::clone(active.segment()));
         if self.unsynced.len() >= SYNCED_AT_ONCE {
             self.sync_segments()?;
         }
         self.directories.insert(build.directory.clone());
-        Ok((active.seal(), headers))
+        Ok(active.seal())
     }
 
     fn write_pieces(
@@ -308,17 +346,9 @@ impl Rebuilder<'_> {
             }],
             Bypassed::default(),
         );
-        match written {
-            Ok((sealed, headers)) => {
-                build.add_sealed(sealed, spec.start(), headers, limit);
-                Ok(())
-            }
-            Err(segment::Error::Io(error)) => Err(error.into()),
-            Err(segment::Error::Damaged { reason, .. }) => Err(Error::Corrupt {
-                path: build.directory.display().to_string(),
-                reason,
-            }),
-        }
+        let (sealed, headers) = written.map_err(|error| of_new_file(build, error))?;
+        build.add_sealed(sealed, spec.start(), headers, limit);
+        Ok(())
     }
 
     /// Adds what a head has in the checkpoint and in the journal.
@@ -377,6 +407,17 @@ fn reservation(segment: &SegmentReplay) -> Option<(RaftIndex, Offset)> {
     let journaled = segment.chains.iter().map(|chain| chain.end.next_offset);
     let until = journaled.fold(segment.spec.reserved_until(), Offset::max);
     (!segment.spec.is_head()).then_some((segment.limit, until))
+}
+
+/// The error for a file that recovery itself could not create.
+fn of_new_file(build: &Build, error: segment::Error) -> Error {
+    match error {
+        segment::Error::Io(error) => error.into(),
+        segment::Error::Damaged { reason, .. } => Error::Corrupt {
+            path: build.directory.display().to_string(),
+            reason,
+        },
+    }
 }
 
 /// The error for journal bytes that were whole a moment ago.

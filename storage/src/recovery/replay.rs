@@ -213,7 +213,8 @@ impl LogReplay {
 
     fn note_synced(&mut self, generation: Generation, end: SegmentEnd, group: u64) {
         let Some(segment) = self.segments.get_mut(&generation) else {
-            self.has_strays |= generation >= self.next_generation;
+            // The end of caching also names rewritten segments, which only a checkpoint opens.
+            self.has_strays |= generation >= self.next_generation && !self.was_cached;
             return;
         };
         let known = segment.synced.last().unwrap_or(&segment.durable);

@@ -31,10 +31,13 @@ fn assert_any_crash_leaves(fs: &SimFs, expected: &[(u64, u64, u64)]) {
 
 #[test]
 fn a_head_and_its_commit_index_stay_while_the_first_batch_opens_a_file() {
-    for is_synced in [true, false] {
+    for (is_synced, is_cached) in [(true, false), (false, false), (true, true), (false, true)] {
         let fs = SimFs::new(1);
         let store = &open(&fs).store;
         let first_batch = |log: &mut Log| {
+            let mut turn = store.turn();
+            log.set_write_caching(&mut turn, is_cached).unwrap();
+            store.submit(turn);
             append(store, log, &[batch(2, 1, 300)]);
             if is_synced {
                 store.sync().unwrap();

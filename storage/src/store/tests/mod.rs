@@ -18,6 +18,7 @@ mod repair;
 mod rewrite;
 mod shortage;
 mod staging;
+mod unjournaled;
 
 use bytes::Bytes;
 use uuid::Uuid;
