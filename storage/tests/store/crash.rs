@@ -4,11 +4,11 @@ use std::panic::resume_unwind;
 
 use highwater_storage::fs::{CrashMode, Image, SimFs};
 use highwater_storage::{
-    AppliedState, HardState, LogId, LogSpec, Opened, RecoveredLog, Store, Term, Turn,
+    AppliedState, HardState, LogId, LogSpec, Opened, RecoveredLog, Result, Store, Term, Turn,
 };
 
 use crate::model::{Model, expected, new_batch};
-use crate::recovery::{check, describe, open, readable_frames_of};
+use crate::recovery::{check, describe, open, readable_frames_of, without_newest_checkpoint};
 use crate::workload::Workload;
 
 /// Each step is followed by a torn power loss and by one of these.
@@ -26,10 +26,8 @@ const DEFAULT_SEEDS: std::ops::Range<u64> = 0..2;
 /// The same with `THOROUGH`.
 const THOROUGH_SEEDS: std::ops::Range<u64> = 0..8;
 
-/// Workloads for each of those seeds that crash only after their checkpoints.
+/// Workloads for each of those seeds that crash only around their checkpoints.
 const SHORT_WORKLOADS: u64 = 50;
-/// In these, a cached log moves a committed head to a file during a checkpoint.
-const CACHED_HEAD_SEEDS: [u64; 2] = [4348, 5712];
 
 /// How many crashes the thorough run has to see.
 const LEAST_CRASHES: u64 = 10_000;
@@ -230,23 +228,52 @@ fn everything_promised_survives_a_crash_after_any_step() {
     );
 }
 
-/// A checkpoint meets each log in one state, and some states are rare. So this takes many
-/// workloads, and crashes them only where a start first depends on a new checkpoint.
-#[test]
-fn everything_promised_survives_a_crash_right_after_a_checkpoint() {
+/// A checkpoint meets each log in one state, and some states are rare. So this takes many short
+/// workloads, and crashes them only after each `round`, which may change the disk for that.
+fn crash_after_each(round: impl Fn(&mut Workload, usize) -> Result<SimFs>) {
     let seeds = seeds();
-    let seeds = seeds.start * SHORT_WORKLOADS..seeds.end * SHORT_WORKLOADS;
-    for seed in seeds.chain(CACHED_HEAD_SEEDS) {
+    for seed in seeds.start * SHORT_WORKLOADS..seeds.end * SHORT_WORKLOADS {
         let mut workload = Workload::new(seed);
-        for round in 0..8 {
-            workload.run(round % 3).expect("a disk without faults");
-            workload.checkpoint().expect("a disk without faults");
+        for number in 0..8 {
+            let disk = round(&mut workload, number).expect("a disk without faults");
             for mode in [CrashMode::Process, CrashMode::PowerTorn] {
-                let _told = Told(format!("workload seed {seed}, round {round}, {mode:?}"));
-                let fs = workload.fs.crash(mode, seed);
-                let opened = open(&fs, seed).unwrap_or_else(|error| panic!("{error}"));
+                let _told = Told(format!("workload seed {seed}, round {number}, {mode:?}"));
+                let opened = open(&disk.crash(mode, seed), seed);
+                let opened = opened.unwrap_or_else(|error| panic!("{error}"));
                 check(&workload.model, workload.fs.steps(), mode, &opened);
             }
         }
     }
+}
+
+#[test]
+fn everything_promised_survives_a_crash_right_after_a_checkpoint() {
+    crash_after_each(|workload, round| {
+        workload.run(round % 3)?;
+        workload.checkpoint()?;
+        Ok(workload.fs.clone())
+    });
+}
+
+#[test]
+fn everything_promised_survives_a_checkpoint_that_is_given_up() {
+    crash_after_each(|workload, round| {
+        workload.attempt_checkpoint(false)?;
+        workload.run(round)?;
+        Ok(workload.fs.clone())
+    });
+}
+
+#[test]
+fn everything_promised_survives_the_loss_of_the_newest_checkpoint() {
+    crash_after_each(|workload, round| {
+        workload.checkpoint()?;
+        workload.run(round)?;
+        // Any applied state that was captured may come back.
+        let logs = workload.model.logs.values_mut();
+        for capture in logs.flat_map(|log| &mut log.captures) {
+            capture.finished = None;
+        }
+        Ok(without_newest_checkpoint(&workload.fs))
+    });
 }

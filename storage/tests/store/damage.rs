@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::model::Contents;
-use crate::recovery::{open, readable_frames_of, records_of};
+use crate::recovery::{open, readable_frames_of, records_of, without_newest_checkpoint};
 use crate::workload::Workload;
 
 const PAGE_BYTES: usize = 4096;
@@ -236,15 +236,8 @@ fn damage_of_the_newest_checkpoint_costs_nothing() {
     for seed in 0..40 {
         // What left the log with this checkpoint, the one before still needs.
         let closed = closed_after(seed, |workload| workload.checkpoint().unwrap());
-        let newest = closed
-            .fs
-            .files()
-            .into_keys()
-            .filter(|path| path.ends_with(".checkpoint"));
-        let newest = newest.max().expect("there is one");
-        let damaged = closed.fs.crash(CrashMode::Process, 0);
-        damaged.corrupt(&newest, |bytes| bytes[20] ^= 1);
-        let what = format!("seed {seed}, {newest}");
+        let damaged = without_newest_checkpoint(&closed.fs);
+        let what = format!("seed {seed}");
         assert_eq!(
             outcome(&closed, &damaged, &what),
             Outcome::Harmless,

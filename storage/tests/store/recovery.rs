@@ -38,6 +38,15 @@ pub(crate) fn open(fs: &SimFs, seed: u64) -> Result<Opened, Error> {
     )
 }
 
+/// A copy of the disk on which the newest checkpoint is damaged.
+pub(crate) fn without_newest_checkpoint(fs: &SimFs) -> SimFs {
+    let paths = fs.files().into_keys();
+    let newest = paths.filter(|path| path.ends_with(".checkpoint")).max();
+    let damaged = fs.crash(CrashMode::Process, 0);
+    damaged.corrupt(&newest.expect("there is one"), |bytes| bytes[20] ^= 1);
+    damaged
+}
+
 /// All frames of a log.
 pub(crate) fn frames_of(log: &Log) -> Vec<Frame> {
     let mut frames: Vec<Frame> = Vec::new();

@@ -1,6 +1,7 @@
 //! A shard that does everything a shard may do, by chance.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -289,19 +290,28 @@ impl Workload {
         id
     }
 
-    pub(crate) fn checkpoint(&mut self) -> Result<()> {
-        let begun = self.fs.steps();
-        let mut checkpoint = self.store.begin_checkpoint()?;
-        if self.random.random_ratio(1, 2) {
-            self.turn()?;
-        }
-        checkpoint.sync_segments()?;
-        while self.random.random_ratio(1, 2) {
+    /// What goes on between two steps of a checkpoint.
+    fn meanwhile(&mut self) -> Result<()> {
+        while self.random.random_ratio(2, 5) {
             self.turn()?;
             if self.random.random_ratio(1, 3) {
                 self.sync()?;
             }
         }
+        Ok(())
+    }
+
+    pub(crate) fn checkpoint(&mut self) -> Result<()> {
+        self.attempt_checkpoint(true)
+    }
+
+    /// Captures the logs, and then finishes the checkpoint or gives it up.
+    pub(crate) fn attempt_checkpoint(&mut self, finishes: bool) -> Result<()> {
+        let begun = self.fs.steps();
+        let mut checkpoint = self.store.begin_checkpoint()?;
+        self.meanwhile()?;
+        checkpoint.sync_segments()?;
+        self.meanwhile()?;
         let (mut captured, mut ids) = (Vec::new(), Vec::new());
         let changed = checkpoint.changed().to_vec();
         let only_changed = self.random.random_ratio(1, 2);
@@ -319,8 +329,9 @@ impl Workload {
             captured.push(live.log.capture(applied));
             ids.push(*id);
         }
-        if self.random.random_ratio(1, 3) {
-            self.turn()?;
+        self.meanwhile()?;
+        if !finishes {
+            return Ok(());
         }
         checkpoint.finish(captured)?;
         for id in ids {
@@ -361,13 +372,14 @@ impl Live {
     }
 
     fn change(&mut self, turn: &mut Turn, random: &mut StdRng) -> Result<()> {
-        match random.random_range(0..20) {
+        match random.random_range(0..23) {
             0..10 => self.append(turn, random)?,
             10..13 => self.elect(turn, random),
             13..16 => self.commit(turn, random),
             16 => self.truncate(turn, random)?,
-            17 => self.reconfigure(turn, random)?,
-            18 => self.install(turn, random)?,
+            17..19 => self.reconfigure(turn, random)?,
+            19 => self.install(turn, random)?,
+            20 => self.rewrite()?,
             _ => self.trim(random),
         }
         Ok(())
@@ -487,6 +499,10 @@ impl Live {
 
     fn set_hard_state(&mut self, turn: &mut Turn, hard_state: HardState) {
         self.log.advance_hard_state(turn, hard_state).unwrap();
+        if hard_state == self.contents.hard_state {
+            // Nothing is written, so nothing is promised.
+            return;
+        }
         let floor = if self.log.write_caching() {
             RaftIndex(0)
         } else {
@@ -581,6 +597,26 @@ impl Live {
         Ok(frames)
     }
 
+    /// Replaces an applied segment by a copy. It holds only batches, so that no frame changes.
+    fn rewrite(&mut self) -> Result<()> {
+        let is_kept_whole = |indexes: &Range<RaftIndex>| {
+            let mut frames = self.contents.frames.iter();
+            indexes.end <= self.applied.next()
+                && frames.all(|it| it.kind == FrameKind::Batch || !indexes.contains(&it.index))
+        };
+        let sealed = self.log.segments().into_iter().filter(|it| it.sealed);
+        let mut sealed = sealed.map(|it| it.first_index..it.next_index);
+        let Some(indexes) = sealed.rfind(is_kept_whole) else {
+            return Ok(());
+        };
+        let mut rewrite = self.log.begin_rewrite(indexes)?;
+        while !rewrite.is_complete() {
+            rewrite.copy(u64::MAX, |_| -> Result<_> { Ok(true) })?;
+        }
+        let rewritten = rewrite.finish(self.applied, Offset(0), None)?;
+        self.log.install_rewritten(rewritten)
+    }
+
     /// Lets applied frames go, by offset as retention does or by index as an event log does.
     fn trim(&mut self, random: &mut StdRng) {
         let applied = self
@@ -599,7 +635,8 @@ impl Live {
         } else {
             // Also above what is applied: those stay until a checkpoint holds a state that does not
             // need them.
-            let below = RaftIndex(random.random_range(0..=self.contents.last_index().0));
+            let end = self.contents.last_index().next();
+            let below = RaftIndex(random.random_range(0..=2 * end.0)).min(end);
             self.log.compact(below);
             self.leaving.push((Offset(0), below));
         }
