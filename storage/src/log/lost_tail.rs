@@ -57,10 +57,18 @@ impl LostTail {
         damage
     }
 
+    /// Whether this hole of a checkpoint stands for a lost tail.
+    pub(crate) fn is_stored_as(hole: &MissingFrames) -> bool {
+        hole.to == NO_INDEX
+    }
+
     /// Takes the lost tail out of the damage of a checkpoint.
     pub(crate) fn take_from(stored: &mut Option<Damage>) -> Option<Self> {
         let damage = stored.as_mut()?;
-        damage.missing.first().filter(|hole| hole.to == NO_INDEX)?;
+        damage
+            .missing
+            .first()
+            .filter(|hole| Self::is_stored_as(hole))?;
         let hole = damage.missing.remove(0);
         stored.take_if(|damage| damage.reason == REASON);
         Some(Self {

@@ -105,20 +105,17 @@ impl Restored {
 impl Recovered {
     /// Checkpoints the recovered state and removes unreferenced files.
     fn settle(mut self, deleted: &BTreeMap<LogId, String>, lost_something: bool) -> Result<Self> {
-        let directory = &self.directory;
+        let directory = &Arc::clone(&self.directory);
         if lost_something {
             // Mark orphans first: the new checkpoint is intact, so the next start sees no loss.
             let named = orphans::Named::new(&self.logs, &directory.registry(), deleted);
             (directory.pool).with_reserve(|| orphans::mark(&*directory.fs, &named))?;
         }
-        self.progress.begin()?;
-        let first = Checkpoint::begin(Arc::clone(directory), Arc::clone(&self.progress))?;
-        let captured = self
-            .logs
-            .iter_mut()
-            .map(|recovered| recovered.log.capture(recovered.applied.clone()))
-            .collect();
-        first.finish(captured)?;
+        self.checkpoint()?;
+        if self.logs.iter().any(|it| it.log.lost_tail().is_some()) {
+            // Once the run is marked clean, a start from the older checkpoint could not find it.
+            self.checkpoint()?;
+        }
         directory.set_clean()?;
         self.logs
             .iter()
@@ -129,6 +126,13 @@ impl Recovered {
         directory.registry().strangers.extend(strangers);
         directory.registry().deleted.clear();
         Ok(self)
+    }
+
+    fn checkpoint(&mut self) -> Result<()> {
+        self.progress.begin()?;
+        let begun = Checkpoint::begin(Arc::clone(&self.directory), Arc::clone(&self.progress))?;
+        let capture = |it: &mut RecoveredLog| it.log.capture(it.applied.clone());
+        begun.finish(self.logs.iter_mut().map(capture).collect())
     }
 }
 

@@ -14,7 +14,7 @@ use crate::checkpoint::{Applied, LogEntry, LogStart, NO_LIMIT, Snapshot};
 use crate::cursor::Cursor;
 use crate::frame::{self, Decoded, FrameHeader, HEADER_BYTES};
 use crate::journal::{Location, Record};
-use crate::log::{AppliedState, Cleaned, Damage, HardState, Head, LogSpec};
+use crate::log::{AppliedState, Cleaned, Damage, HardState, Head, LogSpec, LostTail};
 use crate::segment::{Generation, SegmentEnd, SegmentSpec};
 use crate::{LogId, Offset, RaftIndex, Term};
 
@@ -301,6 +301,9 @@ impl LogReplay {
             return false;
         }
         self.segments.clear();
+        if let Some(damage) = &mut self.damage {
+            damage.missing.retain(LostTail::is_stored_as);
+        }
         self.terms.clear();
         self.cleaned = Cleaned::default();
         self.has_strays = false;

@@ -1,6 +1,7 @@
 //! Changes that only a checkpoint makes durable, and turns that build on them.
 
 use super::*;
+use crate::StagedFrom;
 use crate::fs::{Fault, FsOperation};
 
 fn state(index: u64) -> AppliedState {
@@ -25,6 +26,12 @@ fn set_caching(store: &Store, log: &mut Log, caching: bool) {
     log.set_write_caching(&mut turn, caching).unwrap();
     store.submit(turn);
     store.sync().unwrap();
+}
+
+fn damage_newest_checkpoint(fs: &SimFs) {
+    let files = &crate::checkpoint::FILES;
+    let newest = files.path(files.list(fs).unwrap().pop().unwrap());
+    fs.corrupt(newest, |bytes| bytes[20] ^= 1);
 }
 
 #[track_caller]
@@ -71,11 +78,7 @@ fn a_file_follows_a_dropped_head_and_the_newest_checkpoint_is_lost() {
     log.compact(RaftIndex(3));
     checkpoint(store, &mut [&mut log], 2);
     (3..20).for_each(|index| append_synced(store, &mut log, &[events(index, 100)]));
-    let files = &crate::checkpoint::FILES;
-    let newest = files.path(files.list(&fs).unwrap().pop().unwrap());
-    let file = crate::fs::Fs::open(&fs, &newest).unwrap();
-    file.write_all_at(&[0xaa; 8], file.len() / 2).unwrap();
-    file.sync_data().unwrap();
+    damage_newest_checkpoint(&fs);
     assert_whole(&fs, 19);
 }
 
@@ -197,4 +200,56 @@ fn a_lost_tail_is_not_forgotten_before_its_frames_are_back() {
         .unwrap();
     let log = open(&crash(&fs, CrashMode::Process)).logs.remove(0).log;
     assert_eq!((log.last_index().0, log.lost_tail()), (7, None));
+}
+
+#[test]
+fn a_lost_tail_outlasts_the_checkpoint_of_the_start_that_found_it() {
+    for has_head in [false, true] {
+        let fs = SimFs::new(1);
+        let store = &open(&fs).store;
+        let mut log = cached_log(store);
+        if has_head {
+            log.roll();
+            append_synced(store, &mut log, &[no_op(7, 1)]);
+        }
+        let fs = crash(&fs, CrashMode::PowerDropped);
+        let lost = open(&fs).logs[0].log.lost_tail().unwrap();
+        let fs = crash(&fs, CrashMode::Process);
+        damage_newest_checkpoint(&fs);
+        let found = open(&fs).logs.remove(0);
+        assert_eq!((found.log.lost_tail(), found.damage), (Some(lost), None));
+    }
+}
+
+#[test]
+fn a_copy_has_none_of_the_holes_of_the_log_that_it_replaces() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = create(store, 7);
+    for index in 1..=3 {
+        log.roll();
+        append_synced(store, &mut log, &[batch(index, 1, 300)]);
+    }
+    vote(store, &mut log, 1, 7, 3);
+    checkpoint(store, &mut [&mut log], 3);
+    let fs = crash(&fs, CrashMode::Process);
+    fs.remove_file(&log.segment_paths()[1]).unwrap();
+
+    let mut opened = open(&fs);
+    let (store, mut log) = (&opened.store, opened.logs.remove(0).log);
+    assert!(log.resume_with_damage(&state(3)));
+    let from = StagedFrom {
+        index: RaftIndex(1),
+        offset: Offset(0),
+        term_before: Term(0),
+        cleaned: log.cleaned(),
+    };
+    let mut staging = log.stage(from).unwrap();
+    (1..=9).for_each(|index| staging.append(&[batch(index, 1, 300)]).unwrap());
+    let (mut turn, staged) = (store.turn(), staging.finish().unwrap());
+    log.install_staged(&mut turn, staged, state(9), Offset(0))
+        .unwrap();
+    store.submit(turn);
+    store.sync().unwrap();
+    assert_whole(&fs, 9);
 }
