@@ -166,7 +166,8 @@ impl Report<'_> {
                 start.index, entry.log_start
             ),
         )?;
-        let snapshot = crate::recovery::load_snapshot(self.fs, *log, applied).ok();
+        let loaded = checkpoint::load_snapshot(self.fs, *log, applied);
+        let snapshot = loaded.ok().map(|loaded| loaded.bytes);
         let explained = snapshot.and_then(|bytes| (self.explain)(entry.log_start, &bytes));
         if let Some(text) = explained {
             self.line(2, text)?;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
+use super::snapshot_file::spare_of;
 use super::{Checkpoint, DIRECTORY, FILES, base};
 use crate::directory::Deleted;
 use crate::error::Result;
@@ -89,8 +90,10 @@ impl Checkpoint {
         };
         let before = self.progress.swap_snapshots(named.clone());
         let bases = self.progress.base_files();
+        let snapshots = named.into_iter().chain(before);
+        let snapshots = BTreeSet::from_iter(snapshots.flat_map(|path| [spare_of(&path), path]));
         remove_unnamed(&*self.directory.fs, |path| {
-            named.contains(path) || before.contains(path) || bases.contains(path)
+            snapshots.contains(path) || bases.contains(path)
         })?;
         Ok(())
     }

@@ -25,6 +25,7 @@ mod entry;
 mod file;
 mod lazy_snapshot;
 mod progress;
+mod snapshot_file;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,6 +41,8 @@ pub(crate) use file::{
 };
 pub use lazy_snapshot::LazySnapshot;
 pub(crate) use progress::Progress;
+pub(crate) use snapshot_file::load_snapshot;
+use snapshot_file::store_snapshot;
 
 use crate::directory::{Directory, Registry};
 use crate::error::{Error, Result, Scope};
@@ -247,25 +250,11 @@ impl Checkpoint {
         sync_or_poison(&*self.directory.fs, &cached)
     }
 
-    /// Stores a log's snapshot inline or in a separate file.
+    /// Stores a log's snapshot, and completes its entry with it.
     fn place(&self, mut captured: CapturedLog) -> Result<CapturedLog> {
         let snapshot = captured.snapshot.bytes();
-        let entry = &mut captured.entry;
-        if snapshot.len() as u64 <= self.directory.config.inline_snapshot_bytes {
-            entry.applied.snapshot = Snapshot::Inline(snapshot);
-            return Ok(captured);
-        }
-        let crc = crc32fast::hash(&snapshot);
-        let path = snapshot_path(entry.log, entry.applied.index, crc);
-        let fs = &*self.directory.fs;
-        // An existing file is identical, because its name contains the index and CRC.
-        if fs.len(&path)? != Some(snapshot.len() as u64) {
-            write_with_reserve(&self.directory, || write_whole(fs, &path, &snapshot))?;
-        }
-        entry.applied.snapshot = Snapshot::File {
-            bytes: snapshot.len() as u64,
-            crc,
-        };
+        let LogEntry { log, applied, .. } = &mut captured.entry;
+        applied.snapshot = store_snapshot(&self.directory, *log, applied.index, snapshot)?;
         Ok(captured)
     }
 

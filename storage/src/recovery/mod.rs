@@ -27,14 +27,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use self::evidence::Evidence;
 pub(crate) use self::orphans::{OWN_DIRECTORIES, is_marked, remove_remains};
 use self::rebuild::{Rebuilder, Rebuilt};
 use self::replay::LogReplay;
 use crate::LogId;
-use crate::checkpoint::{self, Applied, Contents, LogEntry, Progress, Snapshot};
+use crate::checkpoint::{self, Contents, LogEntry, Progress, Snapshot};
 use crate::config::Config;
 use crate::directory::Directory;
 use crate::error::{Error, Result};
@@ -200,8 +198,14 @@ impl Loaded {
             let entry = LogEntry::decode(bytes.clone()).filter(bounds::holds_entry);
             let mut entry = entry.ok_or_else(|| corrupt("a log entry is invalid"))?;
             snapshots.extend(entry.snapshot_file());
-            entry.applied.snapshot =
-                Snapshot::Inline(load_snapshot(fs, entry.log, &entry.applied)?);
+            let snapshot = checkpoint::load_snapshot(fs, entry.log, &entry.applied)?;
+            if let Some(path) = snapshot.unusable
+                && fs.len(&path)?.is_some()
+            {
+                // This start's checkpoint writes it again.
+                fs.remove_file(&path)?;
+            }
+            entry.applied.snapshot = Snapshot::Inline(snapshot.bytes);
             let replay =
                 LogReplay::from_entry(entry).ok_or_else(|| corrupt("a log head is invalid"))?;
             logs.insert(replay.log, replay);
@@ -278,29 +282,6 @@ impl Loaded {
             evidence,
             fell_back,
         })
-    }
-}
-
-/// The snapshot of an applied state, checked.
-pub(crate) fn load_snapshot(fs: &dyn Fs, log: LogId, applied: &Applied) -> Result<Bytes> {
-    match &applied.snapshot {
-        Snapshot::Inline(bytes) => Ok(bytes.clone()),
-        Snapshot::File { bytes, crc } => {
-            let path = checkpoint::snapshot_path(log, applied.index, *crc);
-            let read = checkpoint::read_whole(fs, &path).map_err(|error| error.to_string());
-            let checked = read.and_then(|read| {
-                let is_whole = read.len() as u64 == *bytes && crc32fast::hash(&read) == *crc;
-                if is_whole {
-                    Ok(read)
-                } else {
-                    Err("its contents are corrupt".to_owned())
-                }
-            });
-            checked.map_err(|reason| Error::Corrupt {
-                path: path.display().to_string(),
-                reason,
-            })
-        }
     }
 }
 

@@ -17,6 +17,7 @@ mod refill;
 mod repair;
 mod rewrite;
 mod shortage;
+mod snapshots;
 mod staging;
 mod unjournaled;
 

@@ -408,7 +408,8 @@ fn large_snapshots_are_files_that_go_with_their_checkpoints() {
             .keys()
             .filter(|path| path.ends_with(".snapshot"))
             .count(),
-        2
+        4,
+        "one for each kept checkpoint, and their spares"
     );
     let reopened = open(&crash(&fs, CrashMode::PowerDropped));
     assert_eq!(reopened.logs[0].applied.snapshot, vec![4; 5000]);

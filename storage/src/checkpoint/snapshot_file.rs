@@ -1,0 +1,97 @@
+//! Applied states that are too large to stand in a checkpoint.
+//!
+//! Both kept checkpoints name the same file for a log that was idle between them, so the older one
+//! cannot stand in for it. Each file therefore has a spare with the same bytes. The spare is not
+//! synced: a start checks both, and its checkpoint writes again the one that is damaged.
+
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+
+use super::file::{read_whole, snapshot_path, write_whole};
+use super::{Applied, Snapshot, write_with_reserve};
+use crate::directory::Directory;
+use crate::error::{Error, Result};
+use crate::fs::Fs;
+use crate::{LogId, RaftIndex};
+
+/// A snapshot whose checksum is right.
+pub(crate) struct LoadedSnapshot {
+    pub(crate) bytes: Bytes,
+    /// The one of its two files that is damaged or missing, if any.
+    pub(crate) unusable: Option<PathBuf>,
+}
+
+/// Releases without spares remove a file of this name, as a snapshot that nothing names.
+pub(super) fn spare_of(path: &Path) -> PathBuf {
+    path.with_extension("spare.snapshot")
+}
+
+/// Stores a log's snapshot inline or in a separate file.
+pub(super) fn store_snapshot(
+    directory: &Directory,
+    log: LogId,
+    index: RaftIndex,
+    snapshot: Bytes,
+) -> Result<Snapshot> {
+    let (fs, bytes) = (&*directory.fs, snapshot.len() as u64);
+    if bytes <= directory.config.inline_snapshot_bytes {
+        return Ok(Snapshot::Inline(snapshot));
+    }
+    let crc = crc32fast::hash(&snapshot);
+    let path = snapshot_path(log, index, crc);
+    // An existing file is identical, because its name contains the index and CRC.
+    if fs.len(&path)? != Some(bytes) {
+        write_with_reserve(directory, || write_whole(fs, &path, &snapshot))?;
+    }
+    if let Err(error) = write_spare(directory, &spare_of(&path), &snapshot) {
+        tracing::debug!(%log, %error, "a snapshot has no spare");
+    }
+    Ok(Snapshot::File { bytes, crc })
+}
+
+/// Takes no space below the disk's floor.
+fn write_spare(directory: &Directory, path: &Path, snapshot: &[u8]) -> Result<()> {
+    let (fs, bytes) = (&*directory.fs, snapshot.len() as u64);
+    if fs.len(path)?.is_none() {
+        directory.gauge.check(bytes)?;
+        fs.create(path, bytes)?.write_all_at(snapshot, 0)?;
+    }
+    Ok(())
+}
+
+/// The snapshot of an applied state.
+///
+/// # Errors
+/// [`Error::Corrupt`] if neither of its files is whole; a retriable one if they cannot be read now.
+pub(crate) fn load_snapshot(fs: &dyn Fs, log: LogId, applied: &Applied) -> Result<LoadedSnapshot> {
+    let (bytes, unusable) = match &applied.snapshot {
+        Snapshot::Inline(bytes) => (bytes.clone(), None),
+        Snapshot::File { bytes, crc } => {
+            let path = snapshot_path(log, applied.index, *crc);
+            let spare = spare_of(&path);
+            match [&path, &spare].map(|path| read_checked(fs, path, *bytes, *crc)) {
+                [Err(error), _] | [_, Err(error)] if error.is_retriable() => return Err(error),
+                [Err(error), Err(_)] => return Err(error),
+                [Ok(read), of_spare] => (read, of_spare.is_err().then_some(spare)),
+                [Err(error), Ok(read)] => {
+                    tracing::warn!(%error, "a snapshot is damaged; its spare is used");
+                    (read, Some(path))
+                }
+            }
+        }
+    };
+    Ok(LoadedSnapshot { bytes, unusable })
+}
+
+fn read_checked(fs: &dyn Fs, path: &Path, bytes: u64, crc: u32) -> Result<Bytes> {
+    let corrupt = |reason| Error::Corrupt {
+        path: path.display().to_string(),
+        reason,
+    };
+    match read_whole(fs, path) {
+        Ok(read) if read.len() as u64 == bytes && crc32fast::hash(&read) == crc => Ok(read),
+        Ok(_) => Err(corrupt("its contents are corrupt".to_owned())),
+        Err(error) => Err(Error::of_shortage(&error).unwrap_or_else(|| corrupt(error.to_string()))),
+    }
+}
