@@ -223,7 +223,7 @@ pub(super) fn read_file(fs: &dyn Fs, path: &Path, number: u64) -> Result<Content
         path: path.display().to_string(),
         reason,
     };
-    let bytes = read_whole(fs, path).map_err(|error| corrupt(error.to_string()))?;
+    let bytes = read_needed(fs, path)?;
     let contents = Contents::decode(&bytes).map_err(|reason| corrupt(reason.to_owned()))?;
     if contents.number != number {
         return Err(corrupt(format!("it is checkpoint {}", contents.number)));
@@ -257,6 +257,16 @@ pub(crate) fn write_whole(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> fs::Result<
     file.write_all_at(bytes, 0)?;
     file.sync_data()?;
     fs.rename(&temporary, path)
+}
+
+/// Reads a file that a start needs. It counts as damaged if that fails, unless for a shortage.
+pub(super) fn read_needed(fs: &dyn Fs, path: &Path) -> Result<Bytes> {
+    read_whole(fs, path).map_err(|error| {
+        Error::of_shortage(&error).unwrap_or_else(|| Error::Corrupt {
+            path: path.display().to_string(),
+            reason: error.to_string(),
+        })
+    })
 }
 
 /// Reads a whole file.

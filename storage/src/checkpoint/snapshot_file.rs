@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use super::file::{read_whole, snapshot_path, write_whole};
+use super::file::{read_needed, snapshot_path, write_whole};
 use super::{Applied, Snapshot, write_with_reserve};
 use crate::directory::Directory;
 use crate::error::{Error, Result};
@@ -85,13 +85,12 @@ pub(crate) fn load_snapshot(fs: &dyn Fs, log: LogId, applied: &Applied) -> Resul
 }
 
 fn read_checked(fs: &dyn Fs, path: &Path, bytes: u64, crc: u32) -> Result<Bytes> {
-    let corrupt = |reason| Error::Corrupt {
-        path: path.display().to_string(),
-        reason,
-    };
-    match read_whole(fs, path) {
-        Ok(read) if read.len() as u64 == bytes && crc32fast::hash(&read) == crc => Ok(read),
-        Ok(_) => Err(corrupt("its contents are corrupt".to_owned())),
-        Err(error) => Err(Error::of_shortage(&error).unwrap_or_else(|| corrupt(error.to_string()))),
+    let read = read_needed(fs, path)?;
+    if read.len() as u64 != bytes || crc32fast::hash(&read) != crc {
+        return Err(Error::Corrupt {
+            path: path.display().to_string(),
+            reason: "its contents are corrupt".to_owned(),
+        });
     }
+    Ok(read)
 }

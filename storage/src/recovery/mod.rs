@@ -237,7 +237,9 @@ impl Loaded {
                     });
                 }
                 match record {
-                    Record::LogOpened { spec, applied, .. } if !deleted.contains_key(&log) => {
+                    Record::LogOpened { spec, applied, .. } => {
+                        // A tombstone outlasts the files, and the id may be in use again by then.
+                        deleted.remove(&log);
                         logs.entry(log)
                             .or_insert_with(|| LogReplay::opened(log, spec, applied));
                     }

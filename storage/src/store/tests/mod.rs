@@ -19,6 +19,7 @@ mod rewrite;
 mod shortage;
 mod snapshots;
 mod staging;
+mod starts;
 mod unjournaled;
 
 use bytes::Bytes;
@@ -172,4 +173,10 @@ fn entries(log: &Log) -> Vec<(u64, u64, u64)> {
         .iter()
         .map(|frame| (frame.index.0, frame.term.0, frame.base_offset.0))
         .collect()
+}
+
+fn damage_newest_checkpoint(fs: &SimFs) {
+    let files = &crate::checkpoint::FILES;
+    let newest = files.path(files.list(fs).unwrap().pop().unwrap());
+    fs.corrupt(newest, |bytes| bytes[20] ^= 1);
 }

@@ -28,12 +28,6 @@ fn set_caching(store: &Store, log: &mut Log, caching: bool) {
     store.sync().unwrap();
 }
 
-fn damage_newest_checkpoint(fs: &SimFs) {
-    let files = &crate::checkpoint::FILES;
-    let newest = files.path(files.list(fs).unwrap().pop().unwrap());
-    fs.corrupt(newest, |bytes| bytes[20] ^= 1);
-}
-
 #[track_caller]
 fn assert_whole(fs: &SimFs, last: u64) {
     for mode in [CrashMode::Process, CrashMode::PowerDropped] {

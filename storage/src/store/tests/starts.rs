@@ -1,0 +1,114 @@
+//! Starts that meet a log that was created again, a damaged file or a shortage.
+
+use super::*;
+use crate::fs::{Fault, FsOperation};
+
+fn filled(store: &Store, term: u64) -> Log {
+    let mut log = create(store, 7);
+    (1..=3).for_each(|index| append_synced(store, &mut log, &[batch(index, term, 300)]));
+    vote(store, &mut log, term, 7, 3);
+    log
+}
+
+fn delete(store: &Store, log: Log) {
+    let mut turn = store.turn();
+    store.delete_log(&mut turn, log);
+    store.submit(turn);
+    store.sync().unwrap();
+}
+
+/// Either checkpoint must lead to the log as it is.
+#[track_caller]
+fn assert_found(fs: &SimFs, log: &Log) {
+    for falls_back in [false, true] {
+        let fs = crash(fs, CrashMode::Process);
+        if falls_back {
+            damage_newest_checkpoint(&fs);
+        }
+        let logs = open(&fs).logs;
+        let found = logs.iter().map(|it| (entries(&it.log), it.damage.clone()));
+        assert_eq!(
+            Vec::from_iter(found),
+            [(entries(log), None)],
+            "{falls_back}"
+        );
+    }
+}
+
+#[test]
+fn a_log_that_is_created_again_outlasts_a_kill() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    delete(store, filled(store, 1));
+    (0..2).for_each(|_| checkpoint(store, &mut [], 0));
+    let mut log = filled(store, 2);
+    assert_found(&fs, &log);
+    checkpoint(store, &mut [&mut log], 3);
+    assert_found(&fs, &log);
+}
+
+#[test]
+fn a_log_that_is_created_again_after_a_start_outlasts_a_kill() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    delete(store, filled(store, 1));
+    let fs = crash(&fs, CrashMode::Process);
+    let store = &open(&fs).store;
+    assert_found(&fs, &filled(store, 2));
+}
+
+#[test]
+fn a_log_that_came_and_went_during_a_checkpoint_stays_deleted() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let running = store.begin_checkpoint().unwrap();
+    let log = filled(store, 1);
+    let mut turn = store.turn();
+    store.delete_log(&mut turn, log);
+    store.submit(turn);
+    running.finish(vec![]).unwrap();
+    store.sync().unwrap();
+    assert!(open(&crash(&fs, CrashMode::Process)).logs.is_empty());
+}
+
+#[test]
+fn a_checkpoint_that_cannot_be_opened_now_is_not_taken_for_damaged() {
+    let fs = SimFs::new(1);
+    filled(&open(&fs).store, 1);
+    let fs = crash(&fs, CrashMode::Process);
+    let fault = Fault::new(FsOperation::Open, ".checkpoint").no_handles();
+    fs.inject(fault.lasting());
+    let error = try_open(&fs).unwrap_err();
+    assert!(!fs.files().keys().any(|path| path.ends_with(".damaged")));
+    assert!(error.is_retriable());
+}
+
+#[test]
+fn a_start_with_a_lost_tail_on_a_full_disk_can_crash_at_each_step() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = filled(store, 1);
+    let mut turn = store.turn();
+    log.set_write_caching(&mut turn, true).unwrap();
+    store.submit(turn);
+    let state = AppliedState {
+        snapshot: vec![1; 500].into(),
+        ..AppliedState::default()
+    };
+    let mut running = store.begin_checkpoint().unwrap();
+    running.sync_segments().unwrap();
+    running.finish(vec![log.capture(state.clone())]).unwrap();
+    append_synced(store, &mut log, &[batch(4, 1, 300)]);
+    let used = fs.files().values().map(|it| it.len() as u64).sum();
+    let fs = crash(&fs, CrashMode::PowerDropped);
+    fs.set_capacity_bytes(used);
+    fs.record_images();
+    let lost = open(&fs).logs[0].log.lost_tail().unwrap();
+    for image in fs.take_images() {
+        for mode in [CrashMode::Process, CrashMode::PowerDropped] {
+            let found = open(&image.crash(mode, 1)).logs.remove(0);
+            assert_eq!((found.log.lost_tail(), found.damage), (Some(lost), None));
+            assert_eq!((entries(&found.log).len(), &found.applied), (3, &state));
+        }
+    }
+}
