@@ -154,6 +154,7 @@ impl Rebuilder<'_> {
             }) {
                 own.push(chains.remove(0));
             }
+            let was_cut = (has_durable || !synced.is_empty()) && self.restore_size(build, spec)?;
             let needs_writing = !own.is_empty() || is_scanned;
             let sealed = if needs_writing {
                 let bypassed = Bypassed {
@@ -167,7 +168,12 @@ impl Rebuilder<'_> {
             };
             chains.splice(0..0, own);
             match sealed {
-                Ok((sealed, headers)) => build.add_sealed(sealed, durable, headers, limit),
+                Ok((sealed, headers)) => {
+                    if was_cut {
+                        note_cut_frames(build, sealed.segment(), limit)?;
+                    }
+                    build.add_sealed(sealed, durable, headers, limit);
+                }
                 Err(segment::Error::Io(error)) => return Err(error.into()),
                 Err(segment::Error::Damaged { hole, reason }) => {
                     build.reasons.push(reason);
@@ -218,6 +224,19 @@ impl Rebuilder<'_> {
         let mut active = (self.files).reopen(build.log, &build.directory, spec, spec.start())?;
         active.append(&head.encoded())?;
         self.seal(build, active)
+    }
+
+    /// Saves the frames of a file that has another size, which would count as missing and be
+    /// removed. Returns whether it had.
+    fn restore_size(&self, build: &Build, spec: SegmentSpec) -> Result<bool> {
+        let len = self.fs.len(&path_of(&build.directory, spec.generation))?;
+        if len.is_none_or(|len| len <= BLOCK_BYTES || len == spec.file_bytes) {
+            return Ok(false);
+        }
+        let found = (self.files).sealed(build.log, &build.directory, spec, spec.start());
+        let restored = found.segment().restore_size();
+        restored.map_err(|error| of_new_file(build, error))?;
+        Ok(true)
     }
 
     /// A segment that needs nothing but to be there.
@@ -400,6 +419,19 @@ impl Rebuilder<'_> {
         build.add_head(head, limit);
         Ok(Reach::Joined)
     }
+}
+
+/// Notes what a file has lost that was cut short.
+fn note_cut_frames(build: &mut Build, segment: &Arc<Segment>, limit: RaftIndex) -> Result<()> {
+    let reason = format!("{} had another size", segment.path().display());
+    tracing::warn!(log = %build.log, "{reason}; its intact frames are kept");
+    let lost = segment.find_lost();
+    let lost = lost.map_err(|error| of_new_file(build, error))?;
+    for lost in lost.into_iter().filter(|lost| lost.hole.from < limit) {
+        build.missing.push(lost.hole.into());
+        build.reasons.push(reason.clone());
+    }
+    Ok(())
 }
 
 /// The limit of a segment file, and the end of the offsets that it may hold.

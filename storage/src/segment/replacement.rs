@@ -48,21 +48,36 @@ impl Segment {
             used_bytes: self.end().position,
         };
         copy.write(&header::encode(self.log(), self.spec()), 0)?;
-        let opened = match self.open() {
-            Err(Error::Damaged { .. }) => return Ok(copy),
-            opened => opened?,
+        let file = match self.open() {
+            // It is missing, or has another size.
+            Err(Error::Damaged { .. }) => match fs.open(&copy.original) {
+                Err(error) if error.is_not_found() => return Ok(copy),
+                file => file?,
+            },
+            opened => Arc::clone(&opened?.file),
         };
-        let mut position = BLOCK_BYTES;
-        while position < file_bytes {
-            let len = COPY_BYTES.min(file_bytes - position);
+        let (mut position, end) = (BLOCK_BYTES, file_bytes.min(file.len()));
+        while position < end {
+            let len = COPY_BYTES.min(end - position);
             let mut bytes = vec![0; usize::try_from(len).expect("a MiB at most")];
-            read_around_errors(&*opened.file, &mut bytes, position)?;
+            read_around_errors(&*file, &mut bytes, position)?;
             if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
                 copy.write(&bytes[..=last], position)?;
             }
             position += len;
         }
         Ok(copy)
+    }
+
+    /// Gives a file of another size the right one, so that the frames that are left can be read.
+    /// Blocks.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub(crate) fn restore_size(self: &Arc<Self>) -> Result<()> {
+        let copy = self.copy_file()?;
+        copy.file.sync_data()?;
+        self.put_in_place(&copy)
     }
 
     /// Verifies the copy and puts it in the place of the file, durably. Slices keep the old one.
@@ -91,6 +106,10 @@ impl Segment {
         }
         // A crash may bring the old file back after the journal has dropped its frames.
         self.sync()?;
+        self.put_in_place(&copy)
+    }
+
+    fn put_in_place(self: &Arc<Self>, copy: &Replacement) -> Result<()> {
         self.rename_over(&copy.path, &copy.original)?;
         let directory = copy.original.parent().unwrap_or(&copy.original);
         Ok(self.files.fs().sync_dir(directory)?)

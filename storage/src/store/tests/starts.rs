@@ -1,7 +1,10 @@
 //! Starts that meet a log that was created again, a damaged file or a shortage.
 
 use super::*;
+use crate::Repair;
 use crate::fs::{Fault, FsOperation};
+
+const SEGMENT: &str = "topics/t/7/0000000001.segment";
 
 fn filled(store: &Store, term: u64) -> Log {
     let mut log = create(store, 7);
@@ -111,4 +114,37 @@ fn a_start_with_a_lost_tail_on_a_full_disk_can_crash_at_each_step() {
             assert_eq!((entries(&found.log).len(), &found.applied), (3, &state));
         }
     }
+}
+
+/// Entries 1 to 3 were only in their segment, of which `left_bytes` remain.
+fn disk_with_cut_segment(left_bytes: usize) -> SimFs {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = filled(store, 1);
+    (0..2).for_each(|_| checkpoint(store, &mut [&mut log], 3));
+    let fs = crash(&fs, CrashMode::Process);
+    let left = &fs.files()[SEGMENT][..left_bytes];
+    crate::checkpoint::write_whole(&fs, Path::new(SEGMENT), left).unwrap();
+    fs
+}
+
+#[test]
+fn a_segment_without_its_unused_tail_has_lost_nothing() {
+    let fs = disk_with_cut_segment(8192);
+    for _ in 0..2 {
+        let found = open(&fs).logs.remove(0);
+        assert_eq!((entries(&found.log).len(), found.damage), (3, None));
+    }
+}
+
+#[test]
+fn a_repair_loses_only_what_was_cut_off() {
+    let fs = disk_with_cut_segment(5000);
+    (0..2).for_each(|_| assert!(open(&fs).logs[0].damage.is_some()));
+    let plan = Repair::plan(Arc::new(fs.clone()), Box::new(|| 77), config());
+    plan.unwrap().execute().unwrap();
+    let log = open(&fs).logs.remove(0).log;
+    let frames = log.read(RaftIndex(1), RaftIndex(4), u64::MAX).unwrap();
+    let kinds = Vec::from_iter(frames.iter().map(|it| it.kind));
+    assert_eq!(kinds, [FrameKind::Batch, FrameKind::Batch, FrameKind::Lost]);
 }
