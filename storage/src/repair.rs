@@ -85,11 +85,23 @@ impl Repair {
         random: Box<dyn FnMut() -> u64 + Send>,
         config: Config,
     ) -> Result<Vec<Finding>> {
+        Ok(Self::dry_run(fs, random, config)?.findings)
+    }
+
+    /// A plan whose changes all stay in memory, also those of opening the directory.
+    ///
+    /// # Errors
+    /// As [`Repair::plan`].
+    pub fn dry_run(
+        fs: Arc<dyn Fs>,
+        random: Box<dyn FnMut() -> u64 + Send>,
+        config: Config,
+    ) -> Result<Self> {
         let config = Config {
             reserve_bytes: 0,
             ..config
         };
-        Ok(Self::plan(Arc::new(OverlayFs::new(fs)), random, config)?.findings)
+        Self::plan(Arc::new(OverlayFs::new(fs)), random, config)
     }
 
     /// What is lost; nothing to repair when empty.

@@ -117,7 +117,11 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     let config = options.stopped.config()?;
     let fs = Arc::new(open_directory(&config.data_dir)?);
     let random = Box::new(rand::random::<u64>);
-    let mut plan = Repair::plan(fs, random, config.storage.to_storage())?;
+    let open = match options.accept_loss {
+        true => Repair::plan,
+        false => Repair::dry_run,
+    };
+    let mut plan = open(fs, random, config.storage.to_storage())?;
     for named in &options.logs {
         anyhow::ensure!(
             plan.findings().iter().any(|one| one.log.0 == *named),

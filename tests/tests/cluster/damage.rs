@@ -56,7 +56,8 @@ pub(crate) fn lose_unapplied_entries(scene: &mut Scene, broker: u32, places: &[P
     let broker = scene.cluster.broker(broker);
     // Opening the directory moves the entries from the journal into the segments.
     let data_dir = broker.data_dir().to_str().unwrap();
-    let opened = broker.run(&["repair", "--data-dir", data_dir]).unwrap();
+    let repair = ["repair", "--data-dir", data_dir, "--accept-loss"];
+    let opened = broker.run(&repair).unwrap();
     assert!(opened.status.success(), "{opened:?}");
     let segments = places.iter().map(|place| {
         let segments = files(broker.data_dir(), FileKind::Segment(*place)).unwrap();

@@ -148,3 +148,12 @@ fn a_repair_loses_only_what_was_cut_off() {
     let kinds = Vec::from_iter(frames.iter().map(|it| it.kind));
     assert_eq!(kinds, [FrameKind::Batch, FrameKind::Batch, FrameKind::Lost]);
 }
+
+#[test]
+fn a_dry_run_of_a_repair_changes_no_file() {
+    let fs = disk_with_cut_segment(5000);
+    let before = fs.files();
+    let plan = Repair::dry_run(Arc::new(fs.clone()), Box::new(|| 77), config()).unwrap();
+    assert_eq!(plan.findings()[0].missing[0].from, RaftIndex(3));
+    assert!(fs.files() == before);
+}
