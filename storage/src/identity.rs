@@ -21,6 +21,8 @@ use crate::error::{Error, Result};
 use crate::fs::{self, Fs};
 
 const PATH: &str = "identity";
+/// The same again, for an operator to put in its place.
+const SPARE_PATH: &str = "identity.spare";
 const MAGIC: [u8; 8] = *b"HWIDENT\0";
 /// The bit of the stored version that says [`Identity::has_references`].
 const HAS_REFERENCES: u32 = 256;
@@ -102,7 +104,10 @@ impl Identity {
             }),
             None => Err(Error::Corrupt {
                 path: PATH.to_owned(),
-                reason: "its contents are corrupt".to_owned(),
+                reason: format!(
+                    "its contents are corrupt; copy {SPARE_PATH} over it, if the data directory \
+                     has that file"
+                ),
             }),
         }
     }
@@ -113,7 +118,23 @@ impl Identity {
     /// If the write fails. The previous identity then remains.
     pub(crate) fn write(&self, fs: &dyn Fs) -> fs::Result<()> {
         write_whole(fs, Path::new(PATH), &encode(self))?;
-        fs.sync_dir(Path::new(""))
+        fs.sync_dir(Path::new(""))?;
+        self.keep_spare(fs);
+        Ok(())
+    }
+
+    /// Brings the spare up to date, if the disk allows. It does not follow the passing mark.
+    pub(crate) fn keep_spare(&self, fs: &dyn Fs) {
+        let path = Path::new(SPARE_PATH);
+        let bytes = encode(&Self {
+            has_references: false,
+            ..*self
+        });
+        if !read_whole(fs, path).is_ok_and(|found| found == bytes)
+            && let Err(error) = write_whole(fs, path, &bytes)
+        {
+            tracing::warn!(%error, "the spare identity cannot be written; the next start retries");
+        }
     }
 
     /// Changes [`Identity::has_references`], durably.

@@ -107,6 +107,7 @@ impl Store {
             None => recovery::found(&*fs, &random)?,
         };
         let recovered = recovery::recover(fs, random, config, identity)?;
+        identity.keep_spare(&*recovered.directory.fs);
         let store = Self {
             directory: recovered.directory,
             progress: recovered.progress,

@@ -157,3 +157,22 @@ fn a_dry_run_of_a_repair_changes_no_file() {
     assert_eq!(plan.findings()[0].missing[0].from, RaftIndex(3));
     assert!(fs.files() == before);
 }
+
+#[test]
+fn the_spare_takes_the_place_of_a_damaged_identity() {
+    let (fs, spare) = (SimFs::new(1), Path::new("identity.spare"));
+    let store = &open(&fs).store;
+    filled(store, 1);
+    store.require_format(Format::V2).unwrap();
+    let fs = crash(&fs, CrashMode::Process);
+    // The second spare is written by a start, as in the directory of an older release.
+    for _ in 0..2 {
+        fs.corrupt("identity", |bytes| bytes[20] ^= 1);
+        let refusal = try_open(&fs).unwrap_err().to_string();
+        assert!(refusal.contains("copy identity.spare"), "{refusal}");
+        fs.rename(spare, Path::new("identity")).unwrap();
+        let opened = open(&fs);
+        assert_eq!(opened.identity, store.identity());
+        assert_eq!(entries(&opened.logs[0].log).len(), 3);
+    }
+}
