@@ -131,7 +131,8 @@ impl Identity {
             ..*self
         });
         if !read_whole(fs, path).is_ok_and(|found| found == bytes)
-            && let Err(error) = write_whole(fs, path, &bytes)
+            && let Err(error) =
+                write_whole(fs, path, &bytes).and_then(|()| fs.sync_dir(Path::new("")))
         {
             tracing::warn!(%error, "the spare identity cannot be written; the next start retries");
         }

@@ -102,7 +102,8 @@ impl Evidence {
         });
         let mut reasons = build.reasons.clone();
         damage.missing.retain(|hole| {
-            hole.to > replay.start.index && !build.missing.iter().any(|new| new.from == hole.from)
+            let mut new = build.missing.iter();
+            hole.to > replay.start.index && !new.any(|new| (new.from..new.to).contains(&hole.from))
         });
         damage.missing.extend_from_slice(&build.missing);
         damage.missing.sort_by_key(|hole| hole.from);

@@ -95,11 +95,14 @@ struct Restored {
 /// # Errors
 /// [`Error::Corrupt`] when the directory has logs but no identity.
 pub(crate) fn found(fs: &dyn Fs, random: &Random) -> Result<Identity> {
+    // The first journal file is created after the identity.
+    let has_journal = !fs.list(Path::new(journal::DIRECTORY))?.is_empty();
     for number in checkpoint::FILES.list(fs)? {
         let has_logs =
             checkpoint::read(fs, number).map_or(true, |contents| !contents.logs.is_empty());
-        if has_logs {
-            let reason = "it is missing although the directory has logs".to_owned();
+        if has_logs || has_journal {
+            let reason = "it is missing although the directory has logs; copy identity.spare to it"
+                .to_owned();
             return Err(Error::Corrupt {
                 path: "identity".to_owned(),
                 reason,

@@ -168,7 +168,11 @@ fn find_unknown(
     if named.live.contains(path) {
         return Ok(());
     }
-    let entries = fs.list(path)?;
+    let entries = match fs.list(path) {
+        // Such as `lost+found`, which only root may read.
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => return Ok(()),
+        entries => entries?,
+    };
     let mut has_directories = false;
     for entry in entries.iter().filter(|entry| entry.is_dir) {
         has_directories = true;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use super::build::Build;
 use super::evidence::{Evidence, Reach};
 use super::replay::{Chain, LogReplay, SegmentReplay};
+use crate::checkpoint::NO_LIMIT;
 use crate::config::BLOCK_BYTES;
 use crate::cursor::Cursor;
 use crate::error::{Error, Result};
@@ -19,6 +20,7 @@ use crate::fs::Fs;
 use crate::journal::{FrameSource, Location};
 use crate::log::{Damage, Head, LostTail, take_frame};
 use crate::parallel;
+use crate::run_mark::LastRun;
 use crate::segment::{
     self, ActiveSegment, SealedSegment, Segment, SegmentEnd, SegmentFiles, SegmentSpec, path_of,
 };
@@ -154,7 +156,9 @@ impl Rebuilder<'_> {
             }) {
                 own.push(chains.remove(0));
             }
-            let was_cut = (has_durable || !synced.is_empty()) && self.restore_size(build, spec)?;
+            let is_in_cache = build.was_cached && self.evidence.last_run != LastRun::CacheLost;
+            let has_frames = has_durable || !synced.is_empty() || is_in_cache;
+            let was_cut = has_frames && self.restore_size(build, spec)?;
             let needs_writing = !own.is_empty() || is_scanned;
             let sealed = if needs_writing {
                 let bypassed = Bypassed {
@@ -170,7 +174,7 @@ impl Rebuilder<'_> {
             match sealed {
                 Ok((sealed, headers)) => {
                     if was_cut {
-                        note_cut_frames(build, sealed.segment(), limit)?;
+                        note_cut_frames(build, sealed.segment(), limit, is_in_cache)?;
                     }
                     build.add_sealed(sealed, durable, headers, limit);
                 }
@@ -422,7 +426,12 @@ impl Rebuilder<'_> {
 }
 
 /// Notes what a file has lost that was cut short.
-fn note_cut_frames(build: &mut Build, segment: &Arc<Segment>, limit: RaftIndex) -> Result<()> {
+fn note_cut_frames(
+    build: &mut Build,
+    segment: &Arc<Segment>,
+    limit: RaftIndex,
+    is_in_cache: bool,
+) -> Result<()> {
     let reason = format!("{} had another size", segment.path().display());
     tracing::warn!(log = %build.log, "{reason}; its intact frames are kept");
     let lost = segment.find_lost();
@@ -430,6 +439,10 @@ fn note_cut_frames(build: &mut Build, segment: &Arc<Segment>, limit: RaftIndex) 
     for lost in lost.into_iter().filter(|lost| lost.hole.from < limit) {
         build.missing.push(lost.hole.into());
         build.reasons.push(reason.clone());
+    }
+    if is_in_cache && limit == NO_LIMIT {
+        // Only the file knew where the log ends.
+        build.misfit.get_or_insert(reason);
     }
     Ok(())
 }

@@ -34,7 +34,7 @@ impl Segment {
         let length = lost.range.end - lost.range.start;
         let count = lost.hole.to.0 - first_stand_in(&lost.hole, rewritten_below).0;
         let filling = length.checked_sub(count * HEADER_BYTES as u64);
-        let filling = filling.filter(|filling| *filling <= u64::from(MAX_PAYLOAD_BYTES));
+        let filling = filling.filter(|filling| *filling <= count * u64::from(MAX_PAYLOAD_BYTES));
         let Some(filling) = filling.and_then(|filling| usize::try_from(filling).ok()) else {
             let reason = std::io::Error::other(format!("{count} frames do not fit {length} bytes"));
             return Err(fs::Error::new(FsOperation::Write, self.path(), reason).into());
@@ -47,13 +47,13 @@ impl Segment {
     }
 }
 
-/// Frames that stand for those of `hole`. The first takes all offsets (as many as fit), the last
-/// has `filling` bytes of payload.
+/// Frames that stand for those of `hole`. The first takes all offsets (as many as fit), and they
+/// share `filling` bytes of payload.
 pub(crate) fn lost_frames(
     hole: &Hole,
     rewritten_below: RaftIndex,
     salt: u64,
-    filling: usize,
+    mut filling: usize,
     term: impl Fn(RaftIndex) -> Term,
 ) -> Vec<EncodedFrame> {
     let mut offset = hole.from_offset;
@@ -61,12 +61,10 @@ pub(crate) fn lost_frames(
     let mut index = first_stand_in(hole, rewritten_below);
     while index < hole.to {
         let offset_count = u32::try_from(hole.to_offset.0 - offset.0).unwrap_or(u32::MAX);
-        let is_last = index.next() == hole.to;
-        let payload = if is_last {
-            Bytes::from(vec![0; filling])
-        } else {
-            Bytes::new()
-        };
+        let left = usize::try_from(hole.to.0 - index.0).unwrap_or(usize::MAX);
+        let share = filling.div_ceil(left).next_multiple_of(frame::ALIGNMENT);
+        let payload = Bytes::from(vec![0; share.min(filling)]);
+        filling -= payload.len();
         let frame = NewFrame {
             index,
             term: term(index),
@@ -95,4 +93,24 @@ fn first_stand_in(hole: &Hole, rewritten_below: RaftIndex) -> RaftIndex {
         .max(1);
     let first = hole.to.min(rewritten_below).0.saturating_sub(fillers);
     hole.from.max(RaftIndex(first))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Offset;
+
+    /// A hole can be larger than any one frame.
+    #[test]
+    fn lost_frames_share_the_filling() {
+        let hole = Hole {
+            from: RaftIndex(1),
+            to: RaftIndex(4),
+            from_offset: Offset(0),
+            to_offset: Offset(6),
+        };
+        let frames = lost_frames(&hole, RaftIndex(0), 7, 800, |_| Term(1));
+        let shares = frames.iter().map(|frame| frame.header().payload_len);
+        assert_eq!(Vec::from_iter(shares), [272, 264, 264]);
+    }
 }

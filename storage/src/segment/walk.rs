@@ -104,9 +104,12 @@ impl<'a> Walk<'a> {
             place.next_index <= index
         });
         while walk.at.next_index < index {
-            match walk.step()? {
-                Step::Frame(..) => {}
-                Step::End | Step::Cold => break,
+            match walk.step() {
+                Ok(Step::Frame(..)) => {}
+                Ok(Step::End | Step::Cold) => break,
+                // Its readers will meet it.
+                Err(Error::Damaged { hole, .. }) if hole.to < index => walk.skip_hole(),
+                Err(error) => return Err(error),
             }
         }
         Ok(walk.at)

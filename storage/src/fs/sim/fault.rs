@@ -58,6 +58,13 @@ impl Fault {
         self
     }
 
+    /// The error is that the user lacks the permission.
+    #[must_use]
+    pub fn denied(mut self) -> Self {
+        self.error = Errno::ACCESS;
+        self
+    }
+
     /// Every such operation fails from then on, until the faults are cleared.
     #[must_use]
     pub fn lasting(mut self) -> Self {

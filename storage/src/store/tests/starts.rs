@@ -116,15 +116,45 @@ fn a_start_with_a_lost_tail_on_a_full_disk_can_crash_at_each_step() {
     }
 }
 
-/// Entries 1 to 3 were only in their segment, of which `left_bytes` remain.
-fn disk_with_cut_segment(left_bytes: usize) -> SimFs {
+fn fill(store: &Store, log: &mut Log, indexes: std::ops::RangeInclusive<u64>) {
+    indexes.for_each(|index| append_synced(store, log, &[batch(index, 1, 300)]));
+    store.heartbeat_journal().unwrap();
+}
+
+/// The disk after a kill. Entries 1 to 3 are checkpointed, and 4 to `last` acknowledged.
+fn killed(is_cached: bool, last: u64) -> SimFs {
     let fs = SimFs::new(1);
     let store = &open(&fs).store;
-    let mut log = filled(store, 1);
+    let (mut log, mut turn) = (create(store, 7), store.turn());
+    log.set_write_caching(&mut turn, is_cached).unwrap();
+    store.submit(turn);
+    fill(store, &mut log, 1..=3);
     (0..2).for_each(|_| checkpoint(store, &mut [&mut log], 3));
-    let fs = crash(&fs, CrashMode::Process);
-    let left = &fs.files()[SEGMENT][..left_bytes];
-    crate::checkpoint::write_whole(&fs, Path::new(SEGMENT), left).unwrap();
+    fill(store, &mut log, 4..=last);
+    crash(&fs, CrashMode::Process)
+}
+
+fn cut(fs: &SimFs, path: &str, left_bytes: usize) {
+    let left = &fs.files()[path][..left_bytes];
+    crate::checkpoint::write_whole(fs, Path::new(path), left).unwrap();
+}
+
+fn repair(fs: &SimFs) {
+    let plan = Repair::plan(Arc::new(fs.clone()), Box::new(|| 77), config());
+    plan.unwrap().execute().unwrap();
+}
+
+#[track_caller]
+fn assert_tail_is_unknown(fs: &SimFs) {
+    for _ in 0..2 {
+        assert!(open(fs).logs.remove(0).damage.unwrap().unknown_tail);
+    }
+}
+
+/// Entries 1 to 3 were only in their segment, of which `left_bytes` remain.
+fn disk_with_cut_segment(left_bytes: usize) -> SimFs {
+    let fs = killed(false, 3);
+    cut(&fs, SEGMENT, left_bytes);
     fs
 }
 
@@ -141,8 +171,7 @@ fn a_segment_without_its_unused_tail_has_lost_nothing() {
 fn a_repair_loses_only_what_was_cut_off() {
     let fs = disk_with_cut_segment(5000);
     (0..2).for_each(|_| assert!(open(&fs).logs[0].damage.is_some()));
-    let plan = Repair::plan(Arc::new(fs.clone()), Box::new(|| 77), config());
-    plan.unwrap().execute().unwrap();
+    repair(&fs);
     let log = open(&fs).logs.remove(0).log;
     let frames = log.read(RaftIndex(1), RaftIndex(4), u64::MAX).unwrap();
     let kinds = Vec::from_iter(frames.iter().map(|it| it.kind));
@@ -175,4 +204,65 @@ fn the_spare_takes_the_place_of_a_damaged_identity() {
         assert_eq!(opened.identity, store.identity());
         assert_eq!(entries(&opened.logs[0].log).len(), 3);
     }
+}
+
+#[test]
+fn cached_frames_that_were_cut_off_are_reported() {
+    let fs = killed(true, 9);
+    cut(&fs, SEGMENT, 5600);
+    assert_tail_is_unknown(&fs);
+}
+
+#[test]
+fn a_foreign_directory_that_cannot_be_listed_stops_no_start() {
+    let fs = killed(false, 3);
+    fs.create_dir_all(Path::new("lost+found")).unwrap();
+    fs.inject(
+        Fault::new(FsOperation::List, "lost+found")
+            .denied()
+            .lasting(),
+    );
+    assert_eq!(entries(&open(&fs).logs[0].log).len(), 3);
+}
+
+#[test]
+fn a_missing_identity_is_not_replaced_before_the_first_checkpoint() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    fill(store, &mut create(store, 7), 1..=3);
+    let fs = crash(&fs, CrashMode::Process);
+    fs.remove_file(Path::new("identity")).unwrap();
+    let opened = Store::open(Arc::new(fs.clone()), Box::new(|| 77), config());
+    let refusal = opened.map(|it| (it.identity, it.logs.len())).unwrap_err();
+    assert!(refusal.to_string().contains("identity.spare"), "{refusal}");
+}
+
+#[test]
+fn a_damaged_segment_that_is_then_removed_is_one_hole() {
+    let fs = killed(false, 3);
+    cut(&fs, SEGMENT, 4600);
+    assert!(open(&fs).logs[0].damage.is_some());
+    fs.remove_file(Path::new(SEGMENT)).unwrap();
+    let holes = open(&fs).logs.remove(0).damage.unwrap().missing;
+    repair(&fs);
+    let found = open(&fs).logs.remove(0);
+    assert_eq!((entries(&found.log).len(), found.damage), (3, None));
+    assert_eq!(holes.len(), 1, "{:?}", entries(&found.log));
+}
+
+#[test]
+fn damage_before_a_truncation_does_not_cost_the_segment() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = create(store, 7);
+    fill(store, &mut log, 1..=9);
+    checkpoint(store, &mut [&mut log], 8);
+    let mut turn = store.turn();
+    log.truncate_suffix(&mut turn, RaftIndex(9)).unwrap();
+    store.submit(turn);
+    append_synced(store, &mut log, &[batch(9, 2, 300)]);
+    let fs = crash(&fs, CrashMode::Process);
+    fs.corrupt(SEGMENT, |bytes| bytes[4096 + 360 + 20] ^= 1);
+    let found = open(&fs).logs.remove(0);
+    assert!(fs.files().contains_key(SEGMENT), "{:?}", found.damage);
 }
