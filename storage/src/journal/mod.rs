@@ -18,6 +18,7 @@ mod reader;
 mod record;
 mod reference;
 mod supply;
+pub(crate) mod synced_mark;
 mod turn;
 mod writer;
 mod zeros;

@@ -16,6 +16,7 @@ use super::group::{
     FILE_HEADER_BYTES, FileHeader, GROUP_HEADER_BYTES, GroupHeader, second_header_position,
 };
 use super::record::Record;
+use super::synced_mark;
 use super::writer::Start;
 use crate::config::BLOCK_LEN;
 use crate::cursor::Cursor;
@@ -33,7 +34,7 @@ pub(crate) struct Scan {
     pub(crate) missing: Vec<Range<u64>>,
     /// The number after the last group found.
     pub(crate) next_group: u64,
-    /// The last group that some group says was synced.
+    /// The last group that is known to have been synced.
     pub(crate) synced_through: u64,
     /// The number after the last file found.
     pub(crate) next_file: u64,
@@ -123,7 +124,11 @@ pub(crate) fn scan(
     start: Start,
     visit: &mut dyn FnMut(Group) -> Result<()>,
 ) -> Result<Scan> {
-    scan_files(fs, start, u64::MAX, visit)
+    // First, because `inspect` may read a journal that grows.
+    let marked = synced_mark::read(fs);
+    let mut scan = scan_files(fs, start, u64::MAX, visit)?;
+    scan.synced_through = scan.synced_through.max(marked);
+    Ok(scan)
 }
 
 /// Reads the groups from `start` up to, not including, those in `end`. This is the closed part of a
@@ -205,7 +210,7 @@ fn scan_file(
     visit: &mut dyn FnMut(Group) -> Result<()>,
 ) -> Result<()> {
     let bytes = Bytes::from(read_whole(file));
-    let mut position = BLOCK;
+    let (mut position, mut used) = (BLOCK, BLOCK);
     while position < bytes.len() {
         let group = whole_group(&bytes[position..], header.salt)
             .filter(|group| scan.next_group <= group.number && group.number < end);
@@ -228,8 +233,24 @@ fn scan_file(
             record_bytes,
         })?;
         position += usize::try_from(group.file_bytes()).expect("inside of a file in memory");
+        used = position;
+    }
+    if used > BLOCK && scan.next_group < end && is_cut(&bytes, used, header, scan.next_group) {
+        // Nothing says any more that what followed was not synced.
+        scan.synced_through = scan.synced_through.max(scan.next_group);
     }
     Ok(())
+}
+
+/// Whether the groups, whole up to `used`, run into the place of the second header.
+fn is_cut(bytes: &[u8], used: usize, header: &FileHeader, next_group: u64) -> bool {
+    let last = bytes.len().saturating_sub(BLOCK);
+    if last > 0 && FileHeader::decode(&bytes[last..]).is_some_and(|it| it == *header) {
+        return false;
+    }
+    let next = bytes.get(used..).and_then(GroupHeader::decode);
+    let next = next.filter(|group| group.number == next_group);
+    used as u64 + next.map_or(0, |group| group.file_bytes()) > last as u64
 }
 
 /// The header of the group at the start of `bytes`, if a whole one is there.

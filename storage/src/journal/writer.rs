@@ -9,6 +9,7 @@ use super::group::{
 };
 use super::reference::References;
 use super::supply::{JournalFile, Supply};
+use super::synced_mark;
 use super::turn::{Ticket, Turn};
 use crate::config::BLOCK_BYTES;
 use crate::error::{Error, Result, Scope};
@@ -95,6 +96,8 @@ struct Current {
     open: JournalFile,
     salt: u64,
     position: u64,
+    /// Whether the [`synced_mark`] names one of its groups.
+    is_marked: bool,
 }
 
 impl std::fmt::Debug for Journal {
@@ -299,6 +302,9 @@ impl Journal {
         });
         match written {
             Ok(bytes) => {
+                if !turns.is_empty() {
+                    writer.mark_synced(&*self.fs);
+                }
                 // Preparing a file may have failed meanwhile.
                 self.poison.check(Scope::Directory)?;
                 self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -408,6 +414,14 @@ impl Writer {
         Ok(bytes)
     }
 
+    /// Notes the last group outside the journal, once for each file.
+    fn mark_synced(&mut self, fs: &dyn Fs) {
+        if let Some(current) = self.current.as_mut().filter(|it| !it.is_marked) {
+            // After a failure the next group tries again.
+            current.is_marked = synced_mark::write(fs, self.synced_group).is_ok();
+        }
+    }
+
     fn make_room(&mut self, bytes: u64) -> std::result::Result<(), Failure> {
         let fits = self.current.as_ref().is_some_and(|current| {
             current.position + bytes <= second_header_position(current.open.file.len())
@@ -438,6 +452,7 @@ impl Writer {
             open,
             salt,
             position: BLOCK_BYTES,
+            is_marked: false,
         });
         Ok(number)
     }

@@ -120,6 +120,7 @@ pub(crate) fn found(fs: &dyn Fs, random: &Random) -> Result<Identity> {
         difference: None,
     };
     checkpoint::write(fs, &contents)?;
+    journal::synced_mark::write(fs, 0)?;
     RunMark::default().set_clean(fs)?;
     let identity = Identity::new(&mut *lock(random));
     identity.write(fs)?;

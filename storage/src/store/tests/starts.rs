@@ -266,3 +266,24 @@ fn damage_before_a_truncation_does_not_cost_the_segment() {
     let found = open(&fs).logs.remove(0);
     assert!(fs.files().contains_key(SEGMENT), "{:?}", found.damage);
 }
+
+fn newest_journal(fs: &SimFs) -> String {
+    let mut paths = fs.files().into_keys();
+    paths.rfind(|path| path.starts_with("journal/")).unwrap()
+}
+
+#[test]
+fn a_journal_that_is_cut_short_is_reported() {
+    for left_bytes in [8192, 8200, 8300, 4096, 1] {
+        let fs = killed(false, 9);
+        cut(&fs, &newest_journal(&fs), left_bytes);
+        assert_tail_is_unknown(&fs);
+    }
+}
+
+#[test]
+fn a_missing_newest_journal_file_is_reported() {
+    let fs = killed(false, 9);
+    fs.remove_file(Path::new(&newest_journal(&fs))).unwrap();
+    assert_tail_is_unknown(&fs);
+}
