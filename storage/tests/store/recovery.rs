@@ -43,7 +43,7 @@ pub(crate) fn without_newest_checkpoint(fs: &SimFs) -> SimFs {
     let paths = fs.files().into_keys();
     let newest = paths.filter(|path| path.ends_with(".checkpoint")).max();
     let damaged = fs.crash(CrashMode::Process, 0);
-    damaged.corrupt(&newest.expect("there is one"), |bytes| bytes[20] ^= 1);
+    damaged.corrupt(newest.expect("there is one"), |bytes| bytes[20] ^= 1);
     damaged
 }
 
