@@ -112,13 +112,22 @@ impl Identity {
         }
     }
 
+    /// The error for a directory that has logs and no identity.
+    pub(crate) fn missing() -> Error {
+        Error::Corrupt {
+            path: PATH.to_owned(),
+            reason: format!(
+                "it is missing although the directory has logs; copy {SPARE_PATH} to it"
+            ),
+        }
+    }
+
     /// Writes the identity, durably.
     ///
     /// # Errors
     /// If the write fails. The previous identity then remains.
     pub(crate) fn write(&self, fs: &dyn Fs) -> fs::Result<()> {
-        write_whole(fs, Path::new(PATH), &encode(self))?;
-        fs.sync_dir(Path::new(""))?;
+        write_durably(fs, Path::new(PATH), &encode(self))?;
         self.keep_spare(fs);
         Ok(())
     }
@@ -131,8 +140,7 @@ impl Identity {
             ..*self
         });
         if !read_whole(fs, path).is_ok_and(|found| found == bytes)
-            && let Err(error) =
-                write_whole(fs, path, &bytes).and_then(|()| fs.sync_dir(Path::new("")))
+            && let Err(error) = write_durably(fs, path, &bytes)
         {
             tracing::warn!(%error, "the spare identity cannot be written; the next start retries");
         }
@@ -158,6 +166,11 @@ impl Identity {
         }
         Ok(())
     }
+}
+
+fn write_durably(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> fs::Result<()> {
+    write_whole(fs, path, bytes)?;
+    fs.sync_dir(Path::new(""))
 }
 
 fn encode(identity: &Identity) -> Vec<u8> {

@@ -235,22 +235,23 @@ fn scan_file(
         position += usize::try_from(group.file_bytes()).expect("inside of a file in memory");
         used = position;
     }
-    if used > BLOCK && scan.next_group < end && is_cut(&bytes, used, header, scan.next_group) {
+    if scan.next_group < end && is_cut(&bytes, used, header, scan.next_group) {
         // Nothing says any more that what followed was not synced.
         scan.synced_through = scan.synced_through.max(scan.next_group);
     }
     Ok(())
 }
 
-/// Whether the groups, whole up to `used`, run into the place of the second header.
+/// Whether there are groups, whole up to `used`, that run into the place of the second header.
 fn is_cut(bytes: &[u8], used: usize, header: &FileHeader, next_group: u64) -> bool {
-    let last = bytes.len().saturating_sub(BLOCK);
-    if last > 0 && FileHeader::decode(&bytes[last..]).is_some_and(|it| it == *header) {
+    let second = second_header_position(bytes.len() as u64);
+    let block = &bytes[usize::try_from(second).expect("inside of a file in memory")..];
+    if used == BLOCK || FileHeader::decode(block).is_some_and(|it| it == *header) {
         return false;
     }
     let next = bytes.get(used..).and_then(GroupHeader::decode);
     let next = next.filter(|group| group.number == next_group);
-    used as u64 + next.map_or(0, |group| group.file_bytes()) > last as u64
+    used as u64 + next.map_or(0, |group| group.file_bytes()) > second
 }
 
 /// The header of the group at the start of `bytes`, if a whole one is there.

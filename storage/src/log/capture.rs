@@ -1,6 +1,6 @@
 //! What a checkpoint has to say of a log.
 
-use super::log::{Active, Log, Sealed};
+use super::log::{Log, Sealed};
 use super::shared::Frontier;
 use super::{AppliedState, Damage, DamageKind};
 use crate::checkpoint::{
@@ -63,10 +63,9 @@ fn last_needed(log: &Log) -> RaftIndex {
 /// Other frames there are a tail, which a crash may take until its ticket is done.
 fn needs_journal(log: &Log) -> bool {
     let needed_until = last_needed(log).next();
-    let sealed = (log.sealed.iter()).map(|it| (&it.frontier, it.segment.end()));
-    let active = (log.active.iter()).map(|it| (&it.frontier, it.segment.end()));
-    let mut files = sealed.chain(active);
-    files.any(|(frontier, end)| frontier.durable().next_index < end.next_index.min(needed_until))
+    log.files().any(|(file, frontier)| {
+        frontier.durable().next_index < file.end().next_index.min(needed_until)
+    })
 }
 
 /// The damage that recovery or a reader found. It stays marked until it is repaired.
@@ -112,14 +111,7 @@ fn damage(log: &Log) -> Option<Damage> {
 }
 
 fn segments(log: &Log) -> Vec<SegmentEntry> {
-    let sealed = log
-        .sealed
-        .iter()
-        .map(|Sealed { segment, frontier }| file_entry(segment.spec(), frontier));
-    let active = log
-        .active
-        .iter()
-        .map(|Active { segment, frontier }| file_entry(segment.spec(), frontier));
+    let files = (log.files()).map(|(file, frontier)| file_entry(file.spec(), frontier));
     let heads = log.heads.iter().map(|head| SegmentEntry {
         spec: *head.spec(),
         end: head.end(),
@@ -128,7 +120,7 @@ fn segments(log: &Log) -> Vec<SegmentEntry> {
     });
     // Newest first: the journal syncs them in order meanwhile, and no durable frame may stand
     // behind an end that is out of date.
-    let mut segments: Vec<SegmentEntry> = sealed.chain(active).chain(heads).rev().collect();
+    let mut segments: Vec<SegmentEntry> = files.chain(heads).rev().collect();
     // Each segment is limited by later generations, or by a truncation that no segment follows yet.
     let mut limit = log.next_index;
     let mut is_last = true;

@@ -314,11 +314,17 @@ impl Log {
         }
     }
 
+    /// The segments that have files, from oldest to newest, and how far each is durable.
+    pub(super) fn files(&self) -> impl DoubleEndedIterator<Item = (&Arc<Segment>, &Arc<Frontier>)> {
+        let sealed = (self.sealed.iter()).map(|it| (it.segment.segment(), &it.frontier));
+        let active = (self.active.iter()).map(|it| (it.segment.segment(), &it.frontier));
+        sealed.chain(active)
+    }
+
     /// The last index that is durable in its segment.
     pub(super) fn synced_index(&self) -> RaftIndex {
-        let active = self.active.iter().map(|active| &active.frontier);
-        let newest_first = active.chain(self.sealed.iter().rev().map(|sealed| &sealed.frontier));
-        let mut reached = newest_first.filter_map(|frontier| frontier.durable_next_index());
+        let newest_first = self.files().rev();
+        let mut reached = newest_first.filter_map(|(_, frontier)| frontier.durable_next_index());
         reached.next().unwrap_or(self.start.index).previous()
     }
 
@@ -337,9 +343,7 @@ impl Log {
 
     /// Publishes the current segments to readers.
     pub(super) fn show(&self) {
-        let sealed = self.sealed.iter().map(|sealed| sealed.segment.segment());
-        let active = self.active.iter().map(|active| active.segment.segment());
-        let segments: Vec<Arc<Segment>> = sealed.chain(active).map(Arc::clone).collect();
+        let segments = self.files().map(|(file, _)| Arc::clone(file)).collect();
         let found = self.damage.iter().flat_map(|damage| &damage.missing);
         let holes = found.copied().chain(self.gaps()).collect();
         self.shared.show(View {

@@ -112,9 +112,8 @@ impl Log {
 
     /// The segments from which a start may build the log.
     pub(super) fn recoverable_frontiers(&self) -> impl Iterator<Item = Arc<Frontier>> {
-        let sealed = self.sealed.iter().map(|sealed| &sealed.frontier);
-        let present = sealed.chain(self.active.iter().map(|active| &active.frontier));
-        self.retired.unjournaled().chain(present.map(Arc::clone))
+        let present = self.files().map(|(_, frontier)| Arc::clone(frontier));
+        self.retired.unjournaled().chain(present)
     }
 }
 

@@ -60,11 +60,7 @@ impl Log {
 
     /// The segments and heads from oldest to newest, each with the position at which it ends.
     fn extents(&self) -> Vec<(SegmentSpec, u64)> {
-        let active = self.active.iter().map(|active| active.segment.segment());
-        let sealed = self.sealed.iter().map(|sealed| sealed.segment.segment());
-        let files = sealed
-            .chain(active)
-            .map(|segment| (*segment.spec(), segment.end().position));
+        let files = (self.files()).map(|(file, _)| (*file.spec(), file.end().position));
         let heads = self
             .heads
             .iter()

@@ -101,12 +101,7 @@ pub(crate) fn found(fs: &dyn Fs, random: &Random) -> Result<Identity> {
         let has_logs =
             checkpoint::read(fs, number).map_or(true, |contents| !contents.logs.is_empty());
         if has_logs || has_journal {
-            let reason = "it is missing although the directory has logs; copy identity.spare to it"
-                .to_owned();
-            return Err(Error::Corrupt {
-                path: "identity".to_owned(),
-                reason,
-            });
+            return Err(Identity::missing());
         }
         fs.remove_file(&checkpoint::FILES.path(number))?;
     }

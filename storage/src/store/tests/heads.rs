@@ -35,9 +35,7 @@ fn a_head_and_its_commit_index_stay_while_the_first_batch_opens_a_file() {
         let fs = SimFs::new(1);
         let store = &open(&fs).store;
         let first_batch = |log: &mut Log| {
-            let mut turn = store.turn();
-            log.set_write_caching(&mut turn, is_cached).unwrap();
-            store.submit(turn);
+            set_caching(store, log, is_cached);
             append(store, log, &[batch(2, 1, 300)]);
             if is_synced {
                 store.sync().unwrap();

@@ -131,6 +131,13 @@ fn vote(store: &Store, log: &mut Log, term: u64, vote: u64, commit: u64) {
     store.sync().unwrap();
 }
 
+fn set_caching(store: &Store, log: &mut Log, caching: bool) {
+    let mut turn = store.turn();
+    log.set_write_caching(&mut turn, caching).unwrap();
+    store.submit(turn);
+    store.sync().unwrap();
+}
+
 fn checkpoint(store: &Store, logs: &mut [&mut Log], applied: u64) {
     let mut checkpoint = store.begin_checkpoint().unwrap();
     checkpoint.sync_segments().unwrap();

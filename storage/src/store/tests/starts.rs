@@ -8,7 +8,7 @@ const SEGMENT: &str = "topics/t/7/0000000001.segment";
 
 fn filled(store: &Store, term: u64) -> Log {
     let mut log = create(store, 7);
-    (1..=3).for_each(|index| append_synced(store, &mut log, &[batch(index, term, 300)]));
+    fill(store, &mut log, 1..=3, term);
     vote(store, &mut log, term, 7, 3);
     log
 }
@@ -91,9 +91,7 @@ fn a_start_with_a_lost_tail_on_a_full_disk_can_crash_at_each_step() {
     let fs = SimFs::new(1);
     let store = &open(&fs).store;
     let mut log = filled(store, 1);
-    let mut turn = store.turn();
-    log.set_write_caching(&mut turn, true).unwrap();
-    store.submit(turn);
+    set_caching(store, &mut log, true);
     let state = AppliedState {
         snapshot: vec![1; 500].into(),
         ..AppliedState::default()
@@ -116,8 +114,8 @@ fn a_start_with_a_lost_tail_on_a_full_disk_can_crash_at_each_step() {
     }
 }
 
-fn fill(store: &Store, log: &mut Log, indexes: std::ops::RangeInclusive<u64>) {
-    indexes.for_each(|index| append_synced(store, log, &[batch(index, 1, 300)]));
+fn fill(store: &Store, log: &mut Log, indexes: std::ops::RangeInclusive<u64>, term: u64) {
+    indexes.for_each(|index| append_synced(store, log, &[batch(index, term, 300)]));
     store.heartbeat_journal().unwrap();
 }
 
@@ -125,12 +123,11 @@ fn fill(store: &Store, log: &mut Log, indexes: std::ops::RangeInclusive<u64>) {
 fn killed(is_cached: bool, last: u64) -> SimFs {
     let fs = SimFs::new(1);
     let store = &open(&fs).store;
-    let (mut log, mut turn) = (create(store, 7), store.turn());
-    log.set_write_caching(&mut turn, is_cached).unwrap();
-    store.submit(turn);
-    fill(store, &mut log, 1..=3);
+    let mut log = create(store, 7);
+    set_caching(store, &mut log, is_cached);
+    fill(store, &mut log, 1..=3, 1);
     (0..2).for_each(|_| checkpoint(store, &mut [&mut log], 3));
-    fill(store, &mut log, 4..=last);
+    fill(store, &mut log, 4..=last, 1);
     crash(&fs, CrashMode::Process)
 }
 
@@ -229,7 +226,7 @@ fn a_foreign_directory_that_cannot_be_listed_stops_no_start() {
 fn a_missing_identity_is_not_replaced_before_the_first_checkpoint() {
     let fs = SimFs::new(1);
     let store = &open(&fs).store;
-    fill(store, &mut create(store, 7), 1..=3);
+    fill(store, &mut create(store, 7), 1..=3, 1);
     let fs = crash(&fs, CrashMode::Process);
     fs.remove_file(Path::new("identity")).unwrap();
     let opened = Store::open(Arc::new(fs.clone()), Box::new(|| 77), config());
@@ -255,7 +252,7 @@ fn damage_before_a_truncation_does_not_cost_the_segment() {
     let fs = SimFs::new(1);
     let store = &open(&fs).store;
     let mut log = create(store, 7);
-    fill(store, &mut log, 1..=9);
+    fill(store, &mut log, 1..=9, 1);
     checkpoint(store, &mut [&mut log], 8);
     let mut turn = store.turn();
     log.truncate_suffix(&mut turn, RaftIndex(9)).unwrap();

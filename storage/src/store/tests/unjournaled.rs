@@ -21,13 +21,6 @@ fn events(index: u64, bytes: usize) -> NewFrame {
     }
 }
 
-fn set_caching(store: &Store, log: &mut Log, caching: bool) {
-    let mut turn = store.turn();
-    log.set_write_caching(&mut turn, caching).unwrap();
-    store.submit(turn);
-    store.sync().unwrap();
-}
-
 #[track_caller]
 fn assert_whole(fs: &SimFs, last: u64) {
     for mode in [CrashMode::Process, CrashMode::PowerDropped] {
