@@ -275,9 +275,7 @@ impl Report<'_> {
                     continue;
                 }
             };
-            let mut block = [0; header::FIELD_BYTES];
-            let read = file.read_exact_at(&mut block, 0);
-            match read.ok().and_then(|()| header::decode(&block)) {
+            match header::read(&*file) {
                 None => self.line(
                     0,
                     format_args!("{}: {len} bytes, no header of a segment", path.display()),

@@ -82,6 +82,17 @@ impl RunMark {
         })
     }
 
+    /// Says that cached bytes may be lost, whatever the last run was.
+    ///
+    /// # Errors
+    /// When the mark cannot be removed.
+    pub(crate) fn set_lost(fs: &dyn Fs) -> fs::Result<()> {
+        match fs.remove_file(Path::new(PATH)) {
+            Err(error) if error.is_not_found() => Ok(()),
+            removed => removed,
+        }
+    }
+
     /// Says that everything is durable.
     ///
     /// # Errors

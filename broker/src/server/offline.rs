@@ -125,8 +125,8 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     for named in &options.logs {
         anyhow::ensure!(
             plan.findings().iter().any(|one| one.log.0 == *named),
-            "no log {named} is damaged here, so nothing was changed; without --log, this command \
-             lists those that are"
+            "no log {named} is damaged here, so no loss was accepted; without --log, this \
+             command lists those that are"
         );
     }
     plan.spare(|log, _| !options.logs.is_empty() && !options.logs.contains(&log.0));
@@ -140,7 +140,7 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     if plan.findings().is_empty() {
         anyhow::ensure!(
             spared.is_empty(),
-            "nothing was changed: start the broker, and see in `highwater cluster health` how \
+            "no loss was accepted: start the broker, and see in `highwater cluster health` how \
              these logs are rebuilt. For one whose other replicas are lost too, add \
              --include-replicated --log ID"
         );
@@ -163,7 +163,7 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
         );
     }
     if !options.yes && !is_confirmed("discard these records permanently")? {
-        anyhow::bail!("nothing was changed");
+        anyhow::bail!("no loss was accepted");
     }
     plan.execute()?;
     println!("the loss is accepted: start the broker. Readers skip the lost offsets");
@@ -174,8 +174,8 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
 fn is_confirmed(to_do: &str) -> anyhow::Result<bool> {
     if !std::io::stdin().is_terminal() {
         anyhow::bail!(
-            "cannot ask for confirmation without a terminal; nothing was changed. Add --yes to \
-                       accept the loss"
+            "cannot ask for confirmation without a terminal; no loss was accepted. Add --yes to \
+             accept it"
         );
     }
     print!("Type `yes` to {to_do}: ");

@@ -20,8 +20,8 @@ const REASON: &str = "frames were only in the page cache, which was lost";
 /// No frame has this index.
 const NO_INDEX: RaftIndex = RaftIndex(0);
 
-/// The end of a log that was only in the page cache when the machine stopped. Frames that were
-/// acknowledged may be missing.
+/// The end of a log that was only in the page cache when the machine stopped, or that damage has
+/// taken. Frames that were acknowledged may be missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LostTail {
     /// The offset after the last intact record.

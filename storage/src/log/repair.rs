@@ -5,16 +5,19 @@ use std::sync::Arc;
 
 use super::log::{Log, Sealed};
 use super::shared::Frontier;
-use super::{HardState, MissingFrames};
+use super::{HardState, LostTail, MissingFrames};
 use crate::directory::Purpose;
 use crate::error::Result;
 use crate::frame::{EncodedFrame, FrameHeader};
 use crate::segment::{ActiveSegment, Hole, SealedSegment, SegmentSpec, lost_frames};
-use crate::{RaftIndex, Term};
+use crate::{Offset, RaftIndex, Term};
 
 /// How far the term is raised where votes may be lost: no replica goes through that many elections
 /// between two checkpoints.
 const TERMS_LOST_AT_MOST: u64 = 1024;
+/// How many checkpoint intervals the journal holds: writes wait after two, and it is kept for two
+/// checkpoints.
+const INTERVALS_LOST_AT_MOST: u64 = 4;
 
 impl Log {
     /// Reads the whole log and returns the missing or corrupt frames.
@@ -66,7 +69,13 @@ impl Log {
             self.fill(&hole)?;
             self.next_index = hole.to;
         }
-        if damage.is_some_and(|damage| damage.hard_state_in_doubt) {
+        let has_unknown_tail = damage.as_ref().is_some_and(|damage| damage.unknown_tail);
+        // A log of events has no offsets, and must get none.
+        if has_unknown_tail && self.next_offset > Offset(0) {
+            self.give_up_tail();
+        }
+        let is_behind_frames = has_unknown_tail && self.hard_state.term < self.last_term();
+        if is_behind_frames || damage.is_some_and(|damage| damage.hard_state_in_doubt) {
             let term = Term(self.hard_state.term.max(self.last_term()).0 + TERMS_LOST_AT_MOST);
             self.hard_state = HardState {
                 term,
@@ -78,6 +87,17 @@ impl Log {
         self.shared.note_change();
         self.show();
         Ok(())
+    }
+
+    /// Has the next leader skip the offsets that unknown frames may have had, one for each byte.
+    fn give_up_tail(&mut self) {
+        let interval_bytes = self.directory.config.checkpoint_interval_bytes;
+        let offsets = interval_bytes.saturating_mul(INTERVALS_LOST_AT_MOST);
+        let lost = LostTail {
+            from_offset: self.next_offset,
+            to_offset: (self.next_offset).plus(u32::try_from(offsets).unwrap_or(u32::MAX)),
+        };
+        self.lost_tail = Some(self.lost_tail.map_or(lost, |earlier| earlier.and(lost)));
     }
 
     /// The holes between segments. Those inside of one are found by reading it.

@@ -21,7 +21,7 @@ fn holds_generation(generation: Generation) -> bool {
     generation.0 <= u32::MAX / 2
 }
 
-fn holds_spec(spec: &SegmentSpec) -> bool {
+pub(super) fn holds_spec(spec: &SegmentSpec) -> bool {
     are_small(&[spec.first_index.0, spec.base_offset.0, spec.file_bytes])
         && holds_generation(spec.generation)
         && (spec.is_head() || spec.start().position <= spec.file_bytes)

@@ -14,6 +14,10 @@ pub(super) struct Build {
     pub(super) log: LogId,
     pub(super) directory: PathBuf,
     pub(super) was_cached: bool,
+    /// Whether lost groups of the journal may have changed where it ends.
+    pub(super) is_tail_in_doubt: bool,
+    /// Where cached frames were last found to end at damage.
+    pub(super) broken_at: Option<RaftIndex>,
     /// The last index in the applied state.
     pub(super) applied: RaftIndex,
     pub(super) known_terms: Vec<(RaftIndex, Term)>,
@@ -35,7 +39,7 @@ pub(super) struct Build {
 }
 
 impl Build {
-    pub(super) fn new(replay: &LogReplay) -> Self {
+    pub(super) fn new(replay: &LogReplay, is_tail_in_doubt: bool) -> Self {
         let holes = replay.damage.iter().flat_map(|damage| &damage.missing);
         let holes = holes.filter(|hole| hole.to <= replay.applied.index.next());
         Self {
@@ -43,6 +47,8 @@ impl Build {
             log: replay.log,
             directory: PathBuf::from(&replay.spec.directory),
             was_cached: replay.was_cached,
+            is_tail_in_doubt,
+            broken_at: None,
             applied: replay.applied.index,
             known_terms: replay.terms.clone(),
             start: replay.start,
@@ -107,10 +113,18 @@ impl Build {
         self.heads.push(head);
     }
 
+    /// The index and the offset at which the next file begins. It takes over all heads.
+    pub(super) fn end_of_files(&self) -> (RaftIndex, Offset) {
+        match self.heads.first().map(Head::spec) {
+            Some(first) => (first.first_index, first.base_offset),
+            None => (self.next_index, self.next_offset),
+        }
+    }
+
     /// The heads' frames had moved to a file, and are lost with the record that opened it.
     pub(super) fn give_up_heads(&mut self) {
-        if let Some(first) = self.heads.first() {
-            let (index, offset) = (first.spec().first_index, first.spec().base_offset);
+        if !self.heads.is_empty() {
+            let (index, offset) = self.end_of_files();
             self.lose_until(self.next_index, self.next_offset);
             (self.next_index, self.next_offset) = (index, offset);
             self.terms.retain(|(first, _)| *first < index);
@@ -182,11 +196,14 @@ impl Build {
     /// Notes the hole that comes next, if an earlier start found it. No segment stands for it any
     /// more, and it must not be taken for the end of the log.
     pub(super) fn recall_hole(&mut self) {
-        let next = self.next_index;
-        let mut holes = self.known_holes.iter().copied();
-        if let Some(hole) = holes.find(|hole| hole.from <= next && next < hole.to) {
+        if let Some(hole) = self.known_hole_at(self.next_index) {
             self.lose_until(hole.to, hole.to_offset);
         }
+    }
+
+    pub(super) fn known_hole_at(&self, index: RaftIndex) -> Option<MissingFrames> {
+        let mut holes = self.known_holes.iter().copied();
+        holes.find(|hole| hole.from <= index && index < hole.to)
     }
 
     pub(super) fn miss_until(&mut self, index: RaftIndex, offset: Offset) {

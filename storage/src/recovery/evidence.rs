@@ -6,7 +6,8 @@
 //! in a segment of their own.
 
 use super::build::Build;
-use super::replay::{Chain, LogReplay};
+use super::replay::{Chain, LogReplay, SegmentReplay};
+use crate::checkpoint::NO_LIMIT;
 use crate::log::{Damage, LostTail};
 use crate::run_mark::LastRun;
 use crate::{Offset, RaftIndex};
@@ -39,15 +40,48 @@ impl Evidence {
         build.was_cached && self.last_run == LastRun::CacheLost
     }
 
+    /// Whether the log's files must have all its cached frames, and they alone know how many.
+    pub(super) fn has_kept_cache(&self, build: &Build) -> bool {
+        build.was_cached && self.last_run == LastRun::CacheKept
+    }
+
+    /// Whether lost groups may have added to the end of the log, or truncated it.
+    pub(super) fn doubts_tail(&self, replay: &LogReplay) -> bool {
+        self.damaged_group.is_some_and(|group| {
+            replay.was_cached
+                || replay.has_strays
+                || replay.has_skipped_generations()
+                || replay.last_frames_group < group
+        })
+    }
+
+    /// The index below which the segment's file is searched for frames that the journal lacks.
+    pub(super) fn scanned_below(&self, build: &Build, segment: &SegmentReplay) -> RaftIndex {
+        let none = RaftIndex(0);
+        if build.known_hole_at(segment.durable.next_index).is_some() {
+            // The limit is the hole's end, and the file may go on with frames that were truncated.
+            none
+        } else if build.was_cached {
+            NO_LIMIT
+        } else if self.damaged_group.is_none() {
+            none
+        } else if build.is_tail_in_doubt || segment.limit != NO_LIMIT {
+            segment.limit
+        } else {
+            segment.chains.last().map_or(none, |last| last.first_index)
+        }
+    }
+
     /// What the segments that may reach beyond the log's end had reserved.
     pub(super) fn lost_tail(
         &self,
         build: &Build,
         reserved: &[(RaftIndex, Offset)],
     ) -> Option<LostTail> {
+        let is_lost = self.has_lost_cache(build) || build.broken_at == Some(build.next_index);
         let beyond = reserved
             .iter()
-            .filter(|(limit, _)| self.has_lost_cache(build) && *limit > build.next_index);
+            .filter(|(limit, _)| is_lost && *limit > build.next_index);
         let until = beyond.map(|(_, until)| *until).max()?;
         Some(LostTail {
             from_offset: build.next_offset,
@@ -108,8 +142,7 @@ impl Evidence {
         damage.missing.extend_from_slice(&build.missing);
         damage.missing.sort_by_key(|hole| hole.from);
         if let Some(group) = self.damaged_group {
-            damage.unknown_tail |=
-                build.was_cached || replay.has_strays || replay.last_frames_group < group;
+            damage.unknown_tail |= build.is_tail_in_doubt;
             damage.hard_state_in_doubt |= replay.last_hard_state_group < group;
             if damage.unknown_tail || damage.hard_state_in_doubt {
                 reasons.push(format!("group {group} of the journal is damaged"));

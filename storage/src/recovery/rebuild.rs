@@ -4,7 +4,9 @@
 //! segment's durable end is written again and synced; then the segment is closed, whatever its
 //! state: the next append opens another, so that no position is ever written twice.
 
+mod altered;
 mod heads;
+mod salvage;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,15 +15,12 @@ use std::sync::Arc;
 use super::build::Build;
 use super::evidence::{Evidence, Reach};
 use super::replay::{Chain, LogReplay, SegmentReplay};
-use crate::checkpoint::NO_LIMIT;
-use crate::config::BLOCK_BYTES;
 use crate::error::{Error, Result};
 use crate::frame::FrameHeader;
 use crate::fs::Fs;
 use crate::journal::{FrameSource, Location};
 use crate::log::{Damage, Head, LostTail};
 use crate::parallel;
-use crate::run_mark::LastRun;
 use crate::segment::{
     self, ActiveSegment, SealedSegment, Segment, SegmentEnd, SegmentFiles, SegmentSpec, path_of,
 };
@@ -62,8 +61,8 @@ struct Bypassed<'a> {
     synced: &'a [SegmentEnd],
     /// The segment's limit. What follows may be gone from the file.
     limit: RaftIndex,
-    /// Any frames that the page cache has left.
-    is_cached: bool,
+    /// Any frames below this index that the file has.
+    scanned_below: RaftIndex,
 }
 
 impl Rebuilder<'_> {
@@ -72,7 +71,7 @@ impl Rebuilder<'_> {
     /// # Errors
     /// If a disk error leaves the contents unknown. The start must be retried.
     pub(crate) fn rebuild(&mut self, mut replay: LogReplay) -> Result<Rebuilt> {
-        let mut build = Build::new(&replay);
+        let mut build = Build::new(&replay, self.evidence.doubts_tail(&replay));
         let mut segments: Vec<SegmentReplay> = std::mem::take(&mut replay.segments)
             .into_values()
             .filter(|segment| !segment.is_dead())
@@ -81,7 +80,9 @@ impl Rebuilder<'_> {
         // younger than the segments that follow it.
         segments.sort_by_key(|segment| segment.spec.first_index);
         let reserved: Vec<_> = segments.iter().filter_map(reservation).collect();
+        let mut unnamed = self.find_unnamed(&replay, &mut build)?;
         for segment in segments {
+            self.salvage(&mut build, &mut unnamed, Some(&segment.spec))?;
             let reach = if segment.spec.is_head() {
                 self.add_head(&mut build, segment)?
             } else {
@@ -91,6 +92,7 @@ impl Rebuilder<'_> {
                 break;
             }
         }
+        self.salvage(&mut build, &mut unnamed, None)?;
         build.close_last_hole();
         replay.next_generation = build.next_generation;
         let earlier = LostTail::take_from(&mut replay.damage);
@@ -129,6 +131,7 @@ impl Rebuilder<'_> {
     /// Adds what a segment file has, or has to have.
     fn add_file(&mut self, build: &mut Build, segment: SegmentReplay) -> Result<Reach> {
         self.end_heads(build, segment.spec.first_index)?;
+        let scanned_below = self.evidence.scanned_below(build, &segment);
         let SegmentReplay {
             spec,
             limit,
@@ -145,7 +148,7 @@ impl Rebuilder<'_> {
         let continues = chains
             .first()
             .is_some_and(|chain| chain.position == durable.position);
-        let is_scanned = build.was_cached || !synced.is_empty();
+        let is_scanned = scanned_below > durable.next_index || !synced.is_empty();
         if has_durable || continues || is_scanned {
             let reach = (self.evidence).reach(build, spec.first_index, spec.base_offset);
             if reach != Reach::Joined {
@@ -157,15 +160,13 @@ impl Rebuilder<'_> {
             }) {
                 own.push(chains.remove(0));
             }
-            let is_in_cache = build.was_cached && self.evidence.last_run != LastRun::CacheLost;
-            let has_frames = has_durable || !synced.is_empty() || is_in_cache;
-            let was_cut = has_frames && self.restore_size(build, spec)?;
+            let found = self.look_at(build, spec, has_durable || !synced.is_empty())?;
             let needs_writing = !own.is_empty() || is_scanned;
             let sealed = if needs_writing {
                 let bypassed = Bypassed {
                     synced: &synced,
                     limit,
-                    is_cached: build.was_cached,
+                    scanned_below,
                 };
                 self.rewrite(build, spec, durable, &mut own, bypassed)
             } else {
@@ -174,15 +175,16 @@ impl Rebuilder<'_> {
             chains.splice(0..0, own);
             match sealed {
                 Ok((sealed, headers)) => {
-                    if was_cut {
-                        note_cut_frames(build, sealed.segment(), limit, is_in_cache)?;
-                    }
+                    self.note_altered(build, found, sealed.segment(), limit)?;
                     build.add_sealed(sealed, durable, headers, limit);
                 }
                 Err(segment::Error::Io(error)) => return Err(error.into()),
                 Err(segment::Error::Damaged { hole, reason }) => {
                     build.reasons.push(reason);
                     build.lose_until(hole.to.min(limit), hole.to_offset);
+                    if self.evidence.has_kept_cache(build) {
+                        build.broken_at = Some(hole.to);
+                    }
                 }
             }
             if let Some(synced) = synced.last() {
@@ -197,19 +199,6 @@ impl Rebuilder<'_> {
             }
         }
         Ok(Reach::Joined)
-    }
-
-    /// Saves the frames of a file that has another size, which would count as missing and be
-    /// removed. Returns whether it had.
-    fn restore_size(&self, build: &Build, spec: SegmentSpec) -> Result<bool> {
-        let len = self.fs.len(&path_of(&build.directory, spec.generation))?;
-        if len.is_none_or(|len| len <= BLOCK_BYTES || len == spec.file_bytes) {
-            return Ok(false);
-        }
-        let found = (self.files).sealed(build.log, &build.directory, spec, spec.start());
-        let restored = found.segment().restore_size();
-        restored.map_err(|error| of_new_file(build, error))?;
-        Ok(true)
     }
 
     /// A segment that needs nothing but to be there.
@@ -271,7 +260,7 @@ impl Rebuilder<'_> {
             let term = end.term.max(build.last_term());
             if let Some(next) = next.filter(|it| it.term == term && it.next_index <= limit) {
                 active.skip_to(*next);
-            } else if (next.is_some() || bypassed.is_cached)
+            } else if (next.is_some() || end.next_index < bypassed.scanned_below)
                 && let Some(header) = active.recover_frame()?
             {
                 headers.push(header);
@@ -342,28 +331,6 @@ impl Rebuilder<'_> {
         build.add_sealed(sealed, spec.start(), headers, limit);
         Ok(())
     }
-}
-
-/// Notes what a file has lost that was cut short.
-fn note_cut_frames(
-    build: &mut Build,
-    segment: &Arc<Segment>,
-    limit: RaftIndex,
-    is_in_cache: bool,
-) -> Result<()> {
-    let reason = format!("{} had another size", segment.path().display());
-    tracing::warn!(log = %build.log, "{reason}; its intact frames are kept");
-    let lost = segment.find_lost();
-    let lost = lost.map_err(|error| of_new_file(build, error))?;
-    for lost in lost.into_iter().filter(|lost| lost.hole.from < limit) {
-        build.missing.push(lost.hole.into());
-        build.reasons.push(reason.clone());
-    }
-    if is_in_cache && limit == NO_LIMIT {
-        // Only the file knew where the log ends.
-        build.misfit.get_or_insert(reason);
-    }
-    Ok(())
 }
 
 /// The limit of a segment file, and the end of the offsets that it may hold.

@@ -7,6 +7,7 @@
 //! checkpoint does not name has left the log.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -33,6 +34,8 @@ pub(crate) struct LogReplay {
     /// Where terms begin, for the frames that are durable in their segments.
     pub(crate) terms: Vec<(RaftIndex, Term)>,
     pub(crate) segments: BTreeMap<Generation, SegmentReplay>,
+    /// The generations that no record began although a later one did, and their limits.
+    skipped: Vec<(Range<Generation>, RaftIndex)>,
     /// Whether frames may stand in segments that the journal does not have.
     pub(crate) was_cached: bool,
     /// Whether frames were found for a segment whose opening record is lost.
@@ -104,6 +107,7 @@ impl LogReplay {
             damage: entry.damage,
             terms: entry.terms,
             segments,
+            skipped: vec![],
             has_strays: false,
             misfit: None,
             last_frames_group: 0,
@@ -131,6 +135,7 @@ impl LogReplay {
             damage: None,
             terms: vec![],
             segments: BTreeMap::new(),
+            skipped: vec![],
             has_strays: false,
             misfit: None,
             last_frames_group: 0,
@@ -211,6 +216,20 @@ impl LogReplay {
         }
     }
 
+    /// Whether a truncation or an opening may be missing. A compaction takes generations too.
+    pub(crate) fn has_skipped_generations(&self) -> bool {
+        !self.skipped.is_empty()
+    }
+
+    /// The limit of a generation whose opening record may be missing; `None` for any other.
+    pub(crate) fn limit_of_unnamed(&self, generation: Generation) -> Option<RaftIndex> {
+        if generation >= self.next_generation {
+            return Some(NO_LIMIT);
+        }
+        let mut skipped = self.skipped.iter();
+        skipped.find_map(|(range, limit)| range.contains(&generation).then_some(*limit))
+    }
+
     fn note_synced(&mut self, generation: Generation, end: SegmentEnd, group: u64) {
         let Some(segment) = self.segments.get_mut(&generation) else {
             // The end of caching also names rewritten segments, which only a checkpoint opens.
@@ -246,9 +265,13 @@ impl LogReplay {
         if generation < self.next_generation {
             return false;
         }
+        if generation > self.next_generation {
+            (self.skipped).push((self.next_generation..generation, NO_LIMIT));
+        }
         self.next_generation = generation.next();
-        for segment in self.segments.values_mut() {
-            segment.limit = segment.limit.min(first_index);
+        let named = self.segments.values_mut().map(|it| &mut it.limit);
+        for limit in named.chain(self.skipped.iter_mut().map(|(_, limit)| limit)) {
+            *limit = first_index.min(*limit);
         }
         true
     }
@@ -301,6 +324,7 @@ impl LogReplay {
             return false;
         }
         self.segments.clear();
+        self.skipped.clear();
         if let Some(damage) = &mut self.damage {
             damage.missing.retain(LostTail::is_stored_as);
         }

@@ -7,7 +7,12 @@ use super::error::{Error, Hole, Result};
 use super::file::Segment;
 use super::walk::{Step, Touch, Walk};
 use crate::RaftIndex;
-use crate::frame::FrameHeader;
+use crate::frame::{self, Decoded, FrameHeader, HEADER_BYTES};
+
+/// How far past a usual end the search for frames goes. A start pays it for each cached log.
+const PIECE_BYTES: usize = 32 << 10;
+/// How many times as far it goes past bytes that may be a damaged header: 16 MiB.
+const MOST_PIECES: usize = 512;
 
 /// Frames that cannot be read, and the bytes where they were.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +34,35 @@ pub(crate) struct Checked {
 }
 
 impl Segment {
+    /// Whether a frame begins somewhat after the place where the frames end. Writes go in order,
+    /// so the bytes at that place were a frame once, unless the page cache was lost.
+    ///
+    /// # Errors
+    /// When the file cannot be read.
+    pub(crate) fn has_frame_past_end(self: &Arc<Self>) -> Result<bool> {
+        let (file, spec) = (Arc::clone(&self.open()?.file), self.spec());
+        let read = |position: u64, len: usize| {
+            let left = spec.file_bytes.saturating_sub(position);
+            let mut bytes = vec![0; usize::try_from(left).map_or(len, |left| left.min(len))];
+            (file.read_exact_at(&mut bytes, position.min(spec.file_bytes))).map(|()| bytes)
+        };
+        let decode = |bytes: &[u8]| frame::decode_header(bytes, spec.salt);
+        let end = self.end().position;
+        let (start, pieces) = match decode(&read(end, HEADER_BYTES)?) {
+            Ok(Decoded::End) => (end, 1),
+            Ok(Decoded::Header(header)) => (end + header.frame_bytes(), 1),
+            Err(_) => (end, MOST_PIECES),
+        };
+        for position in (start..spec.file_bytes).step_by(PIECE_BYTES).take(pieces) {
+            let bytes = read(position, PIECE_BYTES + HEADER_BYTES)?;
+            let mut places = bytes.windows(HEADER_BYTES).step_by(frame::ALIGNMENT);
+            if places.any(|place| matches!(decode(place), Ok(Decoded::Header(_)))) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Verifies about `max_bytes` of frames from index `from` on. A file that is gone has lost all
     /// of them. Blocks.
     ///

@@ -20,6 +20,7 @@
 //! says something else is another one.
 
 use super::{Generation, SegmentSpec};
+use crate::fs::File;
 use crate::{LogId, Offset, RaftIndex};
 
 /// Bytes of the block; frames start after it.
@@ -64,6 +65,13 @@ pub(crate) fn decode(block: &[u8]) -> Option<(LogId, SegmentSpec)> {
         file_bytes: u64_at(fields, 56),
     };
     Some((LogId(u64_at(fields, 16)), spec))
+}
+
+/// The same for the block of a file; `None` also if it cannot be read.
+pub(crate) fn read(file: &dyn File) -> Option<(LogId, SegmentSpec)> {
+    let mut fields = [0; FIELD_BYTES];
+    file.read_exact_at(&mut fields, 0).ok()?;
+    decode(&fields)
 }
 
 fn crc_of(fields: &[u8]) -> u32 {

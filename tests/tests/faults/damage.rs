@@ -227,9 +227,24 @@ fn a_damaged_journal_can_be_given_up() {
     for expected in [&original.victim, &original.bystander] {
         let found = read_around(&scene, expected);
         assert_nothing_wrong(&found, expected, "after the repair");
-        assert!(!found.records.is_empty());
+        assert_eq!(found.records.len(), expected.records.len());
         append_one(&scene, expected.place);
     }
+}
+
+#[test]
+fn no_offset_is_given_twice_after_an_unknown_end_is_given_up() {
+    let mut original = Original::new(End::KillEarly);
+    let (data_dir, victim) = (original.broker.data_dir().to_owned(), original.victim);
+    let journal = files(&data_dir, FileKind::Journal).unwrap();
+    let segments = files(&data_dir, FileKind::Segment(victim.place)).unwrap();
+    for path in journal[2..].iter().chain(segments.last()) {
+        std::fs::remove_file(path).unwrap();
+    }
+    repair(&original.broker, &data_dir);
+    original.broker.start().unwrap();
+    let scene = Scene::around(original.broker);
+    assert!(append_one(&scene, victim.place) > victim.high_watermark);
 }
 
 #[test]

@@ -10,6 +10,8 @@ use highwater_storage::{LostTail, Offset};
 
 /// Partitions that get a finding of their own for one reason. A power loss hits all at once.
 const MAX_LISTED: usize = 20;
+const CAUSE: &str =
+    "they were not synced (write.caching) when the machine stopped or their file was damaged";
 
 /// What the local replicas may have lost with the page cache, or have skipped for that reason.
 pub(super) fn findings<'a>(
@@ -26,8 +28,8 @@ fn abridged(mut all: Vec<HealthFinding>) -> Vec<HealthFinding> {
         if let Some(next) = alike.get(MAX_LISTED) {
             let (count, more) = (alike.len(), alike.len() - MAX_LISTED);
             let message = format!(
-                "{count} partitions on this broker may have lost records with the power \
-                 (write.caching), of which {more} are not listed"
+                "{count} partitions on this broker may have lost their last records, \
+                 of which {more} are not listed"
             );
             listed.push(finding(next.state, next.reason, message));
         }
@@ -51,8 +53,8 @@ fn finding_of(here: &HostedPartition) -> Option<HealthFinding> {
 
 fn unsettled(whose: &str, lost: LostTail) -> HealthFinding {
     let message = format!(
-        "the replica of {whose} may have lost its records from offset {} on: they were only in \
-         memory (write.caching) when the machine stopped. It catches up with a leader. Unless half \
+        "the replica of {whose} may have lost its records from offset {} on: {CAUSE}, or \
+         `repair` has given them up. It catches up with a leader. Unless half \
          of the replicas kept their memory, one is elected only when all are up, so that the most \
          complete one wins: start their brokers. If one is gone for good, `highwater cluster \
          recover` continues without it",
@@ -64,8 +66,8 @@ fn unsettled(whose: &str, lost: LostTail) -> HealthFinding {
 fn settled(whose: &str, skipped: &Range<Offset>) -> HealthFinding {
     let Range { start, end } = skipped;
     let message = format!(
-        "{whose} may have lost acknowledged records from offset {start} on: they were only in \
-         memory (write.caching) when the machine stopped. It takes records again, from offset \
+        "{whose} may have lost acknowledged records from offset {start} on: {CAUSE}. \
+         It takes records again, from offset \
          {end} on, so that no offset is given twice. Produce the lost records again if they are \
          needed. This stays until the broker restarts, or the partition starts at that offset"
     );

@@ -1,5 +1,6 @@
 //! Starts that meet a log that was created again, a damaged file or a shortage.
 
+use super::damage::flip_in_journal;
 use super::*;
 use crate::Repair;
 use crate::fs::{Fault, FsOperation};
@@ -203,11 +204,56 @@ fn the_spare_takes_the_place_of_a_damaged_identity() {
     }
 }
 
+/// Each start reports the loss after `last`, also one that follows a kill inside the first.
+#[track_caller]
+fn assert_tail_is_lost(fs: &SimFs, last: u64) {
+    fs.record_images();
+    drop(open(fs));
+    for image in fs.take_images() {
+        let log = open(&image.crash(CrashMode::Process, 1)).logs.remove(0).log;
+        let lost = log.lost_tail().map(|lost| lost.from_offset);
+        assert_eq!(lost, Some(Offset(2 * last)), "{image:?}");
+    }
+}
+
 #[test]
 fn cached_frames_that_were_cut_off_are_reported() {
     let fs = killed(true, 9);
     cut(&fs, SEGMENT, 5600);
-    assert_tail_is_unknown(&fs);
+    assert_tail_is_lost(&fs, 4);
+}
+
+#[test]
+fn damage_among_cached_frames_is_not_taken_for_their_end() {
+    const FIFTH: usize = 4096 + 4 * 360;
+    let damages: [fn(&mut [u8]); 3] = [
+        |bytes| bytes[FIFTH + 9] ^= 1,
+        |bytes| bytes[FIFTH + 200] ^= 1,
+        |bytes| bytes[FIFTH..FIFTH + 512].fill(0),
+    ];
+    for damage in damages {
+        let fs = killed(true, 9);
+        fs.corrupt(SEGMENT, |bytes| damage(bytes));
+        assert_tail_is_lost(&fs, 4);
+    }
+}
+
+#[test]
+fn a_cached_write_that_a_kill_has_cut_short_is_no_loss() {
+    let fs = killed(true, 12);
+    fs.corrupt(SEGMENT, |bytes| bytes[8192..].fill(0));
+    let found = open(&fs).logs.remove(0);
+    assert_eq!((found.log.lost_tail(), found.damage), (None, None));
+    assert_eq!(found.log.last_index(), RaftIndex(11));
+}
+
+#[test]
+fn a_missing_file_of_cached_frames_is_reported() {
+    for (written, file, left) in [(9, SEGMENT, 3), (40, "topics/t/7/0000000002.segment", 34)] {
+        let fs = killed(true, written);
+        fs.remove_file(Path::new(file)).unwrap();
+        assert_tail_is_lost(&fs, left);
+    }
 }
 
 #[test]
@@ -282,5 +328,57 @@ fn a_journal_that_is_cut_short_is_reported() {
 fn a_missing_newest_journal_file_is_reported() {
     let fs = killed(false, 9);
     fs.remove_file(Path::new(&newest_journal(&fs))).unwrap();
+    assert_tail_is_unknown(&fs);
+}
+
+#[test]
+fn segments_make_up_for_any_lost_group() {
+    let whole = killed(false, 40);
+    let expected = entries(&open(&crash(&whole, CrashMode::Process)).logs[0].log);
+    for lost in 4..=40 {
+        let fs = crash(&whole, CrashMode::Process);
+        flip_in_journal(&fs, &batch(lost, 1, 300).payload[30..]);
+        assert_eq!(entries(&open(&fs).logs[0].log), expected, "batch {lost}");
+        repair(&fs);
+        assert_eq!(entries(&open(&fs).logs[0].log), expected, "batch {lost}");
+    }
+}
+
+#[test]
+fn segments_make_up_for_the_whole_journal_and_no_offset_is_given_twice() {
+    let fs = killed(false, 3);
+    let mut opened = open(&fs);
+    let (store, log) = (&opened.store, &mut opened.logs[0].log);
+    append_synced(store, log, &[no_op(4, 2)]);
+    checkpoint(store, &mut [log], 4);
+    fill(store, log, 5..=50, 2);
+    let fs = crash(&fs, CrashMode::Process);
+    for path in fs.files().keys().filter(|it| it.starts_with("journal/")) {
+        fs.remove_file(Path::new(path)).unwrap();
+    }
+    assert_tail_is_unknown(&fs);
+    repair(&fs);
+    let found = open(&crash(&fs, CrashMode::PowerDropped)).logs.remove(0);
+    assert_eq!((entries(&found.log), found.damage), (entries(log), None));
+    let lost = found.log.lost_tail().unwrap();
+    assert_eq!(lost.from_offset, log.next_offset());
+    assert_eq!(lost.to_offset, log.next_offset().plus(1 << 20));
+}
+
+#[test]
+fn a_lost_truncation_is_reported_although_the_frames_fit_together() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = filled(store, 1);
+    fill(store, &mut log, 4..=4, 1);
+    let (mut turn, other) = (store.turn(), batch(4, 2, 400));
+    log.truncate_suffix(&mut turn, RaftIndex(4)).unwrap();
+    store.submit(turn);
+    append_synced(store, &mut log, std::slice::from_ref(&other));
+    log.roll();
+    fill(store, &mut log, 5..=5, 2);
+    vote(store, &mut log, 2, 7, 5);
+    let fs = crash(&fs, CrashMode::Process);
+    flip_in_journal(&fs, &other.payload[30..]);
     assert_tail_is_unknown(&fs);
 }

@@ -1,0 +1,99 @@
+//! Takes back the segments that only the lost groups of a damaged journal named.
+//!
+//! The header block of a file repeats the record that opened it. A file is taken only if it begins
+//! exactly where the log's files end: others may be left from a compaction or a copy. The log is
+//! damaged all the same, because the lost groups may have truncated what is found.
+
+use std::path::Path;
+
+use super::{Bypassed, Rebuilder, of_new_file};
+use crate::error::Result;
+use crate::fs::{self, Fs};
+use crate::recovery::bounds;
+use crate::recovery::build::Build;
+use crate::recovery::replay::LogReplay;
+use crate::segment::{SegmentSpec, header, path_of};
+use crate::{FrameKind, RaftIndex};
+
+/// A segment file of the log that nothing names.
+pub(super) struct Unnamed {
+    spec: SegmentSpec,
+    limit: RaftIndex,
+}
+
+impl Rebuilder<'_> {
+    /// The files that lost groups may have opened, oldest first.
+    pub(super) fn find_unnamed(
+        &self,
+        replay: &LogReplay,
+        build: &mut Build,
+    ) -> Result<Vec<Unnamed>> {
+        let mut unnamed = vec![];
+        if !build.is_tail_in_doubt {
+            return Ok(unnamed);
+        }
+        let entries = match self.fs.list(&build.directory) {
+            Err(error) if error.is_not_found() => vec![],
+            entries => entries?,
+        };
+        for entry in entries.iter().filter(|entry| !entry.is_dir) {
+            if let Some(spec) = read_spec(self.fs, build, &build.directory.join(&entry.name))?
+                && let Some(limit) = replay.limit_of_unnamed(spec.generation)
+            {
+                // No file that this start creates may take its name.
+                build.next_generation = build.next_generation.max(spec.generation.next());
+                unnamed.push(Unnamed { spec, limit });
+            }
+        }
+        unnamed.sort_by_key(|file| file.spec.generation);
+        Ok(unnamed)
+    }
+
+    /// Adds the files that continue the log, as far as its `next` known segment.
+    pub(super) fn salvage(
+        &mut self,
+        build: &mut Build,
+        unnamed: &mut Vec<Unnamed>,
+        next: Option<&SegmentSpec>,
+    ) -> Result<()> {
+        let is_older = |file: &mut Unnamed| {
+            next.is_none_or(|next| {
+                file.spec.generation < next.generation && file.spec.first_index < next.first_index
+            })
+        };
+        for Unnamed { spec, limit } in unnamed.extract_if(.., is_older) {
+            if (spec.first_index, spec.base_offset) != build.end_of_files() {
+                continue;
+            }
+            let limit = next.map_or(limit, |next| limit.min(next.first_index));
+            let bypassed = Bypassed {
+                scanned_below: limit,
+                ..Bypassed::default()
+            };
+            let found = self.rewrite(build, spec, spec.start(), &mut vec![], bypassed);
+            let (sealed, headers) = found.map_err(|error| of_new_file(build, error))?;
+            let is_compacted = headers.iter().any(|it| it.kind == FrameKind::Filler);
+            if sealed.end().next_index > build.next_index && !is_compacted {
+                build.give_up_heads();
+                build.add_sealed(sealed, spec.start(), headers, limit);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// What the header block says, if it was written for this log and this file.
+fn read_spec(fs: &dyn Fs, build: &Build, path: &Path) -> fs::Result<Option<SegmentSpec>> {
+    if path
+        .extension()
+        .is_none_or(|extension| extension != "segment")
+    {
+        return Ok(None);
+    }
+    let file = fs.open(path)?;
+    Ok(header::read(&*file).and_then(|(log, spec)| {
+        let is_here = path == path_of(&build.directory, spec.generation);
+        let is_whole = spec.file_bytes == file.len() && bounds::holds_spec(&spec);
+        (log == build.log && is_here && is_whole).then_some(spec)
+    }))
+}
