@@ -55,7 +55,10 @@ fn write_spare(directory: &Directory, path: &Path, snapshot: &[u8]) -> Result<()
     let (fs, bytes) = (&*directory.fs, snapshot.len() as u64);
     if fs.len(path)?.is_none() {
         directory.gauge.check(bytes)?;
-        fs.create(path, bytes)?.write_all_at(snapshot, 0)?;
+        if let Err(error) = fs.create(path, bytes)?.write_all_at(snapshot, 0) {
+            fs.remove_file(path)?;
+            return Err(error.into());
+        }
     }
     Ok(())
 }

@@ -32,14 +32,14 @@ impl Segment {
         term: impl Fn(RaftIndex) -> Term,
     ) -> Result<()> {
         let length = lost.range.end - lost.range.start;
-        let count = lost.hole.to.0 - first_stand_in(&lost.hole, rewritten_below).0;
+        let count = lost.hole.to.0 - first_stand_in(&lost.hole, rewritten_below, length).0;
         let filling = length.checked_sub(count * HEADER_BYTES as u64);
         let filling = filling.filter(|filling| *filling <= count * u64::from(MAX_PAYLOAD_BYTES));
-        let Some(filling) = filling.and_then(|filling| usize::try_from(filling).ok()) else {
+        if filling.is_none() {
             let reason = std::io::Error::other(format!("{count} frames do not fit {length} bytes"));
             return Err(fs::Error::new(FsOperation::Write, self.path(), reason).into());
-        };
-        let frames = lost_frames(&lost.hole, rewritten_below, self.spec().salt, filling, term);
+        }
+        let frames = lost_frames(&lost.hole, rewritten_below, self.spec().salt, length, term);
         let bytes: Vec<u8> = frames.iter().flat_map(EncodedFrame::to_vec).collect();
         let file = Arc::clone(&self.open()?.file);
         file.write_all_at(&bytes, lost.range.start)?;
@@ -48,17 +48,20 @@ impl Segment {
 }
 
 /// Frames that stand for those of `hole`. The first takes all offsets (as many as fit), and they
-/// share `filling` bytes of payload.
+/// share the payload that makes them `bytes` long together.
 pub(crate) fn lost_frames(
     hole: &Hole,
     rewritten_below: RaftIndex,
     salt: u64,
-    mut filling: usize,
+    bytes: u64,
     term: impl Fn(RaftIndex) -> Term,
 ) -> Vec<EncodedFrame> {
     let mut offset = hole.from_offset;
     let mut frames = Vec::new();
-    let mut index = first_stand_in(hole, rewritten_below);
+    let mut index = first_stand_in(hole, rewritten_below, bytes);
+    let headers = (hole.to.0 - index.0).saturating_mul(HEADER_BYTES as u64);
+    let mut filling =
+        usize::try_from(bytes.saturating_sub(headers)).expect("part of a mapped file");
     while index < hole.to {
         let offset_count = u32::try_from(hole.to_offset.0 - offset.0).unwrap_or(u32::MAX);
         let left = usize::try_from(hole.to.0 - index.0).unwrap_or(usize::MAX);
@@ -86,10 +89,11 @@ pub(crate) fn lost_frames(
 }
 
 /// The index of the first frame that stands for those of `hole`. The compacted part of a log has
-/// no room for a frame per index, so it gets only as many fillers as its offsets need.
-fn first_stand_in(hole: &Hole, rewritten_below: RaftIndex) -> RaftIndex {
+/// no room for a frame per index, so it gets only as many fillers as its offsets and `bytes` need.
+fn first_stand_in(hole: &Hole, rewritten_below: RaftIndex, bytes: u64) -> RaftIndex {
     let fillers = (hole.to_offset.0 - hole.from_offset.0)
         .div_ceil(u32::MAX.into())
+        .max(bytes.div_ceil(MAX_PAYLOAD_BYTES.into()))
         .max(1);
     let first = hole.to.min(rewritten_below).0.saturating_sub(fillers);
     hole.from.max(RaftIndex(first))
@@ -109,8 +113,11 @@ mod tests {
             from_offset: Offset(0),
             to_offset: Offset(6),
         };
-        let frames = lost_frames(&hole, RaftIndex(0), 7, 800, |_| Term(1));
+        let frames = lost_frames(&hole, RaftIndex(0), 7, 968, |_| Term(1));
         let shares = frames.iter().map(|frame| frame.header().payload_len);
         assert_eq!(Vec::from_iter(shares), [272, 264, 264]);
+        let beyond_one = u64::from(MAX_PAYLOAD_BYTES) + 64;
+        assert_eq!(first_stand_in(&hole, hole.to, 968), RaftIndex(3));
+        assert_eq!(first_stand_in(&hole, hole.to, beyond_one), RaftIndex(2));
     }
 }

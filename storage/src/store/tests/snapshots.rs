@@ -45,3 +45,18 @@ fn a_snapshot_that_cannot_be_opened_now_is_not_taken_for_damaged() {
     assert_eq!(files_in(&fs, "checkpoint"), files);
     assert!(!fs.files().keys().any(|path| path.ends_with(".damaged")));
 }
+
+#[test]
+fn a_spare_that_could_not_be_written_is_written_by_the_next_capture() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = create(store, 7);
+    fs.inject(Fault::new(FsOperation::Write, "spare.snapshot").no_space());
+    for _ in 0..2 {
+        let running = store.begin_checkpoint().unwrap();
+        running.finish(vec![log.capture(large_state())]).unwrap();
+    }
+    let mut files = fs.files();
+    files.retain(|path, bytes| path.ends_with(".snapshot") && *bytes == large_state().snapshot);
+    assert_eq!(files.len(), 2);
+}
