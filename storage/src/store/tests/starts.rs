@@ -233,7 +233,7 @@ fn damage_among_cached_frames_is_not_taken_for_their_end() {
     ];
     for damage in damages {
         let fs = killed(true, 9);
-        fs.corrupt(SEGMENT, |bytes| damage(bytes));
+        fs.corrupt(SEGMENT, damage);
         assert_tail_is_lost(&fs, 4);
     }
 }
