@@ -43,6 +43,24 @@ pub struct Finding {
     pub reason: String,
 }
 
+impl Store {
+    /// Opens a data directory only to look at it: all changes stay in memory.
+    ///
+    /// # Errors
+    /// As [`Store::open`].
+    pub fn dry_run(
+        fs: Arc<dyn Fs>,
+        random: Box<dyn FnMut() -> u64 + Send>,
+        config: Config,
+    ) -> Result<Opened> {
+        let config = Config {
+            reserve_bytes: 0,
+            ..config
+        };
+        Self::open(Arc::new(OverlayFs::new(fs)), random, config)
+    }
+}
+
 impl Repair {
     /// Opens a data directory and reads all of it. Blocks for as long as that takes.
     ///
@@ -54,7 +72,10 @@ impl Repair {
         random: Box<dyn FnMut() -> u64 + Send>,
         config: Config,
     ) -> Result<Self> {
-        let opened = Store::open(fs, random, config)?;
+        Self::of(Store::open(fs, random, config)?)
+    }
+
+    fn of(opened: Opened) -> Result<Self> {
         let mut findings = vec![];
         for recovered in &opened.logs {
             let log = &recovered.log;
@@ -97,11 +118,7 @@ impl Repair {
         random: Box<dyn FnMut() -> u64 + Send>,
         config: Config,
     ) -> Result<Self> {
-        let config = Config {
-            reserve_bytes: 0,
-            ..config
-        };
-        Self::plan(Arc::new(OverlayFs::new(fs)), random, config)
+        Self::of(Store::dry_run(fs, random, config)?)
     }
 
     /// What is lost; nothing to repair when empty.

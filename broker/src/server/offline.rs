@@ -2,6 +2,7 @@
 
 mod bucket;
 mod fork;
+mod origin;
 mod recover;
 
 use std::io::{IsTerminal as _, Write as _};

@@ -220,10 +220,41 @@ pub(crate) fn offline_recover(
     let finished = broker
         .run(&[&["recover", "--data-dir", data_dir], arguments].concat())
         .unwrap();
+    let printed = finished.stdout + &finished.stderr;
     match finished.status.success() {
-        true => Ok(finished.stdout),
-        false => Err(format!("{}{}", finished.stdout, finished.stderr)),
+        true => Ok(printed),
+        false => Err(printed),
     }
+}
+
+/// Chooses a stopped broker for the recovery of the controller. Returns the new cluster id.
+pub(crate) fn recover_from(scene: &Scene, broker: u32) -> String {
+    let done = offline_recover(scene, broker, &["--accept-loss", "--yes"]).unwrap();
+    let cluster = done.split("continues as ").nth(1).unwrap();
+    cluster.split('.').next().unwrap().to_owned()
+}
+
+#[test]
+fn following_warns_of_a_newer_log_and_refuses_a_second_recovery() {
+    let mut scene = Scene::new();
+    scene.cluster.terminate(1).unwrap();
+    create(&scene, 2, "missed", 2);
+    for broker in [2, 3] {
+        scene.cluster.kill(broker).unwrap();
+    }
+    let follow = |scene: &Scene, broker, cluster: &str| {
+        offline_recover(scene, broker, &["--follow", cluster, "--yes"])
+    };
+    let warned = follow(&scene, 2, &recover_from(&scene, 1)).unwrap();
+    assert!(warned.contains("log here is newer"), "{warned}");
+    let better = recover_from(&scene, 2);
+    let followed = follow(&scene, 1, &better).unwrap();
+    assert!(!followed.contains("log here is newer"), "{followed}");
+
+    scene.cluster.start(2).unwrap();
+    scene.cluster.kill(2).unwrap();
+    let refused = follow(&scene, 2, &recover_from(&scene, 3)).unwrap_err();
+    assert!(refused.contains("would be mixed up"), "{refused}");
 }
 
 #[test]
@@ -241,9 +272,7 @@ fn a_controller_whose_majority_is_gone_for_good_begins_again_with_the_broker_tha
     assert!(shown.contains("nothing was changed"), "{shown}");
     let nobody = offline_recover(&scene, 1, &["--accept-loss"]).unwrap_err();
     assert!(nobody.contains("cannot ask"), "{nobody}");
-    let done = offline_recover(&scene, 1, &["--accept-loss", "--yes"]).unwrap();
-    let cluster = done.split("continues as ").nth(1).unwrap();
-    let cluster = cluster.split('.').next().unwrap().to_owned();
+    let cluster = recover_from(&scene, 1);
 
     scene.cluster.start(1).unwrap();
     assert!(

@@ -13,7 +13,7 @@ use highwater_tests::history::History;
 use highwater_tests::workload::api::Api;
 use highwater_tests::workload::read_all;
 
-use crate::cluster::controller_damage::{offline_recover, reasons};
+use crate::cluster::controller_damage::{reasons, recover_from};
 use crate::cluster::scene::{BROKERS, Scene, calm, lingering, setup, wait_for_acks_in};
 
 /// Stops all brokers and copies their data directories. The copies have other ports, and seeds that
@@ -324,7 +324,9 @@ fn a_fork_refuses_the_seeds_of_its_original_and_one_copy_can_be_recovered_alone(
     assert_ends(&mut copies, 1, "name only the copies in cluster.seeds");
 
     name_seeds(&mut copies, String::new());
-    offline_recover(&copies, 1, &["--accept-loss", "--yes"]).unwrap();
+    let recovered = recover_from(&copies, 1);
+    let late = run_fork(&copies, &[2], &["--cluster-id", &recovered]);
+    assert!(late.stderr.contains("--follow"), "{}", late.stderr);
     start(&mut copies, &[1]);
     let alone = described(&copies, 1);
     assert_eq!(alone.topic_count, 1);

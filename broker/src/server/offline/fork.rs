@@ -10,6 +10,7 @@ use clap::Args;
 use highwater_storage::{NewClusterId, Part, Store};
 use uuid::Uuid;
 
+use super::origin::Origin;
 use super::{Stopped, config_variable, is_confirmed, open_directory};
 
 /// Options of `fork`.
@@ -49,6 +50,12 @@ pub(crate) fn fork(options: &Fork) -> anyhow::Result<()> {
     let cluster = options.cluster_id.or(earlier).unwrap_or_else(Uuid::new_v4);
     copies.retain(|copy| copy.cluster != cluster);
     check(&copies, cluster)?;
+    anyhow::ensure!(
+        Origin::of(cluster).is_none(),
+        "nothing was forked: the controller of cluster {cluster} was recovered, and these copies \
+         could form a second one. Fork them without --cluster-id, then run `highwater-broker \
+         recover --data-dir DIR --follow {cluster}` on each"
+    );
     for copy in &copies {
         let (path, broker) = (copy.path, copy.broker);
         println!("{path}: broker {broker} of cluster {}", copy.cluster);
