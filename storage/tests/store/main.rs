@@ -8,6 +8,7 @@
 mod crash;
 mod damage;
 mod failure;
+mod live;
 mod model;
 mod property;
 mod recovery;
