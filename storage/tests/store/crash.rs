@@ -28,6 +28,8 @@ const THOROUGH_SEEDS: std::ops::Range<u64> = 0..8;
 
 /// Workloads for each of those seeds that crash only around their checkpoints.
 const SHORT_WORKLOADS: u64 = 50;
+/// Short workloads that every run includes. 2500 creates and deletes a log within one checkpoint.
+const RARE_WORKLOADS: [u64; 1] = [2500];
 
 /// How many crashes the thorough run has to see.
 const LEAST_CRASHES: u64 = 10_000;
@@ -232,7 +234,8 @@ fn everything_promised_survives_a_crash_after_any_step() {
 /// workloads, and crashes them only after each `round`, which may change the disk for that.
 fn crash_after_each(round: impl Fn(&mut Workload, usize) -> Result<SimFs>) {
     let seeds = seeds();
-    for seed in seeds.start * SHORT_WORKLOADS..seeds.end * SHORT_WORKLOADS {
+    let seeds = seeds.start * SHORT_WORKLOADS..seeds.end * SHORT_WORKLOADS;
+    for seed in seeds.chain(RARE_WORKLOADS) {
         let mut workload = Workload::new(seed);
         for number in 0..8 {
             let disk = round(&mut workload, number).expect("a disk without faults");

@@ -313,6 +313,8 @@ impl Workload {
             return Ok(());
         }
         checkpoint.finish(captured)?;
+        // A checkpoint drops the capture of a log that was deleted meanwhile.
+        ids.retain(|id| self.logs.contains_key(id));
         for id in ids {
             let captures = &mut self.model.logs.get_mut(&id).expect("models stay").captures;
             captures.last_mut().expect("pushed above").finished = Some(self.fs.steps());
