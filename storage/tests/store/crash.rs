@@ -171,7 +171,7 @@ fn create_again(store: &Store, turn: &mut Turn, directory: String) -> RecoveredL
 }
 
 /// Says where a test was when it panicked.
-struct Told(String);
+pub(crate) struct Told(pub(crate) String);
 
 impl Drop for Told {
     fn drop(&mut self) {
@@ -192,7 +192,7 @@ fn run_seeds(seeds: std::ops::Range<u64>) -> u64 {
 }
 
 /// The seeds to run: `CRASH_SEEDS=from..to` in the environment, or the default.
-fn seeds() -> std::ops::Range<u64> {
+pub(crate) fn seeds() -> std::ops::Range<u64> {
     let asked = std::env::var("CRASH_SEEDS").ok();
     let parse = |asked: String| {
         let (from, to) = asked.split_once("..")?;
@@ -272,11 +272,7 @@ fn everything_promised_survives_the_loss_of_the_newest_checkpoint() {
     crash_after_each(|workload, round| {
         workload.checkpoint()?;
         workload.run(round)?;
-        // Any applied state that was captured may come back.
-        let logs = workload.model.logs.values_mut();
-        for capture in logs.flat_map(|log| &mut log.captures) {
-            capture.finished = None;
-        }
+        workload.model.distrust_checkpoints();
         Ok(without_newest_checkpoint(&workload.fs))
     });
 }

@@ -9,7 +9,7 @@ use highwater_storage::{
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use crate::model::{Base, Change, Contents, expected, new_batch, new_frame};
+use crate::model::{Base, Change, Contents, LogModel, expected, new_batch, new_frame};
 
 /// A log as its shard knows it.
 pub(crate) struct Live {
@@ -28,12 +28,13 @@ pub(crate) struct Live {
 }
 
 impl Live {
-    pub(crate) fn new(log: Log, may_cache: bool) -> Self {
+    /// A log as it was created or found.
+    pub(crate) fn new(log: Log, model: &LogModel, may_cache: bool) -> Self {
         Self {
             log,
-            contents: Contents::default(),
-            applied: RaftIndex(0),
-            durable: RaftIndex(0),
+            contents: model.found.clone(),
+            applied: model.initial.index,
+            durable: model.found.last_index(),
             may_cache,
             unsubmitted: Vec::new(),
             appended: Vec::new(),

@@ -8,6 +8,7 @@
 mod crash;
 mod damage;
 mod failure;
+mod history;
 mod live;
 mod model;
 mod property;

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use highwater_storage::{
-    AppliedState, Frame, FrameKind, HardState, LogId, NewFrame, Offset, RaftIndex, Term, Ticket,
+    AppliedState, Frame, FrameKind, HardState, LogId, LostTail, NewFrame, Offset, RaftIndex,
+    RecoveredLog, Term, Ticket,
 };
 
-/// Everything asked of one store.
+/// Everything asked of one store since its start.
 #[derive(Debug, Default)]
 pub(crate) struct Model {
     pub(crate) logs: BTreeMap<LogId, LogModel>,
@@ -21,12 +22,18 @@ pub(crate) struct Model {
 }
 
 /// Everything asked of one log.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct LogModel {
     pub(crate) created_caching: bool,
     pub(crate) created: Stamp,
     pub(crate) deleted: Option<Stamp>,
     pub(crate) initial: AppliedState,
+    /// What the changes begin with: what the start showed, or nothing for a log created since.
+    pub(crate) found: Contents,
+    /// The lost tail that the start showed.
+    pub(crate) lost_tail: Option<LostTail>,
+    /// The step at which that was forgotten.
+    pub(crate) forgotten: Option<u64>,
     pub(crate) changes: Vec<(Stamp, Change)>,
     /// What checkpoints were given, from which step on they may show, and from which on they must.
     pub(crate) captures: Vec<Capture>,
@@ -35,7 +42,7 @@ pub(crate) struct LogModel {
 }
 
 /// When something was asked for, when its answer came, and the ticket that promises it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Stamp {
     pub(crate) step: u64,
     pub(crate) answered: u64,
@@ -84,6 +91,13 @@ impl Model {
         self.done.push((step, ticket));
     }
 
+    /// Lets any applied state that was captured come back, as it may after a damaged checkpoint.
+    pub(crate) fn distrust_checkpoints(&mut self) {
+        for capture in self.logs.values_mut().flat_map(|log| &mut log.captures) {
+            capture.finished = None;
+        }
+    }
+
     /// The ticket up to which all was promised when `step` was done.
     pub(crate) fn done_at(&self, step: u64) -> Ticket {
         let count = self.done.partition_point(|(at, _)| *at <= step);
@@ -94,13 +108,27 @@ impl Model {
 }
 
 impl LogModel {
+    /// A log that a start showed with these contents. All of it is promised from step 0 on.
+    pub(crate) fn recovered(recovered: &RecoveredLog, found: Contents) -> Self {
+        let log = &recovered.log;
+        Self {
+            created_caching: log.write_caching(),
+            initial: recovered.applied.clone(),
+            found,
+            lost_tail: log.lost_tail(),
+            may_leave: vec![(0, log.log_start(), RaftIndex(0))],
+            ..Self::default()
+        }
+    }
+
     /// Every frame that was ever appended, also those that were truncated later.
     pub(crate) fn appended(&self) -> Vec<Frame> {
         let appended = self.changes.iter().filter_map(|(_, change)| match change {
             Change::Append(frames) | Change::Install(_, _, frames) => Some(frames.clone()),
             Change::Truncate(_) | Change::HardState(..) | Change::Caching(_) => None,
         });
-        appended.flatten().collect()
+        let found = self.found.frames.iter().cloned();
+        found.chain(appended.flatten()).collect()
     }
 
     /// How many of the changes must show, and how many may, in an image after `step`.
@@ -141,9 +169,31 @@ impl LogModel {
             })
     }
 
+    /// The last index that the start showed and none of the first `may` changes takes away.
+    pub(crate) fn found_floor(&self, may: usize) -> RaftIndex {
+        let cuts = self.changes[..may]
+            .iter()
+            .filter_map(|(_, change)| match change {
+                Change::Truncate(first_removed) => Some(first_removed.previous()),
+                Change::Install(applied, ..) => Some(applied.index),
+                Change::Append(_) | Change::HardState(..) | Change::Caching(_) => None,
+            });
+        cuts.fold(self.found.last_index(), RaftIndex::min)
+    }
+
+    /// The lost tail of the start if it must show in an image after `step`, and if it may.
+    pub(crate) fn lost_tail_window(&self, step: u64) -> (Option<LostTail>, Option<LostTail>) {
+        let Some(forgotten) = self.forgotten.filter(|at| *at < step) else {
+            return (self.lost_tail, self.lost_tail);
+        };
+        let mut later = self.captures.iter().filter(|it| it.begun > forgotten);
+        let is_gone = later.any(|it| it.finished.is_some_and(|at| at <= step));
+        (None, self.lost_tail.filter(|_| !is_gone))
+    }
+
     /// The contents after the first `count` changes.
     pub(crate) fn contents(&self, count: usize) -> Contents {
-        let mut contents = Contents::default();
+        let mut contents = self.found.clone();
         self.changes[..count]
             .iter()
             .for_each(|(_, change)| contents.apply(change));

@@ -9,7 +9,7 @@ use highwater_storage::{
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 
-use crate::model::{Change, Contents, LogModel, Model};
+use crate::model::{Base, Change, Contents, LogModel, Model};
 
 /// Limits so small that files roll, recycle and run out all the time.
 pub(crate) fn tiny() -> Config {
@@ -67,6 +67,28 @@ pub(crate) fn frames_of(log: &Log) -> Vec<Frame> {
             log.id()
         );
         frames.extend(read);
+    }
+}
+
+/// What an intact log holds.
+pub(crate) fn contents_of(log: &Log) -> Contents {
+    let frames = frames_of(log);
+    let index = log.first_index().previous();
+    let base = Base {
+        index,
+        term: log
+            .term_at(index)
+            .unwrap()
+            .expect("a log knows what it follows"),
+        offset: frames
+            .first()
+            .map_or(log.next_offset(), |it| it.base_offset),
+    };
+    Contents {
+        base,
+        frames,
+        hard_state: log.hard_state(),
+        commit_floor: log.hard_state().commit,
     }
 }
 
@@ -159,9 +181,8 @@ fn check_log(
     let is_cached = model.is_cached(must, may);
     let may_lack_tail = is_cached && mode != CrashMode::Process;
     let states: Vec<Contents> = (must..=may).map(|count| model.contents(count)).collect();
-    if recovered.damage.is_some() || log.lost_tail().is_some() {
+    if let Some(damage) = &recovered.damage {
         // What was journaled is never in doubt.
-        let damage = (&recovered.damage, log.lost_tail());
         let was_said = is_cached && whole.poisoned.contains(&id);
         assert!(may_lack_tail || was_said, "log {id}: {damage:?}");
         check_ballot(&states, log.hard_state(), id);
@@ -198,22 +219,36 @@ fn check_log(
             .collect::<Vec<_>>()
             .join(" or "),
     );
-    if is_cached && mode == CrashMode::Process {
-        let floor = model.cached_floor(step, whole.done_at(step));
-        assert!(
-            log.last_index() >= floor,
-            "log {id} ends at {} below {floor}",
-            log.last_index()
-        );
+    let mut floor = model.found_floor(may);
+    if is_cached && (mode == CrashMode::Process || log.lost_tail().is_none()) {
+        floor = floor.max(model.cached_floor(step, whole.done_at(step)));
     }
-    check_hard_state(
-        &states,
-        log.hard_state(),
-        log.last_index(),
-        recovered.applied.index,
-        id,
-    );
+    let last = log.last_index();
+    assert!(last >= floor, "log {id} ends at {last} below {floor}");
+    check_lost_tail(model, step, may_lack_tail, log);
+    check_hard_state(&states, log.hard_state(), last, recovered.applied.index, id);
     check_applied(model, step, may, recovered);
+    check_records(log, &frames);
+}
+
+/// A lost tail stays until it is forgotten. Only the loss of cached frames makes or widens one.
+fn check_lost_tail(model: &LogModel, step: u64, may_lack_tail: bool, log: &Log) {
+    let (id, found) = (log.id(), log.lost_tail());
+    let (must, may) = model.lost_tail_window(step);
+    if let Some(must) = must {
+        let is_kept = found
+            .is_some_and(|it| it.from_offset <= must.from_offset && it.to_offset >= must.to_offset);
+        assert!(is_kept, "log {id}: {must:?} has become {found:?}");
+    }
+    assert!(
+        may_lack_tail || found.is_none() || found == may,
+        "log {id}: {found:?} though nothing was lost"
+    );
+}
+
+/// A consumer gets those of `frames` that have records.
+fn check_records(log: &Log, frames: &[Frame]) {
+    let id = log.id();
     let records: Vec<Frame> = frames
         .iter()
         .filter(|frame| frame.offset_count > 0)
@@ -322,8 +357,7 @@ fn check_applied(model: &LogModel, step: u64, may: usize, recovered: &RecoveredL
         .filter(|capture| capture.finished.is_some_and(|at| at <= step));
     let newest = finished
         .map(|capture| capture.applied.index)
-        .max()
-        .unwrap_or_default();
+        .fold(model.initial.index, RaftIndex::max);
     assert!(
         recovered.applied.index >= newest,
         "log {id}: applied {} is older than {newest}",

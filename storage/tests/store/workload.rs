@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_storage::fs::SimFs;
-use highwater_storage::{LogId, LogSpec, Pressure, RaftIndex, Result, Store, Term, Ticket, Turn};
+use highwater_storage::{
+    LogId, LogSpec, Opened, Pressure, RaftIndex, Result, Store, Term, Ticket, Turn,
+};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -61,6 +63,30 @@ impl Workload {
         }
     }
 
+    /// Goes on with the store that was `opened` on `fs`. The model begins anew with what it shows.
+    pub(crate) fn resume(&mut self, fs: SimFs, opened: Opened) -> Result<()> {
+        self.logs.clear();
+        self.model = Model::default();
+        self.last_ticket = Ticket(0);
+        (self.fs, self.store) = (fs, opened.store);
+        for recovered in opened.logs {
+            let id = recovered.log.id();
+            let model = LogModel::recovered(&recovered, recovery::contents_of(&recovered.log));
+            let live = Live::new(recovered.log, &model, self.may_cache);
+            self.logs.insert(id, live);
+            self.model.logs.insert(id, model);
+        }
+        let is_differential = self.random.random_ratio(1, 3);
+        self.store.set_differential_checkpoints(is_differential)
+    }
+
+    /// Stops cleanly.
+    pub(crate) fn close(&mut self) -> Result<()> {
+        self.store.close()?;
+        self.note_synced(self.store.synced());
+        Ok(())
+    }
+
     /// What each log holds.
     pub(crate) fn contents(&self) -> Vec<(LogId, Contents)> {
         self.logs
@@ -96,6 +122,7 @@ impl Workload {
         } else if self.logs.len() > 1 && self.random.random_ratio(1, 25) {
             deleted = Some(self.delete(&mut turn));
         }
+        self.forget_lost_tails();
         let changed = self.change_logs(&mut turn);
         self.read_slowly();
         // Nothing of a turn that failed was promised; what of it the log wrote may show.
@@ -106,6 +133,17 @@ impl Workload {
         };
         self.stamp(step, ticket, changed.is_ok(), created, deleted);
         changed
+    }
+
+    /// Forgets so seldom that many lost tails see another start.
+    fn forget_lost_tails(&mut self) {
+        for (id, live) in &mut self.logs {
+            if live.log.lost_tail().is_some() && self.random.random_ratio(1, 8) {
+                live.log.forget_lost_tail();
+                let model = self.model.logs.get_mut(id).expect("both have all");
+                model.forgotten = Some(self.fs.steps());
+            }
+        }
     }
 
     /// A reader takes a frame and keeps it for a while, whatever becomes of its segment.
@@ -250,14 +288,11 @@ impl Workload {
                 answered: step,
                 ticket: Ticket(u64::MAX),
             },
-            deleted: None,
             initial,
-            changes: Vec::new(),
-            captures: Vec::new(),
-            may_leave: Vec::new(),
+            ..LogModel::default()
         };
+        self.logs.insert(id, Live::new(log, &model, self.may_cache));
         self.model.logs.insert(id, model);
-        self.logs.insert(id, Live::new(log, self.may_cache));
         Ok(id)
     }
 
