@@ -248,6 +248,9 @@ impl Log {
                     end: frontier.durable(),
                 });
             }
+        } else if self.active.is_none() && self.heads.is_empty() && !self.sealed.is_empty() {
+            // The last file may hold frames that a start left out. They would pass for cached ones.
+            self.note_truncated(turn, self.next_index);
         }
         self.spec.write_caching = caching;
         self.note_spec(turn);

@@ -151,3 +151,9 @@ fn everything_promised_or_shown_survives_any_history_of_starts() {
     let seeds = seeds();
     (seeds.start * HISTORIES..seeds.end * HISTORIES).for_each(History::run);
 }
+
+#[test]
+fn frames_that_a_start_left_out_stay_out_when_caching_is_turned_on() {
+    History::run(283);
+    History::run(344);
+}
