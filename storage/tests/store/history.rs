@@ -157,3 +157,8 @@ fn frames_that_a_start_left_out_stay_out_when_caching_is_turned_on() {
     History::run(283);
     History::run(344);
 }
+
+#[test]
+fn a_removed_file_that_comes_back_under_a_reused_name_is_no_damage() {
+    History::run(170);
+}
