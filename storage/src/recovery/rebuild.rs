@@ -86,7 +86,9 @@ impl Rebuilder<'_> {
             let reach = if segment.spec.is_head() {
                 self.add_head(&mut build, segment)?
             } else {
-                self.add_file(&mut build, segment)?
+                let scanned_below = self.evidence.scanned_below(&build, &segment);
+                let scanned_below = scanned_below.min(salvage::successor(&unnamed, &segment.spec));
+                self.add_file(&mut build, segment, scanned_below)?
             };
             if reach == Reach::Cut {
                 break;
@@ -129,9 +131,13 @@ impl Rebuilder<'_> {
     }
 
     /// Adds what a segment file has, or has to have.
-    fn add_file(&mut self, build: &mut Build, segment: SegmentReplay) -> Result<Reach> {
+    fn add_file(
+        &mut self,
+        build: &mut Build,
+        segment: SegmentReplay,
+        scanned_below: RaftIndex,
+    ) -> Result<Reach> {
         self.end_heads(build, segment.spec.first_index)?;
-        let scanned_below = self.evidence.scanned_below(build, &segment);
         let SegmentReplay {
             spec,
             limit,

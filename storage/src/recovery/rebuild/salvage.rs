@@ -7,6 +7,7 @@
 use std::path::Path;
 
 use super::{Bypassed, Rebuilder, of_new_file};
+use crate::checkpoint::NO_LIMIT;
 use crate::error::Result;
 use crate::fs::{self, Fs};
 use crate::recovery::bounds;
@@ -46,6 +47,9 @@ impl Rebuilder<'_> {
             }
         }
         unnamed.sort_by_key(|file| file.spec.generation);
+        for at in 0..unnamed.len() {
+            unnamed[at].limit = successor(&unnamed, &unnamed[at].spec).min(unnamed[at].limit);
+        }
         Ok(unnamed)
     }
 
@@ -80,6 +84,15 @@ impl Rebuilder<'_> {
         }
         Ok(())
     }
+}
+
+/// Where a later file takes over from `spec`. What its own file has from there on was truncated, or
+/// left out by a start.
+pub(super) fn successor(unnamed: &[Unnamed], spec: &SegmentSpec) -> RaftIndex {
+    let specs = unnamed.iter().map(|file| file.spec);
+    let later =
+        specs.filter(|it| it.generation > spec.generation && it.first_index > spec.first_index);
+    later.map(|it| it.first_index).min().unwrap_or(NO_LIMIT)
 }
 
 /// What the header block says, if it was written for this log and this file.

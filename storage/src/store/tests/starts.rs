@@ -344,6 +344,26 @@ fn segments_make_up_for_any_lost_group() {
     }
 }
 
+fn remove_journal(fs: &SimFs) {
+    for path in fs.files().keys().filter(|it| it.starts_with("journal/")) {
+        fs.remove_file(Path::new(path)).unwrap();
+    }
+}
+
+#[test]
+fn frames_that_a_start_left_out_do_not_replace_those_of_a_lost_journal() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    append(store, &mut filled(store, 1), &[batch(4, 1, 300)]);
+    let fs = crash(&fs, CrashMode::Process);
+    let mut opened = open(&fs);
+    let log = &mut opened.logs[0].log;
+    fill(&opened.store, log, 4..=6, 2);
+    let fs = crash(&fs, CrashMode::Process);
+    remove_journal(&fs);
+    assert_eq!(entries(&open(&fs).logs[0].log), entries(log));
+}
+
 #[test]
 fn segments_make_up_for_the_whole_journal_and_no_offset_is_given_twice() {
     let fs = killed(false, 3);
@@ -353,9 +373,7 @@ fn segments_make_up_for_the_whole_journal_and_no_offset_is_given_twice() {
     checkpoint(store, &mut [log], 4);
     fill(store, log, 5..=50, 2);
     let fs = crash(&fs, CrashMode::Process);
-    for path in fs.files().keys().filter(|it| it.starts_with("journal/")) {
-        fs.remove_file(Path::new(path)).unwrap();
-    }
+    remove_journal(&fs);
     assert_tail_is_unknown(&fs);
     repair(&fs);
     let found = open(&crash(&fs, CrashMode::PowerDropped)).logs.remove(0);
