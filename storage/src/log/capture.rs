@@ -127,7 +127,9 @@ fn segments(log: &Log) -> Vec<SegmentEntry> {
     for segment in &mut segments {
         // The active segment stays open when a rewrite takes later generations.
         let is_newest = segment.spec.generation.next() == log.next_generation;
-        let is_open = is_last && (is_newest || log.active.is_some());
+        // A sealed file may go on with frames that a start has dropped.
+        let may_grow = is_newest && (segment.spec.is_head() || log.spec.write_caching);
+        let is_open = is_last && (may_grow || log.active.is_some());
         segment.limit = if is_open { NO_LIMIT } else { limit };
         limit = limit.min(segment.spec.first_index);
         is_last = false;

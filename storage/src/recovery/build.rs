@@ -6,7 +6,7 @@ use super::replay::LogReplay;
 use crate::checkpoint::LogStart;
 use crate::frame::FrameHeader;
 use crate::log::{Head, MissingFrames};
-use crate::segment::{Generation, SealedSegment, SegmentEnd};
+use crate::segment::{self, Generation, SealedSegment, SegmentEnd};
 use crate::{LogId, Offset, RaftIndex, Term};
 
 /// A log being put together.
@@ -21,7 +21,7 @@ pub(super) struct Build {
     /// The last index in the applied state.
     pub(super) applied: RaftIndex,
     pub(super) known_terms: Vec<(RaftIndex, Term)>,
-    /// The holes among the applied entries that the checkpoint knows.
+    /// The holes that the checkpoint knows.
     known_holes: Vec<MissingFrames>,
     pub(super) start: LogStart,
     pub(super) next_generation: Generation,
@@ -41,7 +41,6 @@ pub(super) struct Build {
 impl Build {
     pub(super) fn new(replay: &LogReplay, is_tail_in_doubt: bool) -> Self {
         let holes = replay.damage.iter().flat_map(|damage| &damage.missing);
-        let holes = holes.filter(|hole| hole.to <= replay.applied.index.next());
         Self {
             known_holes: holes.copied().collect(),
             log: replay.log,
@@ -101,6 +100,18 @@ impl Build {
         self.sealed.push(sealed);
     }
 
+    /// Drops the frames from `index` on, which begins at `offset`.
+    pub(super) fn truncate(&mut self, index: RaftIndex, offset: Offset) -> segment::Result<()> {
+        self.heads.clear();
+        self.sealed.retain(|it| it.spec().first_index < index);
+        if let Some(last) = self.sealed.last_mut() {
+            last.truncate(index)?;
+        }
+        self.terms.retain(|(first, _)| *first < index);
+        (self.next_index, self.next_offset) = (index, offset);
+        Ok(())
+    }
+
     pub(super) fn add_head(&mut self, mut head: Head, limit: RaftIndex) {
         head.truncate(limit);
         if head.frames().is_empty() {
@@ -151,6 +162,11 @@ impl Build {
         later
             .into_iter()
             .for_each(|(first, term)| self.add_term(first, term));
+    }
+
+    pub(super) fn term_at(&self, index: RaftIndex) -> Term {
+        let begun = self.terms.iter().rfind(|(first, _)| *first <= index);
+        begun.map_or(self.start.term_before, |(_, term)| *term)
     }
 
     pub(super) fn last_term(&self) -> Term {

@@ -48,7 +48,9 @@ impl Evidence {
     /// Whether lost groups may have added to the end of the log, or truncated it.
     pub(super) fn doubts_tail(&self, replay: &LogReplay) -> bool {
         self.damaged_group.is_some_and(|group| {
+            // Where any log was cached, they may have turned that on for this one.
             replay.was_cached
+                || self.last_run != LastRun::Clean
                 || replay.has_strays
                 || replay.has_skipped_generations()
                 || replay.last_frames_group < group
@@ -58,11 +60,11 @@ impl Evidence {
     /// The index below which the segment's file is searched for frames that the journal lacks.
     pub(super) fn scanned_below(&self, build: &Build, segment: &SegmentReplay) -> RaftIndex {
         let none = RaftIndex(0);
-        if build.known_hole_at(segment.durable.next_index).is_some() {
+        if build.was_cached {
+            NO_LIMIT
+        } else if build.known_hole_at(segment.durable.next_index).is_some() {
             // The limit is the hole's end, and the file may go on with frames that were truncated.
             none
-        } else if build.was_cached {
-            NO_LIMIT
         } else if self.damaged_group.is_none() {
             none
         } else if build.is_tail_in_doubt || segment.limit != NO_LIMIT {

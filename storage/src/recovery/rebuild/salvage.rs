@@ -13,7 +13,7 @@ use crate::fs::{self, Fs};
 use crate::recovery::bounds;
 use crate::recovery::build::Build;
 use crate::recovery::replay::LogReplay;
-use crate::segment::{SegmentSpec, header, path_of};
+use crate::segment::{self, SegmentSpec, header, path_of};
 use crate::{FrameKind, RaftIndex};
 
 /// A segment file of the log that nothing names.
@@ -66,6 +66,8 @@ impl Rebuilder<'_> {
             })
         };
         for Unnamed { spec, limit } in unnamed.extract_if(.., is_older) {
+            let truncated = self.redo_truncation(build, spec);
+            truncated.map_err(|error| of_new_file(build, error))?;
             if (spec.first_index, spec.base_offset) != build.end_of_files() {
                 continue;
             }
@@ -83,6 +85,22 @@ impl Rebuilder<'_> {
             }
         }
         Ok(())
+    }
+
+    /// A file that begins inside the log, in a later term, follows a truncation that is lost.
+    fn redo_truncation(&self, build: &mut Build, spec: SegmentSpec) -> segment::Result<()> {
+        let index = spec.first_index;
+        let is_inside = build.applied < index && index < build.end_of_files().0;
+        if !is_inside || !build.missing.is_empty() {
+            return Ok(());
+        }
+        let mut file = (self.files).reopen(build.log, &build.directory, spec, spec.start())?;
+        match file.recover_frame()? {
+            Some(first) if first.index == index && first.term > build.term_at(index) => {
+                build.truncate(index, spec.base_offset)
+            }
+            _ => Ok(()),
+        }
     }
 }
 

@@ -400,3 +400,36 @@ fn a_lost_truncation_is_reported_although_the_frames_fit_together() {
     flip_in_journal(&fs, &other.payload[30..]);
     assert_tail_is_unknown(&fs);
 }
+
+#[test]
+fn cached_frames_are_not_dropped_silently_when_the_switch_to_caching_is_lost() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = create(store, 7);
+    append_synced(store, &mut log, &[batch(1, 1, 300)]);
+    append(store, &mut log, &[batch(2, 1, 300)]);
+    set_caching(store, &mut log, true);
+    vote(store, &mut log, 2, 7, 2);
+    append_synced(store, &mut log, &[no_op(3, 2)]);
+    append_synced(store, &mut log, &[batch(4, 2, 300)]);
+    let fs = crash(&fs, CrashMode::Process);
+    flip_in_journal(&fs, &batch(2, 1, 300).payload[30..]);
+    assert_eq!(entries(&open(&fs).logs[0].log), entries(&log));
+}
+
+#[test]
+fn a_lost_truncation_does_not_commit_what_it_removed() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = create(store, 7);
+    (1..=2).for_each(|index| append_synced(store, &mut log, &[batch(index, 1, 300)]));
+    let mut turn = store.turn();
+    log.truncate_suffix(&mut turn, RaftIndex(2)).unwrap();
+    store.submit(turn);
+    append_synced(store, &mut log, &[no_op(2, 2), batch(3, 2, 300)]);
+    vote(store, &mut log, 2, 7, 3);
+    let fs = crash(&fs, CrashMode::Process);
+    flip_in_journal(&fs, &batch(3, 2, 300).payload[30..]);
+    repair(&fs);
+    assert_eq!(entries(&open(&fs).logs[0].log), entries(&log));
+}
