@@ -4,7 +4,7 @@
 //! other replica has the data, an operator can decide to continue without it. [`Repair::plan`]
 //! reads everything and shows what is gone; [`Repair::execute`] puts a *lost* frame with the same
 //! indexes and offsets in each gap, so that no offset ever means another record, and the log
-//! accepts records again.
+//! accepts records again. A log of events ends before the first lost one that is yet to be applied.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,8 +14,8 @@ use crate::config::Config;
 use crate::error::Result;
 use crate::fs::{Fs, OverlayFs};
 use crate::log::MissingFrames;
-use crate::store::{Opened, Store};
-use crate::{AppliedState, LogId, RaftIndex};
+use crate::store::{Opened, RecoveredLog, Store};
+use crate::{AppliedState, LogId, Offset, RaftIndex};
 
 /// A stopped data directory, read and not yet repaired. It is locked as long as this lives.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub struct Finding {
     pub directory: String,
     /// The frames that are missing or cannot be read.
     pub missing: Vec<MissingFrames>,
-    /// The last index that is there.
+    /// The last index that is kept.
     pub last_index: RaftIndex,
     /// Whether frames may have been lost after it.
     pub unknown_tail: bool,
@@ -81,15 +81,17 @@ impl Repair {
             let log = &recovered.log;
             let missing = log.find_missing()?;
             let damage = recovered.damage.as_ref();
-            if missing.is_empty() && damage.is_none() {
+            let lost_event = log.first_lost_event(recovered.applied.index, &missing)?;
+            if missing.is_empty() && damage.is_none() && lost_event.is_none() {
                 continue;
             }
             findings.push(Finding {
                 log: log.id(),
                 directory: log.spec().directory.clone(),
                 missing,
-                last_index: log.last_index(),
-                unknown_tail: damage.is_some_and(|damage| damage.unknown_tail),
+                last_index: lost_event.map_or(log.last_index(), RaftIndex::previous),
+                unknown_tail: lost_event.is_some()
+                    || damage.is_some_and(|damage| damage.unknown_tail),
                 hard_state_in_doubt: damage.is_some_and(|damage| damage.hard_state_in_doubt),
                 reason: damage.map_or(String::new(), |damage| damage.reason.clone()),
             });
@@ -142,6 +144,20 @@ impl Repair {
     /// # Errors
     /// Logs that were not repaired stay as damaged as before; try again.
     pub fn execute(self) -> Result<()> {
+        self.execute_with(|_| None, |_| ())
+    }
+
+    /// The same for an owner that knows the applied states. `applied_offset` says at which offset a
+    /// log's state goes on, so that the lost frames agree with it. `amend` may replace the states
+    /// of the repaired logs, before anything is stored.
+    ///
+    /// # Errors
+    /// As [`Repair::execute`].
+    pub fn execute_with(
+        self,
+        applied_offset: impl Fn(&RecoveredLog) -> Option<Offset>,
+        amend: impl FnOnce(&mut [RecoveredLog]),
+    ) -> Result<()> {
         let Self {
             mut opened,
             findings,
@@ -152,18 +168,20 @@ impl Repair {
                 .iter_mut()
                 .filter(|recovered| recovered.log.id() == finding.log)
             {
-                recovered.log.accept_loss(recovered.applied.index)?;
+                let (index, offset) = (recovered.applied.index, applied_offset(recovered));
+                recovered.log.accept_loss(index, offset)?;
+                recovered.log.drop_lost_events(index)?;
                 tracing::warn!(%finding, "the loss was accepted");
             }
         }
-        let mut checkpoint = opened.store.begin_checkpoint()?;
-        checkpoint.sync_segments()?;
-        let captured = opened
-            .logs
-            .iter_mut()
-            .map(|recovered| recovered.log.capture(recovered.applied.clone()))
-            .collect();
-        checkpoint.finish(captured)?;
+        amend(&mut opened.logs);
+        // Twice, or a start that finds the newest checkpoint damaged would undo the repair.
+        for _ in 0..2 {
+            let mut checkpoint = opened.store.begin_checkpoint()?;
+            checkpoint.sync_segments()?;
+            let capture = |it: &mut RecoveredLog| it.log.capture(it.applied.clone());
+            checkpoint.finish(opened.logs.iter_mut().map(capture).collect())?;
+        }
         opened.store.close()
     }
 }

@@ -166,7 +166,13 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     if !options.yes && !is_confirmed("discard these records permanently")? {
         anyhow::bail!("no loss was accepted");
     }
-    plan.execute()?;
+    if highwater_machines::accept_loss(plan)? {
+        println!(
+            "the loss is accepted. Other brokers may have entries that the controller's log here \
+             has lost: stop them all, and run `highwater-broker recover` before any starts"
+        );
+        return Ok(());
+    }
     println!("the loss is accepted: start the broker. Readers skip the lost offsets");
     Ok(())
 }

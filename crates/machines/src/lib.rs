@@ -5,6 +5,7 @@
 #![expect(missing_docs, reason = "only the broker's own crates use it")]
 
 mod hosted;
+mod repair;
 mod scrub;
 mod verification;
 
@@ -24,6 +25,7 @@ pub use hosted::{
     Hosted, HostedCoordinator, HostedPartition, HostedPartitions, HostedTopic, PartitionName,
     no_topic, unknown_topic, unknown_topic_id,
 };
+pub use repair::accept_loss;
 pub use scrub::scrub_step;
 use tokio::time::Instant;
 

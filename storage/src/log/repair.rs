@@ -8,8 +8,8 @@ use super::shared::Frontier;
 use super::{HardState, LostTail, MissingFrames};
 use crate::directory::Purpose;
 use crate::error::Result;
-use crate::frame::{EncodedFrame, FrameHeader};
-use crate::segment::{ActiveSegment, Hole, SealedSegment, SegmentSpec, lost_frames};
+use crate::frame::{EncodedFrame, FrameHeader, FrameKind};
+use crate::segment::{ActiveSegment, Hole, Landmarks, SealedSegment, SegmentSpec, lost_frames};
 use crate::{Offset, RaftIndex, Term};
 
 /// How far the term is raised where votes may be lost: no replica goes through that many elections
@@ -18,6 +18,8 @@ const TERMS_LOST_AT_MOST: u64 = 1024;
 /// How many checkpoint intervals the journal holds: writes wait after two, and it is kept for two
 /// checkpoints.
 const INTERVALS_LOST_AT_MOST: u64 = 4;
+/// Bytes of frames read at once.
+const READ_BYTES: u64 = 1 << 20;
 
 impl Log {
     /// Reads the whole log and returns the missing or corrupt frames.
@@ -41,22 +43,28 @@ impl Log {
     ///
     /// # Errors
     /// [`Error::Io`], [`Error::NoSpace`]: the log is as damaged as before.
-    pub(crate) fn accept_loss(&mut self, applied: RaftIndex) -> Result<()> {
+    pub(crate) fn accept_loss(
+        &mut self,
+        applied: RaftIndex,
+        applied_offset: Option<Offset>,
+    ) -> Result<()> {
+        let marks = Landmarks {
+            rewritten_below: self.cleaned.rewritten_below,
+            applied_until: applied_offset.map(|offset| (applied.next(), offset)),
+        };
         for sealed in &self.sealed {
             let segment = sealed.segment.segment();
             let lost = segment
                 .find_lost()
                 .map_err(|error| self.shared.read_error(error))?;
             for lost in lost {
-                let put = segment.put_lost(&lost, self.cleaned.rewritten_below, |index| {
-                    self.term_of(index)
-                });
+                let put = segment.put_lost(&lost, marks, |index| self.term_of(index));
                 put.map_err(|error| self.shared.read_error(error))?;
             }
         }
         let damage = self.damage.clone();
         for hole in self.holes() {
-            self.fill(&hole)?;
+            self.fill(&hole, marks)?;
         }
         let known = self.hard_state.commit.max(applied);
         if known >= self.next_index {
@@ -64,10 +72,10 @@ impl Log {
                 from: self.next_index,
                 to: known.next(),
                 from_offset: self.next_offset,
-                to_offset: self.next_offset,
+                to_offset: self.next_offset.max(applied_offset.unwrap_or_default()),
             };
-            self.fill(&hole)?;
-            self.next_index = hole.to;
+            self.fill(&hole, marks)?;
+            (self.next_index, self.next_offset) = (hole.to, hole.to_offset);
         }
         let has_unknown_tail = damage.as_ref().is_some_and(|damage| damage.unknown_tail);
         // A log of events has no offsets, and must get none.
@@ -87,6 +95,47 @@ impl Log {
         self.shared.note_change();
         self.show();
         Ok(())
+    }
+
+    /// Of a log without offsets, the first entry after `applied` that is among `missing`, or that a
+    /// repair has replaced. Events build on each other, so none can be applied from there on.
+    ///
+    /// # Errors
+    /// As [`Log::read`].
+    pub(crate) fn first_lost_event(
+        &self,
+        applied: RaftIndex,
+        missing: &[MissingFrames],
+    ) -> Result<Option<RaftIndex>> {
+        if self.next_offset > Offset(0) {
+            return Ok(None);
+        }
+        let mut next = applied.next();
+        let hole = missing.iter().find(|hole| hole.to > next);
+        let hole = hole.map(|hole| hole.from.max(next));
+        let end = hole.unwrap_or(self.next_index);
+        while next < end {
+            for frame in self.read(next, end, READ_BYTES)? {
+                if frame.kind == FrameKind::Lost {
+                    return Ok(Some(frame.index));
+                }
+                next = frame.index.next();
+            }
+        }
+        Ok(hole)
+    }
+
+    /// Ends a log whose loss is accepted before its [first lost event](Log::first_lost_event). Only
+    /// the next checkpoint records that, so that it is one step with the rest of the repair.
+    ///
+    /// # Errors
+    /// As [`Log::truncate_suffix`].
+    pub(crate) fn drop_lost_events(&mut self, applied: RaftIndex) -> Result<()> {
+        let Some(first) = self.first_lost_event(applied, &[])? else {
+            return Ok(());
+        };
+        self.hard_state.commit = self.hard_state.commit.min(first.previous());
+        self.truncate_suffix(&mut self.directory.journal.turn(), first)
     }
 
     /// Has the next leader skip the offsets that unknown frames may have had, one for each byte.
@@ -113,9 +162,9 @@ impl Log {
     }
 
     /// Fills a hole between what is there.
-    fn fill(&mut self, hole: &MissingFrames) -> Result<()> {
+    fn fill(&mut self, hole: &MissingFrames, marks: Landmarks) -> Result<()> {
         let term = |index| self.term_of(index);
-        let lost = lost_frames(&as_hole(hole), self.cleaned.rewritten_below, 0, 0, term);
+        let lost = lost_frames(&as_hole(hole), marks, 0, 0, term);
         let frames = |salt| -> Vec<_> { lost.iter().map(|frame| frame.with_salt(salt)).collect() };
         if let Some(head) = self
             .heads

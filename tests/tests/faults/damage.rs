@@ -248,6 +248,55 @@ fn no_offset_is_given_twice_after_an_unknown_end_is_given_up() {
 }
 
 #[test]
+fn a_controller_goes_on_without_a_lost_entry_and_gives_no_id_twice() {
+    const LOST: &str = "named-in-one-entry";
+    let mut scene = Scene::new(setup());
+    let topics = ["kept", LOST, "later"].map(|name| scene.topic(name, 1, &[])[0]);
+    for place in topics {
+        append_one(&scene, place);
+    }
+    let (producer, _) = scene.call(|| scene.api.init_producer()).unwrap();
+    scene.broker.kill().unwrap();
+    let data_dir = scene.broker.data_dir();
+    for kind in [FileKind::Journal, FileKind::Controller] {
+        for path in files(data_dir, kind).unwrap() {
+            let mut bytes = std::fs::read(&path).unwrap();
+            if let Some(at) = (bytes.windows(LOST.len())).position(|it| it == LOST.as_bytes()) {
+                bytes[at] ^= 1;
+                std::fs::write(path, bytes).unwrap();
+            }
+        }
+    }
+    repair(&scene.broker, data_dir);
+    scene.broker.start().unwrap();
+    let scene = Scene::around(scene.broker);
+    assert!(append_one(&scene, topics[0]) > Offset(0));
+    assert_eq!(
+        append_one(&scene, scene.topic("later", 1, &[])[0]),
+        Offset(0)
+    );
+    assert!(scene.call(|| scene.api.init_producer()).unwrap().0 > producer);
+}
+
+#[test]
+fn a_partition_goes_on_without_records_on_both_sides_of_its_checkpoint() {
+    let Original {
+        mut broker, victim, ..
+    } = Original::new(End::Kill);
+    // Opening the directory moves the last records out of the journal.
+    repair(&broker, broker.data_dir());
+    for path in files(broker.data_dir(), FileKind::Segment(victim.place)).unwrap() {
+        std::fs::remove_file(path).unwrap();
+    }
+    repair(&broker, broker.data_dir());
+    broker.start().unwrap();
+    assert_eq!(
+        append_one(&Scene::around(broker), victim.place),
+        victim.high_watermark
+    );
+}
+
+#[test]
 fn a_damaged_checkpoint_is_replaced_by_the_one_before_it() {
     let original = Original::new(End::Kill);
     let counts = outcomes(&original, FileKind::Checkpoint, &[-1]);

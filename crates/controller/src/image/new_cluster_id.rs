@@ -1,4 +1,4 @@
-//! How a cluster continues under a new cluster id.
+//! How a cluster continues under a new cluster id, or without lost entries.
 
 use highwater_consensus::{GroupId, ReplicaId};
 use uuid::Uuid;
@@ -24,6 +24,16 @@ impl NextIds {
 }
 
 impl ClusterImage {
+    /// The image with which a cluster of one broker goes on, under its id, if later entries may be
+    /// lost. It gives none of their ids again, and deletes none of their objects. `None` if ids
+    /// are exhausted.
+    pub fn after_lost_entries(&self) -> Option<Self> {
+        let mut image = self.clone();
+        image.next = self.next.far_beyond().ok()?;
+        image.hold_after_recovery();
+        Some(image)
+    }
+
     /// Continues the cluster under a new id, with the state of this image. Later entries may be
     /// lost.
     /// - Ids that those gave to groups, replicas or producers are in use, and are never given

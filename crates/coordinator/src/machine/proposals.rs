@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use highwater_consensus::machine::{CommittedEntry, EntryKind, InvalidEntry, NewEntry};
-use highwater_storage::RaftIndex;
+use highwater_storage::{Offset, RaftIndex, Term};
 
 use super::{CoordinatorMachine, Projected, Proposal, growth_bytes};
 use crate::event::{Change, Event};
@@ -114,6 +115,30 @@ impl CoordinatorMachine {
             self.project(proposal.index, &proposal.events);
         }
         self.proposals = proposals;
+    }
+
+    /// The state after `entries`, for a log that may have lost those that followed them: open
+    /// transactions are aborted, and their producers fenced.
+    ///
+    /// # Errors
+    /// [`InvalidEntry`] if an entry cannot be applied.
+    pub fn snapshot_after_lost_entries(
+        mut self,
+        entries: impl Iterator<Item = CommittedEntry>,
+    ) -> Result<Bytes, InvalidEntry> {
+        for entry in entries {
+            self.apply(&entry)?;
+        }
+        for data in self.retire_producers() {
+            self.apply(&CommittedEntry {
+                index: RaftIndex(0),
+                term: Term(0),
+                kind: EntryKind::Events,
+                base_offset: Offset(0),
+                data,
+            })?;
+        }
+        Ok(self.snapshot())
     }
 
     /// See [`Machine::apply`](highwater_consensus::machine::Machine::apply).

@@ -236,3 +236,42 @@ fn lost_votes_raise_the_term_beyond_any_that_was_voted_in() {
     assert!(opened.logs[0].log.hard_state().term > Term(3));
     goes_on(&mut opened);
 }
+
+/// Three entries of a log, of which the first is applied, were in a file that is gone.
+fn disk_without_segment(entry: impl Fn(u64) -> NewFrame) -> SimFs {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = create(store, 7);
+    append_synced(store, &mut log, &[1, 2, 3].map(entry));
+    checkpoint(store, &mut [&mut log], 1);
+    let fs = crash(&fs, CrashMode::Process);
+    fs.remove_file(Path::new("topics/t/7/0000000001.segment"))
+        .unwrap();
+    fs
+}
+
+#[test]
+fn lost_frames_go_on_where_the_applied_state_ends_also_after_a_start() {
+    let fs = disk_without_segment(|index| batch(index, 1, 100));
+    drop(open(&fs));
+    plan(&fs).execute_with(|_| Some(Offset(2)), |_| ()).unwrap();
+    damage_newest_checkpoint(&fs);
+    assert_eq!(
+        entries(&open(&fs).logs[0].log),
+        [(1, 1, 0), (2, 1, 2), (3, 1, 6)]
+    );
+}
+
+#[test]
+fn a_log_of_events_ends_before_the_first_that_cannot_be_applied() {
+    let fs = disk_without_segment(|index| NewFrame {
+        kind: FrameKind::Events,
+        payload: vec![1; 500].into(),
+        ..no_op(index, 1)
+    });
+    let (findings, mut opened) = repaired(&fs);
+    assert!(findings[0].unknown_tail);
+    assert_eq!(findings[0].last_index, RaftIndex(1));
+    assert_eq!(opened.logs[0].log.last_index(), RaftIndex(1));
+    goes_on(&mut opened);
+}
