@@ -60,9 +60,10 @@ impl Evidence {
     /// The index below which the segment's file is searched for frames that the journal lacks.
     pub(super) fn scanned_below(&self, build: &Build, segment: &SegmentReplay) -> RaftIndex {
         let none = RaftIndex(0);
-        if build.was_cached {
+        let is_before_hole = build.known_hole_at(segment.durable.next_index).is_some();
+        if build.was_cached && (!is_before_hole || segment.limit == NO_LIMIT) {
             NO_LIMIT
-        } else if build.known_hole_at(segment.durable.next_index).is_some() {
+        } else if is_before_hole {
             // The limit is the hole's end, and the file may go on with frames that were truncated.
             none
         } else if self.damaged_group.is_none() {

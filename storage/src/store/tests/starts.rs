@@ -433,3 +433,26 @@ fn a_lost_truncation_does_not_commit_what_it_removed() {
     repair(&fs);
     assert_eq!(entries(&open(&fs).logs[0].log), entries(&log));
 }
+
+#[test]
+fn truncated_frames_of_a_cached_log_do_not_come_back_into_a_hole() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = create(store, 7);
+    set_caching(store, &mut log, true);
+    fill(store, &mut log, 1..=2, 1);
+    let mut turn = store.turn();
+    log.truncate_suffix(&mut turn, RaftIndex(2)).unwrap();
+    store.submit(turn);
+    fill(store, &mut log, 2..=3, 2);
+    checkpoint(store, &mut [&mut log], 3);
+    let fs = crash(&fs, CrashMode::Process);
+    fs.remove_file(Path::new("topics/t/7/0000000003.segment"))
+        .unwrap();
+    for _ in 0..2 {
+        let log = open(&fs).logs.remove(0).log;
+        let read = log.read(RaftIndex(2), RaftIndex(3), u64::MAX);
+        assert!(matches!(read, Err(Error::Damaged { .. })), "{read:?}");
+        assert_eq!(log.segments()[0].next_index, RaftIndex(2));
+    }
+}
