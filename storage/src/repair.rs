@@ -81,16 +81,16 @@ impl Repair {
             let log = &recovered.log;
             let missing = log.find_missing()?;
             let damage = recovered.damage.as_ref();
-            let lost_event = log.first_lost_event(recovered.applied.index, &missing)?;
-            if missing.is_empty() && damage.is_none() && lost_event.is_none() {
+            let unusable = log.first_unusable(recovered.applied.index, &missing)?;
+            if missing.is_empty() && damage.is_none() && unusable.is_none() {
                 continue;
             }
             findings.push(Finding {
                 log: log.id(),
                 directory: log.spec().directory.clone(),
                 missing,
-                last_index: lost_event.map_or(log.last_index(), RaftIndex::previous),
-                unknown_tail: lost_event.is_some()
+                last_index: unusable.map_or(log.last_index(), RaftIndex::previous),
+                unknown_tail: unusable.is_some()
                     || damage.is_some_and(|damage| damage.unknown_tail),
                 hard_state_in_doubt: damage.is_some_and(|damage| damage.hard_state_in_doubt),
                 reason: damage.map_or(String::new(), |damage| damage.reason.clone()),
@@ -170,7 +170,7 @@ impl Repair {
             {
                 let (index, offset) = (recovered.applied.index, applied_offset(recovered));
                 recovered.log.accept_loss(index, offset)?;
-                recovered.log.drop_lost_events(index)?;
+                recovered.log.drop_unusable(index)?;
                 tracing::warn!(%finding, "the loss was accepted");
             }
         }

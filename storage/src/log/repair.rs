@@ -97,12 +97,37 @@ impl Log {
         Ok(())
     }
 
-    /// Of a log without offsets, the first entry after `applied` that is among `missing`, or that a
-    /// repair has replaced. Events build on each other, so none can be applied from there on.
+    /// The first entry after `applied` from which on none can be applied, even after a repair.
     ///
     /// # Errors
     /// As [`Log::read`].
-    pub(crate) fn first_lost_event(
+    pub(crate) fn first_unusable(
+        &self,
+        applied: RaftIndex,
+        missing: &[MissingFrames],
+    ) -> Result<Option<RaftIndex>> {
+        let lost_event = self.first_lost_event(applied, missing)?;
+        Ok(lost_event.or_else(|| self.first_misfit(applied)))
+    }
+
+    /// The first entry after `applied` that does not begin at the offset where the one before ends.
+    /// The journal has lost the record of a snapshot or a copy that came between them.
+    fn first_misfit(&self, applied: RaftIndex) -> Option<RaftIndex> {
+        let files = self.files().map(|(file, _)| (*file.spec(), file.end()));
+        let heads = self.heads.iter().map(|head| (*head.spec(), head.end()));
+        let (mut index, mut offset) = (self.start.index, self.start.offset);
+        for (spec, end) in files.chain(heads) {
+            if index > applied && spec.first_index == index && spec.base_offset != offset {
+                return Some(index);
+            }
+            (index, offset) = (end.next_index, end.next_offset);
+        }
+        None
+    }
+
+    /// Of a log without offsets, the first entry after `applied` that is among `missing`, or that a
+    /// repair has replaced. Events build on each other, so none can be applied from there on.
+    fn first_lost_event(
         &self,
         applied: RaftIndex,
         missing: &[MissingFrames],
@@ -125,17 +150,21 @@ impl Log {
         Ok(hole)
     }
 
-    /// Ends a log whose loss is accepted before its [first lost event](Log::first_lost_event). Only
+    /// Ends a log whose loss is accepted before its [unusable entries](Log::first_unusable). Only
     /// the next checkpoint records that, so that it is one step with the rest of the repair.
     ///
     /// # Errors
     /// As [`Log::truncate_suffix`].
-    pub(crate) fn drop_lost_events(&mut self, applied: RaftIndex) -> Result<()> {
-        let Some(first) = self.first_lost_event(applied, &[])? else {
+    pub(crate) fn drop_unusable(&mut self, applied: RaftIndex) -> Result<()> {
+        let Some(first) = self.first_unusable(applied, &[])? else {
             return Ok(());
         };
         self.hard_state.commit = self.hard_state.commit.min(first.previous());
-        self.truncate_suffix(&mut self.directory.journal.turn(), first)
+        self.truncate_suffix(&mut self.directory.journal.turn(), first)?;
+        if self.next_offset > Offset(0) {
+            self.give_up_tail();
+        }
+        Ok(())
     }
 
     /// Has the next leader skip the offsets that unknown frames may have had, one for each byte.

@@ -456,3 +456,19 @@ fn truncated_frames_of_a_cached_log_do_not_come_back_into_a_hole() {
         assert_eq!(log.segments()[0].next_index, RaftIndex(2));
     }
 }
+
+#[test]
+fn a_repair_ends_a_log_where_its_offsets_do_not_fit_together() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = filled(store, 1);
+    log.roll();
+    log.pretend_end(Term(1), Offset(50));
+    fill(store, &mut log, 4..=5, 1);
+    let fs = crash(&fs, CrashMode::Process);
+    repair(&fs);
+    let RecoveredLog { log, damage, .. } = open(&fs).logs.remove(0);
+    assert_eq!((log.last_index(), damage), (RaftIndex(3), None));
+    let lost = log.lost_tail().unwrap();
+    assert!(lost.from_offset == Offset(6) && lost.to_offset >= Offset(54));
+}
