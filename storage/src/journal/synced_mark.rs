@@ -1,8 +1,8 @@
 //! A note outside the journal of a group that was synced.
 //!
 //! Only later groups vouch for a group, so nothing in the journal shows that its newest file is
-//! gone. This mark names the first group with records in that file. It is a lower bound, so it
-//! needs no sync: one that is old, damaged or missing only says less.
+//! gone. This mark names the first group with records in that file. It is a lower bound, so
+//! one that is old, damaged or missing only says less.
 //!
 //! ```text
 //!   0        4     8         12
@@ -34,12 +34,18 @@ pub(super) fn read(fs: &dyn Fs) -> u64 {
 pub(crate) fn write(fs: &dyn Fs, group: u64) -> fs::Result<()> {
     let bytes = checked::encode(MAGIC, VERSION, &group.to_le_bytes());
     let (path, len) = (Path::new(PATH), bytes.len() as u64);
-    let file = match fs.len(path)? {
+    let found = fs.len(path)?;
+    let file = match found {
         Some(found) if found == len => fs.open(path)?,
         Some(_) => fs.remove_file(path).and_then(|()| fs.create(path, len))?,
         None => fs.create(path, len)?,
     };
-    file.write_all_at(&bytes, 0)
+    file.write_all_at(&bytes, 0)?;
+    file.sync_data()?;
+    if found != Some(len) {
+        fs.sync_dir(Path::new(""))?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -472,3 +472,10 @@ fn a_repair_ends_a_log_where_its_offsets_do_not_fit_together() {
     let lost = log.lost_tail().unwrap();
     assert!(lost.from_offset == Offset(6) && lost.to_offset >= Offset(54));
 }
+
+#[test]
+fn a_missing_newest_journal_file_is_reported_after_a_power_loss() {
+    let fs = crash(&killed(false, 9), CrashMode::PowerDropped);
+    fs.remove_file(Path::new(&newest_journal(&fs))).unwrap();
+    assert_tail_is_unknown(&fs);
+}
