@@ -80,7 +80,7 @@ fn crash_once(model: &Model, image: &Image, mode: CrashMode, seed: u64) -> u64 {
 
 /// The store takes frames, keeps them over another power loss, and has lost nothing that it showed
 /// before.
-fn works_on(fs: SimFs, opened: Opened, seed: u64) {
+pub(crate) fn works_on(fs: SimFs, opened: Opened, seed: u64) {
     let Opened {
         store, mut logs, ..
     } = opened;

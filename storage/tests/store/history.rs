@@ -11,7 +11,7 @@ use crate::recovery::{check, open, without_newest_checkpoint};
 use crate::workload::Workload;
 
 /// Histories for each of the [`seeds`].
-const HISTORIES: u64 = 25;
+pub(crate) const HISTORIES: u64 = 25;
 /// Restarts in one history.
 const RESTARTS: usize = 10;
 
@@ -22,9 +22,9 @@ const MODES: [CrashMode; 4] = [
     CrashMode::PowerTorn,
 ];
 
-struct History {
-    workload: Workload,
-    random: StdRng,
+pub(crate) struct History {
+    pub(crate) workload: Workload,
+    pub(crate) random: StdRng,
     /// What has happened so far.
     told: Told,
 }
@@ -39,21 +39,25 @@ struct Stopped {
 }
 
 impl History {
-    fn run(seed: u64) {
+    pub(crate) fn new(seed: u64) -> Self {
         let part = seed / HISTORIES;
-        let mut history = Self {
+        Self {
             workload: Workload::new(seed),
             random: StdRng::seed_from_u64(!seed),
             told: Told(format!("history {seed}, CRASH_SEEDS={part}..{}", part + 1)),
-        };
-        for _ in 0..RESTARTS {
-            history.round().expect("a disk without faults");
         }
     }
 
-    /// From one start that succeeds to the next.
-    fn round(&mut self) -> Result<()> {
-        self.work()?;
+    fn run(seed: u64) {
+        let mut history = Self::new(seed);
+        for _ in 0..RESTARTS {
+            history.work().expect("a disk without faults");
+            history.restart().expect("a disk without faults");
+        }
+    }
+
+    /// From the end of the work to the next start that succeeds.
+    pub(crate) fn restart(&mut self) -> Result<()> {
         let mut stopped = self.stop()?;
         self.crash_some_starts(&mut stopped)?;
         if self.random.random_ratio(1, 4) {
@@ -66,7 +70,7 @@ impl History {
     }
 
     /// Often little or nothing, so that the next start meets what the last one wrote.
-    fn work(&mut self) -> Result<()> {
+    pub(crate) fn work(&mut self) -> Result<()> {
         let turns = *[0, 1, 2, 4, 8, 16].choose(&mut self.random).unwrap();
         self.tell(&format!("{turns} turns"));
         self.workload.fs.record_images();
@@ -109,7 +113,7 @@ impl History {
     }
 
     /// Crashes `fs` now or after a recorded step. Returns what is left, after which step, and how.
-    fn crash(&mut self, fs: &SimFs) -> (SimFs, u64, CrashMode) {
+    pub(crate) fn crash(&mut self, fs: &SimFs) -> (SimFs, u64, CrashMode) {
         let mode = *MODES.choose(&mut self.random).unwrap();
         let seed = self.random.random();
         match fs.take_images().choose(&mut self.random) {
@@ -141,7 +145,7 @@ impl History {
         self.workload.resume(stopped.disk, opened)
     }
 
-    fn tell(&mut self, event: &str) {
+    pub(crate) fn tell(&mut self, event: &str) {
         self.told.0.extend(["\n  ", event]);
     }
 }

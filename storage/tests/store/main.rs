@@ -13,6 +13,7 @@ mod live;
 mod model;
 mod property;
 mod recovery;
+mod repair;
 mod workload;
 
 /// Whether to run as many seeds as CI does.

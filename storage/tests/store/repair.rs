@@ -1,0 +1,298 @@
+//! A history, a crash, one damaged file and a repair: the logs go on, and no loss is silent.
+//!
+//! What a log must hold is what a start finds on a copy of the disk without the damage.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use highwater_storage::fs::{CrashMode, Fs, SimFs};
+use highwater_storage::{
+    Finding, Frame, FrameKind, Log, LogId, Offset, Opened, RaftIndex, RecoveredLog, Repair, Result,
+};
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, IteratorRandom};
+use rand::{Rng, SeedableRng};
+
+use crate::crash::{Told, seeds, works_on};
+use crate::history::{HISTORIES, History};
+use crate::model::{Change, LogModel};
+use crate::recovery::{check, describe, frames_of, open, tiny};
+
+/// How many copies of the disk of one history are damaged.
+const DAMAGES: usize = 3;
+
+/// What one log was given in all its runs.
+#[derive(Default)]
+struct Written {
+    /// Also those that were truncated.
+    frames: Vec<Frame>,
+    /// Where a state goes on that has applied an index.
+    offset_after: BTreeMap<RaftIndex, Offset>,
+    /// The end of the offsets that were promised last.
+    next_offset: Offset,
+}
+
+/// What the starts and the repairs have told the operator.
+struct Reported {
+    findings: Vec<Finding>,
+    is_journal_damaged: bool,
+}
+
+struct Damage {
+    path: String,
+    harm: Harm,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Harm {
+    Removed,
+    Cut(usize),
+    Flipped(usize),
+}
+
+struct Trial {
+    history: History,
+    written: BTreeMap<LogId, Written>,
+}
+
+impl Damage {
+    /// Whether it hit the very last frame of a cached log, which the manual says goes unnoticed.
+    fn passes_for_the_end(&self, log: &Log, intact: &Log) -> bool {
+        matches!(self.harm, Harm::Flipped(_))
+            && Path::new(&self.path).starts_with(&intact.spec().directory)
+            && intact.write_caching()
+            && log.last_index().next() == intact.last_index()
+    }
+}
+
+impl Written {
+    fn add(&mut self, model: &LogModel) {
+        self.frames.extend(model.appended());
+        let end = |frame: &Frame| (frame.index, frame.next_offset());
+        let base = model.found.base;
+        let found = model.found.frames.iter().map(end);
+        let found = found.chain([(base.index, base.offset)]);
+        let offsets = &mut self.offset_after;
+        offsets.extend(found.filter(|(index, _)| *index >= model.initial.index));
+        for (_, change) in &model.changes {
+            match change {
+                Change::Append(frames) => offsets.extend(frames.iter().map(end)),
+                Change::Install(applied, base, frames) => {
+                    let offset = frames.last().map_or(base.offset, Frame::next_offset);
+                    offsets.insert(applied.index, offset);
+                }
+                Change::Truncate(_) | Change::HardState(..) | Change::Caching(_) => {}
+            }
+        }
+        self.next_offset = model.contents(model.changes.len()).next_offset();
+    }
+}
+
+impl Trial {
+    fn run(seed: u64) {
+        let mut trial = Self {
+            history: History::new(seed),
+            written: BTreeMap::new(),
+        };
+        let (disk, intact) = trial.work_and_crash().unwrap();
+        for _ in 0..DAMAGES {
+            let copy = disk.crash(CrashMode::Process, 0);
+            trial.damage_and_repair(copy, &intact).unwrap();
+        }
+    }
+
+    /// Returns the disk, and what a start finds on it.
+    fn work_and_crash(&mut self) -> Result<(SimFs, Opened)> {
+        for _ in 0..self.history.random.random_range(0..4) {
+            self.work()?;
+            self.history.restart()?;
+        }
+        self.work()?;
+        self.work()?;
+        // Only a later group tells damage to the journal's last one from a torn write.
+        self.history.workload.sync()?;
+        self.history.workload.heartbeat()?;
+        let fs = self.history.workload.fs.clone();
+        fs.take_images();
+        let (disk, step, mode) = self.history.crash(&fs);
+        let intact = open(&disk.crash(CrashMode::Process, 0), step)?;
+        check(&self.history.workload.model, step, mode, &intact);
+        Ok((disk, intact))
+    }
+
+    fn work(&mut self) -> Result<()> {
+        self.history.work()?;
+        for (id, model) in &self.history.workload.model.logs {
+            self.written.entry(*id).or_default().add(model);
+        }
+        Ok(())
+    }
+
+    fn damage_and_repair(&mut self, mut disk: SimFs, intact: &Opened) -> Result<()> {
+        let damage = damage_a_file(&disk, &mut self.history.random)?;
+        self.history
+            .tell(&format!("{} is {:?}", damage.path, damage.harm));
+        let first = open(&disk.crash(CrashMode::Process, 0), 0)?;
+        let mut reported = Reported {
+            findings: vec![],
+            is_journal_damaged: first.damage.is_some(),
+        };
+        for _ in 0..self.history.random.random_range(0..3) {
+            self.history.tell("a start");
+            let _opened = open(&disk, self.history.random.random())?;
+            (disk, ..) = self.history.crash(&disk);
+        }
+        while self.history.random.random_ratio(1, 3) {
+            disk.record_images();
+            reported.findings.extend(self.repair(&disk)?);
+            (disk, ..) = self.history.crash(&disk);
+        }
+        reported.findings.extend(self.repair(&disk)?);
+        (disk, ..) = self.history.crash(&disk);
+        let left = self.plan(&disk.crash(CrashMode::Process, 0))?;
+        assert_eq!(left.findings(), [], "left to repair");
+        let opened = open(&disk, self.history.random.random())?;
+        self.check(&opened, intact, &reported, &damage);
+        // The directory of a log whose creation is lost is kept, and not used again.
+        let opened = Opened {
+            unknown_directories: vec![],
+            ..opened
+        };
+        works_on(disk, opened, self.history.random.random());
+        Ok(())
+    }
+
+    fn plan(&mut self, disk: &SimFs) -> Result<Repair> {
+        let mut random = StdRng::from_rng(&mut self.history.random);
+        let random = Box::new(move || random.random());
+        Repair::plan(Arc::new(disk.clone()), random, tiny())
+    }
+
+    fn repair(&mut self, disk: &SimFs) -> Result<Vec<Finding>> {
+        let plan = self.plan(disk)?;
+        let findings = plan.findings().to_vec();
+        self.history.tell("a repair");
+        for finding in &findings {
+            self.history.tell(&finding.to_string());
+        }
+        plan.execute_with(|found| Some(self.applied_offset(found)), |_| ())?;
+        Ok(findings)
+    }
+
+    fn applied_offset(&self, found: &RecoveredLog) -> Offset {
+        self.written[&found.log.id()].offset_after[&found.applied.index]
+    }
+
+    fn check(&self, opened: &Opened, intact: &Opened, reported: &Reported, damage: &Damage) {
+        for RecoveredLog { log: intact, .. } in &intact.logs {
+            let id = intact.id();
+            let Some(found) = opened.logs.iter().find(|it| it.log.id() == id) else {
+                assert!(reported.is_journal_damaged, "log {id} is gone in silence");
+                continue;
+            };
+            let [now, before] = [&found.log, intact].map(|log| describe(&frames_of(log)));
+            let applied = found.applied.index;
+            let _told = Told(format!(
+                "log {id} held {before}, now {now}, applied {applied}"
+            ));
+            let findings = Vec::from_iter(reported.findings.iter().filter(|it| it.log == id));
+            check_frames(found, &self.written[&id]);
+            if !damage.passes_for_the_end(&found.log, intact) {
+                check_reported(&found.log, intact, &findings);
+                check_offsets(&found.log, &self.written[&id]);
+            }
+        }
+    }
+}
+
+/// Removes a file, cuts it or flips a bit of it.
+fn damage_a_file(disk: &SimFs, random: &mut StdRng) -> Result<Damage> {
+    let mut files = disk.files();
+    // Without its identity a directory is refused.
+    files.retain(|path, bytes| path != "identity" && bytes.iter().any(|byte| *byte != 0));
+    let kind = ["topics", "topics", "journal", ""].choose(random).unwrap();
+    let of_kind = files.iter().filter(|(path, _)| path.starts_with(kind));
+    let (name, bytes) = of_kind.choose(random).or(files.first_key_value()).unwrap();
+    let mut places = std::iter::repeat_with(|| random.random_range(0..bytes.len()));
+    let (path, at) = (Path::new(name), places.find(|at| bytes[*at] != 0).unwrap());
+    let harm = *[Harm::Removed, Harm::Cut(at), Harm::Flipped(at)]
+        .choose(random)
+        .unwrap();
+    match harm {
+        Harm::Removed => disk.remove_file(path)?,
+        Harm::Cut(at) => {
+            disk.remove_file(path)?;
+            let file = disk.create(path, at as u64)?;
+            file.write_all_at(&bytes[..at], 0)?;
+            file.sync_data()?;
+        }
+        Harm::Flipped(at) => disk.corrupt(path, |bytes| bytes[at] ^= 1),
+    }
+    disk.sync_dir(path.parent().unwrap())?;
+    let path = name.clone();
+    Ok(Damage { path, harm })
+}
+
+fn is_stand_in(frame: &Frame) -> bool {
+    matches!(frame.kind, FrameKind::Lost | FrameKind::Filler)
+}
+
+/// The frames follow each other and the applied state, and none is made up.
+fn check_frames(found: &RecoveredLog, written: &Written) {
+    let (log, applied) = (&found.log, found.applied.index);
+    let frames = frames_of(log);
+    let starts = frames
+        .iter()
+        .map(|it| it.base_offset)
+        .chain([log.next_offset()]);
+    for (frame, next) in frames.iter().zip(starts.skip(1)) {
+        let index = frame.index;
+        assert_eq!(frame.next_offset(), next, "the offset after {index}");
+        let is_known = is_stand_in(frame) || written.frames.contains(frame);
+        assert!(is_known, "{index} was never written");
+    }
+    assert!((log.first_index().previous()..=log.last_index()).contains(&applied));
+    let next = frames.iter().find(|frame| frame.index > applied);
+    let offset = next.map_or(log.next_offset(), |frame| frame.base_offset);
+    assert_eq!(
+        offset, written.offset_after[&applied],
+        "after the applied state"
+    );
+}
+
+/// Each frame that `log` lacks is in a finding or in its lost tail.
+fn check_reported(log: &Log, intact: &Log, findings: &[&Finding]) {
+    let kept = frames_of(log);
+    for frame in frames_of(intact).iter().filter(|it| !kept.contains(it)) {
+        let index = frame.index;
+        let is_trimmed = index < log.first_index() && frame.next_offset() <= intact.log_start();
+        let mut holes = findings.iter().flat_map(|it| &it.missing);
+        let is_reported = holes.any(|hole| (hole.from..hole.to).contains(&index))
+            || findings.iter().any(|it| it.unknown_tail)
+            || log.lost_tail().is_some() && index > log.last_index();
+        assert!(is_trimmed || is_reported, "{index} is gone in silence");
+    }
+    let [now, before] = [log, intact].map(Log::hard_state);
+    let is_same = (now.term, now.vote) == (before.term, before.vote);
+    assert!(is_same || now.term > before.term, "the vote is forgotten");
+}
+
+/// No offset is given again, unless the log knows of none.
+fn check_offsets(log: &Log, written: &Written) {
+    let skipped = log.lost_tail().map(|lost| lost.to_offset);
+    let next = log.next_offset().max(skipped.unwrap_or_default());
+    assert!(
+        next >= written.next_offset || next == Offset(0),
+        "offsets {next} to {} are given again",
+        written.next_offset
+    );
+}
+
+#[test]
+fn logs_go_on_after_the_repair_of_any_one_file() {
+    let seeds = seeds();
+    for seed in seeds.start * HISTORIES..seeds.end * HISTORIES {
+        Trial::run(seed);
+    }
+}
