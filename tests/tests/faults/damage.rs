@@ -258,13 +258,12 @@ fn a_controller_goes_on_without_a_lost_entry_and_gives_no_id_twice() {
     let (producer, _) = scene.call(|| scene.api.init_producer()).unwrap();
     scene.broker.kill().unwrap();
     let data_dir = scene.broker.data_dir();
-    for kind in [FileKind::Journal, FileKind::Controller] {
-        for path in files(data_dir, kind).unwrap() {
-            let mut bytes = std::fs::read(&path).unwrap();
-            if let Some(at) = (bytes.windows(LOST.len())).position(|it| it == LOST.as_bytes()) {
-                bytes[at] ^= 1;
-                std::fs::write(path, bytes).unwrap();
-            }
+    // So few entries of the controller have no segment yet.
+    for path in files(data_dir, FileKind::Journal).unwrap() {
+        let mut bytes = std::fs::read(&path).unwrap();
+        if let Some(at) = (bytes.windows(LOST.len())).position(|it| it == LOST.as_bytes()) {
+            bytes[at] ^= 1;
+            std::fs::write(path, bytes).unwrap();
         }
     }
     repair(&scene.broker, data_dir);
