@@ -61,6 +61,7 @@ impl Log {
                 let put = segment.put_lost(&lost, marks, |index| self.term_of(index));
                 put.map_err(|error| self.shared.read_error(error))?;
             }
+            (segment.sync_lost()).map_err(|error| self.shared.read_error(error))?;
         }
         let damage = self.damage.clone();
         for hole in self.holes() {

@@ -16,8 +16,8 @@ pub(super) struct Build {
     pub(super) was_cached: bool,
     /// Whether lost groups of the journal may have changed where it ends.
     pub(super) is_tail_in_doubt: bool,
-    /// Where cached frames were last found to end at damage.
-    pub(super) broken_at: Option<RaftIndex>,
+    /// The limit of the last segment whose cached frames end at damage.
+    pub(super) broken_below: RaftIndex,
     /// The last index in the applied state.
     pub(super) applied: RaftIndex,
     pub(super) known_terms: Vec<(RaftIndex, Term)>,
@@ -47,7 +47,7 @@ impl Build {
             directory: PathBuf::from(&replay.spec.directory),
             was_cached: replay.was_cached,
             is_tail_in_doubt,
-            broken_at: None,
+            broken_below: RaftIndex(0),
             applied: replay.applied.index,
             known_terms: replay.terms.clone(),
             start: replay.start,

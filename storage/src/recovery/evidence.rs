@@ -81,7 +81,7 @@ impl Evidence {
         build: &Build,
         reserved: &[(RaftIndex, Offset)],
     ) -> Option<LostTail> {
-        let is_lost = self.has_lost_cache(build) || build.broken_at == Some(build.next_index);
+        let is_lost = self.has_lost_cache(build) || build.broken_below > build.next_index;
         let beyond = reserved
             .iter()
             .filter(|(limit, _)| is_lost && *limit > build.next_index);

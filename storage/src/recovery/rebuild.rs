@@ -189,7 +189,7 @@ impl Rebuilder<'_> {
                     build.reasons.push(reason);
                     build.lose_until(hole.to.min(limit), hole.to_offset);
                     if self.evidence.has_kept_cache(build) {
-                        build.broken_at = Some(hole.to);
+                        build.broken_below = limit;
                     }
                 }
             }

@@ -296,3 +296,15 @@ fn logs_go_on_after_the_repair_of_any_one_file() {
         Trial::run(seed);
     }
 }
+
+#[test]
+fn cached_frames_behind_a_hole_and_journaled_frames_are_not_lost_in_silence() {
+    Trial::run(267);
+    Trial::run(405);
+}
+
+#[test]
+fn the_lost_frames_of_a_killed_repair_are_synced_by_the_next() {
+    Trial::run(1086);
+    Trial::run(1998);
+}

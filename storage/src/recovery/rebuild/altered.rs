@@ -70,7 +70,7 @@ impl Rebuilder<'_> {
         if may_go_on && (found != Found::AsExpected || has_later_frame()?) {
             let path = segment.path();
             tracing::warn!(path = %path.display(), index = %end, "cached frames are damaged");
-            build.broken_at = Some(end);
+            build.broken_below = limit;
         }
         Ok(())
     }

@@ -479,3 +479,17 @@ fn a_missing_newest_journal_file_is_reported_after_a_power_loss() {
     fs.remove_file(Path::new(&newest_journal(&fs))).unwrap();
     assert_tail_is_unknown(&fs);
 }
+
+#[test]
+fn a_repair_that_is_killed_and_repeated_outlasts_a_power_loss() {
+    let fs = disk_with_cut_segment(5000);
+    drop(open(&fs));
+    fs.record_images();
+    repair(&fs);
+    for image in fs.take_images() {
+        let fs = image.crash(CrashMode::Process, 1);
+        repair(&fs);
+        let found = open(&crash(&fs, CrashMode::PowerDropped)).logs.remove(0);
+        assert_eq!(entries(&found.log).len(), 3, "{image:?}");
+    }
+}
