@@ -11,6 +11,9 @@ use std::collections::BTreeMap;
 use crate::record::{Head, Key, Record, UnreadableRecord, Value, Weight};
 use crate::registry::Registry;
 
+/// The most ids that are left out after lost records. A repair can skip far more offsets.
+const MOST_LOST_IDS: u32 = 100_000;
+
 /// Where a broker stands in the log, and what it has read and not applied.
 #[derive(Debug, Default)]
 pub struct Follower {
@@ -80,9 +83,13 @@ impl Follower {
             return None;
         }
         (self.applied, self.next_offset) = (head, head.map_or(0, |(offset, _)| offset));
+        // Every batch ends with a head, so later offsets are those of records that were lost.
+        let lost = high_watermark.saturating_sub(head.map_or(0, |(offset, _)| offset + 1));
+        let lost_ids = u32::try_from(lost).unwrap_or(u32::MAX).min(MOST_LOST_IDS);
+        let highest_id = head.map_or(0, |(_, head)| head.highest_id);
         Some(Changes {
             is_whole: applied.is_none(),
-            highest_id: head.map_or(0, |(_, head)| head.highest_id),
+            highest_id: highest_id.saturating_add(lost_ids),
             records: read,
         })
     }

@@ -371,6 +371,18 @@ fn a_full_registry_refuses_growth_and_lets_itself_be_emptied() {
 }
 
 #[test]
+fn the_ids_of_records_that_a_repair_gave_up_are_not_given_again() {
+    let mut scene = Scene::default();
+    scene.register("s", record("a")).unwrap();
+    let kept = scene.log.records.clone();
+    assert_eq!(scene.register("t", record("b")), Ok((1, 2)));
+    (scene.log.records, scene.broker) = (kept, Broker::default());
+    scene.broker.catch_up(&scene.log);
+    assert_eq!(scene.register("u", record("c")), Ok((1, 5)));
+    assert_eq!(scene.register("v", record("d")), Ok((1, 6)));
+}
+
+#[test]
 fn records_have_these_bytes() {
     let mut scene = Scene::default();
     scene.register("s", avro(r#""int""#)).unwrap();
