@@ -44,24 +44,39 @@ impl StoredBatches {
         isolation: Isolation,
         by: FilteredBy,
     ) -> Vec<AbortedTransaction> {
-        let aborted = match isolation {
+        let mut aborted = match isolation {
             Isolation::Committed => index.overlapping(from..self.next_offset),
             Isolation::Uncommitted => Default::default(),
         };
+        let mut list = Vec::new();
         if by == FilteredBy::Client {
-            let mut list: Vec<_> = aborted.iter().copied().collect();
+            // A client skips a producer's records up to the marker, which a repair may have lost.
+            list = aborted.extract(|aborted| !self.passes_over(aborted.marker_offset));
             list.sort_unstable_by_key(|aborted| aborted.first_offset);
-            return list;
+            if aborted.is_empty() {
+                return list;
+            }
         }
         self.batches.retain(|batch| {
             let is_hidden = BatchHeader::is_transactional(batch)
-                && stored_header(batch)
-                    .is_some_and(|header| header.control || aborted.contains(&header));
+                && stored_header(batch).is_some_and(|header| {
+                    header.control && by == FilteredBy::Broker || aborted.contains(&header)
+                });
             if is_hidden {
                 self.bytes -= batch.len() as u64;
             }
             !is_hidden
         });
-        Vec::new()
+        list
+    }
+
+    /// Whether the read goes beyond `offset` without a batch that begins there.
+    fn passes_over(&self, offset: Offset) -> bool {
+        let base = |batch: &[u8]| stored_header(batch).map(|header| header.base_offset.0);
+        offset < self.next_offset
+            && (self
+                .batches
+                .binary_search_by_key(&Some(offset.0), |batch| base(batch)))
+            .is_err()
     }
 }

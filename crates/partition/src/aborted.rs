@@ -141,6 +141,14 @@ impl Overlapping {
         self.0.iter()
     }
 
+    /// Takes out the transactions for which `is_taken` is true.
+    pub fn extract(
+        &mut self,
+        is_taken: impl Fn(&AbortedTransaction) -> bool,
+    ) -> Vec<AbortedTransaction> {
+        self.0.extract_if(.., |one| is_taken(one)).collect()
+    }
+
     /// Whether a stored batch of the range holds aborted records.
     pub fn contains(&self, batch: &BatchHeader) -> bool {
         let Some(stamp) = batch

@@ -53,17 +53,32 @@ def test_dev_creates_a_topic_at_its_first_record(tmp_path: Path, size: int) -> N
         wait_for("all brokers", lambda: f" {size} brokers:" in kcat(bootstrap, "-L"))
 
 
+def give_up(broker: Highwater, folder: Path, content: bytes) -> None:
+    """Damages the batches that hold `content`, and accepts their loss."""
+    broker.stop(1)
+    for segment in folder.rglob("*.segment"):
+        segment.write_bytes(segment.read_bytes().replace(content, b"!" * len(content)))
+    repair = ["repair", "--data-dir", str(folder / "data-1"), "--accept-loss", "--yes"]
+    assert "are lost" in run(binary("highwater-broker"), *repair)
+    broker.start(1)
+
+
+def test_committed_records_follow_an_abort_whose_marker_is_lost(tmp_path: Path) -> None:
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        Client(broker.bootstrap).transact("t", ["first", "aborted", "second"])
+        # The start of a marker's record, up to the length of its value.
+        give_up(broker, tmp_path, bytes.fromhex("20 00 00 00 08 00000000 0c"))
+        read = kcat(broker.bootstrap, "-C -t t -e -X isolation.level=read_committed")
+        assert read.split() == ["first", "second"]
+
+
 def test_reading_ends_behind_records_that_a_repair_gave_up(tmp_path: Path) -> None:
     with Highwater(tmp_path) as broker:
         broker.cli("topic create t")
         for line in ("kept\n", "given up\n"):
             broker.cli("produce t", line)
-        broker.stop(1)
-        for segment in tmp_path.rglob("*.segment"):
-            segment.write_bytes(segment.read_bytes().replace(b"given up", b"damaged!"))
-        data = tmp_path / "data-1"
-        run(binary("highwater-broker"), "repair", "--data-dir", data, "--accept-loss", "--yes")
-        broker.start(1)
+        give_up(broker, tmp_path, b"given up")
         assert kcat(broker.bootstrap, "-C -t t -e") == "kept\n"
 
 
