@@ -1,8 +1,8 @@
 //! Applied states that are too large to stand in a checkpoint.
 //!
 //! Both kept checkpoints name the same file for a log that was idle between them, so the older one
-//! cannot stand in for it. Each file therefore has a spare with the same bytes. The spare is not
-//! synced: a start checks both, and its checkpoint writes again the one that is damaged.
+//! cannot stand in for it. Each file therefore has a spare with the same bytes. A start checks
+//! both, and its checkpoint writes again the one that is damaged.
 
 use std::path::{Path, PathBuf};
 
@@ -55,7 +55,8 @@ fn write_spare(directory: &Directory, path: &Path, snapshot: &[u8]) -> Result<()
     let (fs, bytes) = (&*directory.fs, snapshot.len() as u64);
     if fs.len(path)?.is_none() {
         directory.gauge.check(bytes)?;
-        if let Err(error) = fs.create(path, bytes)?.write_all_at(snapshot, 0) {
+        let file = fs.create(path, bytes)?;
+        if let Err(error) = (file.write_all_at(snapshot, 0)).and_then(|()| file.sync_data()) {
             fs.remove_file(path)?;
             return Err(error.into());
         }

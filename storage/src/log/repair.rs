@@ -29,7 +29,9 @@ impl Log {
     pub(crate) fn find_missing(&self) -> Result<Vec<MissingFrames>> {
         let mut missing = self.holes();
         for sealed in &self.sealed {
-            let lost = sealed.segment.segment().find_lost();
+            let segment = sealed.segment.segment();
+            // A repair that was killed may have left its lost frames in the page cache.
+            let lost = segment.sync_file().and_then(|()| segment.find_lost());
             for lost in lost.map_err(|error| self.shared.read_error(error))? {
                 missing.push(MissingFrames::from(lost.hole));
             }
@@ -61,7 +63,6 @@ impl Log {
                 let put = segment.put_lost(&lost, marks, |index| self.term_of(index));
                 put.map_err(|error| self.shared.read_error(error))?;
             }
-            (segment.sync_lost()).map_err(|error| self.shared.read_error(error))?;
         }
         let damage = self.damage.clone();
         for hole in self.holes() {

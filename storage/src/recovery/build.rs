@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use super::replay::LogReplay;
 use crate::checkpoint::LogStart;
 use crate::frame::FrameHeader;
+use crate::fs;
 use crate::log::{Head, MissingFrames};
 use crate::segment::{self, Generation, SealedSegment, SegmentEnd};
 use crate::{LogId, Offset, RaftIndex, Term};
@@ -78,26 +79,36 @@ impl Build {
         durable: SegmentEnd,
         headers: Vec<FrameHeader>,
         limit: RaftIndex,
-    ) {
-        if sealed.end().next_index > limit
-            && let Err(error) = sealed.truncate(limit)
-        {
-            let end = sealed.end();
-            self.reasons.push(error.to_string());
-            self.lose_until(limit, end.next_offset);
-            return;
+    ) -> fs::Result<()> {
+        let mut until = limit;
+        while sealed.end().next_index > until {
+            match sealed.truncate(until) {
+                Ok(_) => break,
+                Err(segment::Error::Io(error)) => return Err(error),
+                // The limit lies in a hole, so the segment ends before that.
+                Err(segment::Error::Damaged { hole, reason }) => {
+                    self.reasons.push(reason);
+                    self.missing.retain(|known| known.from < hole.from);
+                    self.lose_until(limit, hole.to_offset);
+                    if hole.from <= sealed.spec().first_index {
+                        return Ok(());
+                    }
+                    until = hole.from;
+                }
+            }
         }
         let end = sealed.end();
         let first = sealed.spec().first_index;
         if end.next_index == first {
-            return; // Nothing is in it, so nothing names it any more.
+            return Ok(()); // Nothing is in it, so nothing names it any more.
         }
         self.add_known_terms(first, durable.next_index.min(end.next_index));
-        for header in headers.iter().filter(|header| header.index < limit) {
+        for header in headers.iter().filter(|header| header.index < until) {
             self.add_term(header.index, header.term);
         }
         (self.next_index, self.next_offset) = (end.next_index, end.next_offset);
         self.sealed.push(sealed);
+        Ok(())
     }
 
     /// Drops the frames from `index` on, which begins at `offset`.

@@ -182,7 +182,7 @@ impl Rebuilder<'_> {
             match sealed {
                 Ok((sealed, headers)) => {
                     self.note_altered(build, found, sealed.segment(), limit)?;
-                    build.add_sealed(sealed, durable, headers, limit);
+                    build.add_sealed(sealed, durable, headers, limit)?;
                 }
                 Err(segment::Error::Io(error)) => return Err(error.into()),
                 Err(segment::Error::Damaged { hole, reason }) => {
@@ -334,7 +334,7 @@ impl Rebuilder<'_> {
             Bypassed::default(),
         );
         let (sealed, headers) = written.map_err(|error| of_new_file(build, error))?;
-        build.add_sealed(sealed, spec.start(), headers, limit);
+        build.add_sealed(sealed, spec.start(), headers, limit)?;
         Ok(())
     }
 }

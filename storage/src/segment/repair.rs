@@ -63,14 +63,15 @@ impl Segment {
         let frames = lost_frames(&lost.hole, marks, self.spec().salt, length, term);
         let bytes: Vec<u8> = frames.iter().flat_map(EncodedFrame::to_vec).collect();
         let file = Arc::clone(&self.open()?.file);
-        Ok(file.write_all_at(&bytes, lost.range.start)?)
+        file.write_all_at(&bytes, lost.range.start)?;
+        Ok(file.sync_data()?)
     }
 
-    /// Makes the lost frames durable, also those of a repair that was killed.
+    /// Syncs the file, also if this process has not written to it.
     ///
     /// # Errors
     /// When the disk cannot sync.
-    pub(crate) fn sync_lost(self: &Arc<Self>) -> Result<()> {
+    pub(crate) fn sync_file(self: &Arc<Self>) -> Result<()> {
         Ok(self.open()?.file.sync_data()?)
     }
 }

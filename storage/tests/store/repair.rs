@@ -21,6 +21,8 @@ use crate::recovery::{check, describe, frames_of, open, tiny};
 
 /// How many copies of the disk of one history are damaged.
 const DAMAGES: usize = 3;
+/// Histories that have found faults.
+const KEPT: [u64; 7] = [267, 405, 1086, 1998, 3919, 4262, 5243];
 
 /// What one log was given in all its runs.
 #[derive(Default)]
@@ -292,19 +294,7 @@ fn check_offsets(log: &Log, written: &Written) {
 #[test]
 fn logs_go_on_after_the_repair_of_any_one_file() {
     let seeds = seeds();
-    for seed in seeds.start * HISTORIES..seeds.end * HISTORIES {
+    for seed in (seeds.start * HISTORIES..seeds.end * HISTORIES).chain(KEPT) {
         Trial::run(seed);
     }
-}
-
-#[test]
-fn cached_frames_behind_a_hole_and_journaled_frames_are_not_lost_in_silence() {
-    Trial::run(267);
-    Trial::run(405);
-}
-
-#[test]
-fn the_lost_frames_of_a_killed_repair_are_synced_by_the_next() {
-    Trial::run(1086);
-    Trial::run(1998);
 }

@@ -81,7 +81,7 @@ impl Rebuilder<'_> {
             let is_compacted = headers.iter().any(|it| it.kind == FrameKind::Filler);
             if sealed.end().next_index > build.next_index && !is_compacted {
                 build.give_up_heads();
-                build.add_sealed(sealed, spec.start(), headers, limit);
+                build.add_sealed(sealed, spec.start(), headers, limit)?;
             }
         }
         Ok(())

@@ -19,7 +19,7 @@ fn disk_with_idle_log() -> SimFs {
     let first = store.begin_checkpoint().unwrap();
     first.finish(vec![log.capture(large_state())]).unwrap();
     checkpoint(store, &mut [], 0);
-    crash(&fs, CrashMode::Process)
+    crash(&fs, CrashMode::PowerDropped)
 }
 
 #[test]

@@ -493,3 +493,34 @@ fn a_repair_that_is_killed_and_repeated_outlasts_a_power_loss() {
         assert_eq!(entries(&found.log).len(), 3, "{image:?}");
     }
 }
+
+#[test]
+fn a_truncation_among_frames_that_were_cut_off_costs_only_those() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = create(store, 7);
+    fill(store, &mut log, 1..=6, 1);
+    checkpoint(store, &mut [&mut log], 1);
+    let mut turn = store.turn();
+    log.truncate_suffix(&mut turn, RaftIndex(5)).unwrap();
+    store.submit(turn);
+    fill(store, &mut log, 5..=5, 2);
+    let fs = crash(&fs, CrashMode::Process);
+    cut(&fs, SEGMENT, 5000);
+    repair(&fs);
+    let found = open(&fs).logs.remove(0);
+    assert_eq!((entries(&found.log), found.damage), (entries(&log), None));
+}
+
+#[test]
+fn cached_frames_behind_a_hole_and_a_journaled_frame_are_reported() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = create(store, 7);
+    set_caching(store, &mut log, true);
+    fill(store, &mut log, 1..=2, 1);
+    fill(store, &mut log, 3..=4, 2);
+    let fs = crash(&fs, CrashMode::Process);
+    fs.corrupt(SEGMENT, |bytes| bytes[4096 + 360 + 200] ^= 1);
+    assert_tail_is_lost(&fs, 3);
+}
