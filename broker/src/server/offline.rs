@@ -166,7 +166,15 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     if !options.yes && !is_confirmed("discard these records permanently")? {
         anyhow::bail!("no loss was accepted");
     }
-    if highwater_machines::accept_loss(plan)? {
+    let aftermath = highwater_machines::accept_loss(plan)?;
+    for (log, first) in &aftermath.in_doubt {
+        println!(
+            "log {log}: the transaction from offset {first} on may have lost its commit or abort. \
+             It then gets the outcome of its producer's next one: check its records with \
+             `highwater consume --isolation uncommitted`"
+        );
+    }
+    if aftermath.needs_recovery {
         println!(
             "the loss is accepted. Other brokers may have entries that the controller's log here \
              has lost: stop them all, and run `highwater-broker recover` before any starts"

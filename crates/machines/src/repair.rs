@@ -4,6 +4,8 @@
 //! coordinator whose log has an unknown end gets a new applied state, as after a recovery. It is
 //! stored with the repair, and no entry records it: that is right only for a group's only member.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use highwater_consensus::machine::{CommittedEntry, EntryKind};
 use highwater_consensus::{Members, ReplicaId};
@@ -12,20 +14,36 @@ use highwater_coordinator::{self as coordinator, CoordinatorMachine};
 use highwater_partition::{self as partition, PartitionMachine};
 use highwater_storage::{Frame, FrameKind, LogId, Offset, RecoveredLog, Repair};
 
-/// Accepts the loss of all findings, durably. Returns whether the controller must be recovered as
-/// well, because its log has lost entries that other brokers may have.
+/// What the operator has to see to after a repair.
+#[derive(Debug, Default)]
+pub struct Aftermath {
+    /// Whether the controller's log has lost entries that other brokers may have.
+    pub needs_recovery: bool,
+    /// The transactions whose end may be among the lost entries, by their first offsets.
+    pub in_doubt: BTreeSet<(LogId, Offset)>,
+}
+
+/// Accepts the loss of all findings, durably.
 ///
 /// # Errors
 /// As [`Repair::execute`].
-pub fn accept_loss(plan: Repair) -> highwater_storage::Result<bool> {
+pub fn accept_loss(plan: Repair) -> highwater_storage::Result<Aftermath> {
     let shortened = plan.findings().iter().filter(|it| it.unknown_tail);
     let shortened = Vec::from_iter(shortened.map(|it| it.log));
-    let mut needs_recovery = false;
+    let repaired = BTreeSet::from_iter(plan.findings().iter().map(|it| it.log));
+    let mut aftermath = Aftermath::default();
     plan.execute_with(applied_offset, |logs| {
+        for found in logs.iter().filter(|it| repaired.contains(&it.log.id())) {
+            let open = open_at_losses(found).into_iter();
+            aftermath
+                .in_doubt
+                .extend(open.map(|first| (found.log.id(), first)));
+        }
         let Some(controller) = logs.iter_mut().rfind(|it| is_controller_log(it)) else {
             return;
         };
-        needs_recovery = shortened.contains(&controller.log.id()) && skip_ids(controller).is_none();
+        aftermath.needs_recovery =
+            shortened.contains(&controller.log.id()) && skip_ids(controller).is_none();
         let mut coordinators = coordinator_logs(controller).unwrap_or_default();
         coordinators.retain(|log| shortened.contains(log));
         for found in logs
@@ -35,7 +53,20 @@ pub fn accept_loss(plan: Repair) -> highwater_storage::Result<bool> {
             retire_producers(found);
         }
     })?;
-    Ok(needs_recovery)
+    Ok(aftermath)
+}
+
+/// The first offsets of the transactions that are open where a partition's replay meets a loss.
+fn open_at_losses(found: &RecoveredLog) -> Vec<Offset> {
+    let frames = unapplied(found).unwrap_or_default();
+    let is_lost = |at: usize| frames[at].kind == FrameKind::Lost;
+    let losses =
+        (0..frames.len()).filter(|at| is_lost(*at) && !at.checked_sub(1).is_some_and(is_lost));
+    let open = losses.flat_map(|at| {
+        let before = frames[..at].iter().cloned();
+        partition::State::open_after(&found.applied.snapshot, before).unwrap_or_default()
+    });
+    open.map(|(open, _)| open.first_offset).collect()
 }
 
 fn applied_offset(found: &RecoveredLog) -> Option<Offset> {
