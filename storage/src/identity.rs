@@ -15,7 +15,7 @@ use std::path::Path;
 
 use uuid::Uuid;
 
-use crate::checkpoint::{read_whole, write_whole};
+use crate::checkpoint::{read_whole, write_durably};
 use crate::cursor::Cursor;
 use crate::error::{Error, Result};
 use crate::fs::{self, Fs};
@@ -166,11 +166,6 @@ impl Identity {
         }
         Ok(())
     }
-}
-
-fn write_durably(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> fs::Result<()> {
-    write_whole(fs, path, bytes)?;
-    fs.sync_dir(Path::new(""))
 }
 
 fn encode(identity: &Identity) -> Vec<u8> {

@@ -15,7 +15,7 @@ use std::path::Path;
 use uuid::Uuid;
 
 use crate::checked;
-use crate::checkpoint::{read_whole, write_whole};
+use crate::checkpoint::{read_whole, write_durably};
 use crate::error::{Error, Result};
 use crate::fs::Fs;
 
@@ -69,8 +69,7 @@ impl NewClusterId {
     /// # Errors
     /// When that fails.
     pub(crate) fn write(self, fs: &dyn Fs) -> Result<()> {
-        write_whole(fs, Path::new(PATH), &encode(self))?;
-        Ok(fs.sync_dir(Path::new(""))?)
+        Ok(write_durably(fs, Path::new(PATH), &encode(self))?)
     }
 
     /// Removes the file once the change is complete.

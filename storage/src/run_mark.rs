@@ -17,7 +17,7 @@
 use std::path::Path;
 
 use crate::checked;
-use crate::checkpoint::{read_whole, write_whole};
+use crate::checkpoint::{read_whole, write_durably};
 use crate::cursor::put_string;
 use crate::fs::{self, Fs};
 use crate::mutex::lock;
@@ -122,7 +122,7 @@ impl RunMark {
 }
 
 fn write(fs: &dyn Fs, is_clean: bool) -> fs::Result<()> {
-    write_whole(
+    write_durably(
         fs,
         Path::new(PATH),
         &encode(
@@ -130,8 +130,7 @@ fn write(fs: &dyn Fs, is_clean: bool) -> fs::Result<()> {
             fs.filesystem_id()?,
             &fs.boot_id().unwrap_or_default(),
         ),
-    )?;
-    fs.sync_dir(Path::new(""))
+    )
 }
 
 fn encode(is_clean: bool, filesystem: u64, boot: &str) -> Vec<u8> {

@@ -15,7 +15,7 @@
 use std::path::Path;
 
 use crate::checked;
-use crate::checkpoint::{read_whole, write_whole};
+use crate::checkpoint::{read_whole, write_durably};
 use crate::fs::{self, Fs};
 
 const PATH: &str = "starts";
@@ -56,8 +56,7 @@ impl Starts {
     /// # Errors
     /// When that fails; what was there before is then still there.
     pub(crate) fn write(self, fs: &dyn Fs) -> fs::Result<()> {
-        write_whole(fs, Path::new(PATH), &encode(self))?;
-        fs.sync_dir(Path::new(""))
+        write_durably(fs, Path::new(PATH), &encode(self))
     }
 }
 

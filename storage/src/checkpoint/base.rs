@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::file::{Contents, DIRECTORY, Difference, read_file, write_whole};
+use super::file::{Contents, DIRECTORY, Difference, read_file, write_durably};
 use crate::LogId;
 use crate::cursor::Cursor;
 use crate::error::{Error, Result};
@@ -60,8 +60,7 @@ impl Base {
             number: whole.number,
             crc: crc32fast::hash(&bytes),
         };
-        write_whole(fs, &name.path(), &bytes)?;
-        fs.sync_dir(Path::new(DIRECTORY))?;
+        write_durably(fs, &name.path(), &bytes)?;
         let logs = Arc::new(by_id(&whole.logs));
         Ok(Self { name, logs })
     }

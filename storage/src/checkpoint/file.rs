@@ -237,14 +237,19 @@ pub(super) fn read_file(fs: &dyn Fs, path: &Path, number: u64) -> Result<Content
 /// # Errors
 /// If a write fails. The state on disk is then unknown, unless the disk was full.
 pub(crate) fn write(fs: &dyn Fs, contents: &Contents) -> fs::Result<()> {
-    write_whole(fs, &FILES.path(contents.number), &contents.encode())?;
-    fs.sync_dir(Path::new(DIRECTORY))
+    write_durably(fs, &FILES.path(contents.number), &contents.encode())
 }
 
 /// The file of a snapshot of `log` at applied index `index` with this CRC: another snapshot has
 /// another name.
 pub(crate) fn snapshot_path(log: LogId, index: RaftIndex, crc: u32) -> PathBuf {
     Path::new(DIRECTORY).join(format!("{log}-{index}-{crc:08x}.snapshot"))
+}
+
+/// Writes a whole file, and makes its name durable too.
+pub(crate) fn write_durably(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> fs::Result<()> {
+    write_whole(fs, path, bytes)?;
+    fs.sync_dir(path.parent().unwrap_or(Path::new("")))
 }
 
 /// Writes a whole file and gives it its name when its bytes are durable.

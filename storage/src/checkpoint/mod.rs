@@ -37,7 +37,7 @@ use carry::Carried;
 pub(crate) use clean_up::remove_log_directory;
 pub(crate) use entry::{Applied, LogEntry, LogStart, NO_LIMIT, SegmentEntry, Snapshot};
 pub(crate) use file::{
-    Contents, DIRECTORY, FILES, read, read_whole, snapshot_path, write, write_whole,
+    Contents, DIRECTORY, FILES, read, read_whole, snapshot_path, write, write_durably, write_whole,
 };
 pub use lazy_snapshot::LazySnapshot;
 pub(crate) use progress::Progress;

@@ -89,8 +89,7 @@ pub(crate) fn mark(fs: &dyn Fs, named: &Named) -> fs::Result<()> {
     for directory in find_all_unknown(fs, named)? {
         let directory = Path::new(&directory);
         if !named.deleted.contains(directory) && !is_marked(fs, directory)? {
-            checkpoint::write_whole(fs, &directory.join(MARK), MARK_TEXT)?;
-            fs.sync_dir(directory)?;
+            checkpoint::write_durably(fs, &directory.join(MARK), MARK_TEXT)?;
         }
     }
     Ok(())
