@@ -6,7 +6,7 @@
 //! indexes and offsets in each gap, so that no offset ever means another record, and the log
 //! accepts records again. A log of events ends before the first lost one that is yet to be applied.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -128,6 +128,36 @@ impl Repair {
         &self.findings
     }
 
+    /// Each finding with its log.
+    pub fn damaged_logs(&self) -> impl Iterator<Item = (&Finding, &RecoveredLog)> {
+        self.findings.iter().filter_map(|finding| {
+            let mut logs = self.opened.logs.iter();
+            Some((finding, logs.find(|it| it.log.id() == finding.log)?))
+        })
+    }
+
+    /// The directories that belong to no log, as when the journal has lost a log's creation.
+    pub fn unknown_directories(&self) -> &[String] {
+        &self.opened.unknown_directories
+    }
+
+    /// Gives logs a later applied state, durably, and leaves them damaged. A repair that is killed
+    /// may have filled their holes, so what depends on those must be stored first.
+    ///
+    /// # Errors
+    /// When the disk cannot write; try again.
+    pub fn advance(&mut self, mut states: BTreeMap<LogId, AppliedState>) -> Result<()> {
+        if states.is_empty() {
+            return Ok(());
+        }
+        for found in &mut self.opened.logs {
+            if let Some(applied) = states.remove(&found.log.id()) {
+                found.applied = applied;
+            }
+        }
+        checkpoint(&mut self.opened)
+    }
+
     /// Takes out the findings of the logs whose applied state `is_spared`. They stay damaged.
     pub fn spare(&mut self, is_spared: impl Fn(LogId, &AppliedState) -> bool) -> Vec<Finding> {
         let logs = self.opened.logs.iter();
@@ -175,26 +205,31 @@ impl Repair {
             }
         }
         amend(&mut opened.logs);
-        // Twice, or a start that finds the newest checkpoint damaged would undo the repair.
-        for _ in 0..2 {
-            let mut checkpoint = opened.store.begin_checkpoint()?;
-            checkpoint.sync_segments()?;
-            let capture = |it: &mut RecoveredLog| it.log.capture(it.applied.clone());
-            checkpoint.finish(opened.logs.iter_mut().map(capture).collect())?;
-        }
+        checkpoint(&mut opened)?;
         opened.store.close()
     }
+}
+
+/// Takes two checkpoints, or a start that finds the newest one damaged would undo the repair.
+fn checkpoint(opened: &mut Opened) -> Result<()> {
+    for _ in 0..2 {
+        let mut checkpoint = opened.store.begin_checkpoint()?;
+        checkpoint.sync_segments()?;
+        let capture = |it: &mut RecoveredLog| it.log.capture(it.applied.clone());
+        checkpoint.finish(opened.logs.iter_mut().map(capture).collect())?;
+    }
+    Ok(())
 }
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "log {} ({})", self.log, self.directory)?;
         for hole in &self.missing {
-            write!(
-                f,
-                "\n  indexes {} to {} are lost, with offsets {} to {} (ends not included)",
-                hole.from, hole.to, hole.from_offset, hole.to_offset
-            )?;
+            write!(f, "\n  indexes {} to {} are lost, ", hole.from, hole.to)?;
+            match (hole.from_offset, hole.to_offset) {
+                (from, to) if from == to => write!(f, "with no records (end not included)")?,
+                (from, to) => write!(f, "with offsets {from} to {to} (ends not included)")?,
+            }
         }
         if self.unknown_tail {
             write!(f, "\n  records after index {} may be lost", self.last_index)?;

@@ -29,6 +29,8 @@ const RETURN_PART: u64 = 8;
 pub struct Space {
     /// Bytes that can still be allocated.
     pub free_bytes: u64,
+    /// Bytes of files that wait to be used again, and are given up when the disk runs short.
+    pub spare_bytes: u64,
     /// Bytes below which produce is refused.
     pub floor_bytes: u64,
     /// Whether produce is refused now.
@@ -72,6 +74,7 @@ impl Gauge {
         self.was_refusing.store(refusing, Ordering::Relaxed);
         Space {
             free_bytes,
+            spare_bytes,
             floor_bytes: self.floor_bytes,
             refusing,
         }

@@ -6,8 +6,6 @@ use super::Registrations;
 
 /// Logs of the controller group's replicas are in here, each in a directory of its replica's id.
 pub const DIRECTORY: &str = "controller/";
-/// Bytes of frames read at once.
-const READ_BYTES: u64 = 1 << 20;
 
 /// The logs of this broker's replicas of the controller group.
 #[derive(Debug, Default)]
@@ -54,14 +52,8 @@ impl ControllerLogs {
 
 /// Reads every frame. The error says what cannot be read.
 fn read_all(log: &Log, mut each: impl FnMut(&Frame)) -> Result<(), String> {
-    let mut next = log.first_index();
-    let end = log.last_index().next();
-    while next < end {
-        let frames = log.read(next, end, READ_BYTES);
-        for frame in frames.map_err(|error| error.to_string())? {
-            next = frame.index.next();
-            each(&frame);
-        }
+    for frame in log.frames(log.first_index()..log.last_index().next()) {
+        each(&frame.map_err(|error| error.to_string())?);
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Reading a log by index: what the group itself, or a follower, needs.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::log::Log;
@@ -10,7 +11,27 @@ use crate::error::{Error, Result};
 use crate::segment::{self, Segment};
 use crate::{Frame, RaftIndex};
 
+/// Bytes that [`Log::frames`] reads at once.
+const READ_BYTES: u64 = 1 << 20;
+
 impl Log {
+    /// All frames of `indexes`. They end with the first error of [`Log::read`]. Blocks.
+    pub fn frames(&self, mut indexes: Range<RaftIndex>) -> impl Iterator<Item = Result<Frame>> {
+        let mut frames = Vec::new().into_iter();
+        std::iter::from_fn(move || {
+            if frames.len() == 0 && !indexes.is_empty() {
+                let from = std::mem::replace(&mut indexes.start, indexes.end);
+                match self.read(from, indexes.end, READ_BYTES) {
+                    Ok(read) => frames = read.into_iter(),
+                    Err(error) => return Some(Err(error)),
+                }
+            }
+            let frame = frames.next()?;
+            indexes.start = frame.index.next();
+            Some(Ok(frame))
+        })
+    }
+
     /// The frames of the indexes from `from` up to, not including, `to`: as many as fit into
     /// `max_bytes` of payload, at least one. They end before a damaged frame. Blocks.
     ///

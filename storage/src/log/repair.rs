@@ -9,7 +9,7 @@ use super::{HardState, LostTail, MissingFrames};
 use crate::directory::Purpose;
 use crate::error::Result;
 use crate::frame::{EncodedFrame, FrameHeader, FrameKind};
-use crate::segment::{ActiveSegment, Hole, Landmarks, SealedSegment, SegmentSpec, lost_frames};
+use crate::segment::{ActiveSegment, FixedPoints, Hole, SealedSegment, SegmentSpec, lost_frames};
 use crate::{Offset, RaftIndex, Term};
 
 /// How far the term is raised where votes may be lost: no replica goes through that many elections
@@ -18,8 +18,6 @@ const TERMS_LOST_AT_MOST: u64 = 1024;
 /// How many checkpoint intervals the journal holds: writes wait after two, and it is kept for two
 /// checkpoints.
 const INTERVALS_LOST_AT_MOST: u64 = 4;
-/// Bytes of frames read at once.
-const READ_BYTES: u64 = 1 << 20;
 
 impl Log {
     /// Reads the whole log and returns the missing or corrupt frames.
@@ -50,7 +48,7 @@ impl Log {
         applied: RaftIndex,
         applied_offset: Option<Offset>,
     ) -> Result<()> {
-        let marks = Landmarks {
+        let fixed = FixedPoints {
             rewritten_below: self.cleaned.rewritten_below,
             applied_until: applied_offset.map(|offset| (applied.next(), offset)),
         };
@@ -60,13 +58,13 @@ impl Log {
                 .find_lost()
                 .map_err(|error| self.shared.read_error(error))?;
             for lost in lost {
-                let put = segment.put_lost(&lost, marks, |index| self.term_of(index));
+                let put = segment.put_lost(&lost, fixed, |index| self.term_of(index));
                 put.map_err(|error| self.shared.read_error(error))?;
             }
         }
         let damage = self.damage.clone();
         for hole in self.holes() {
-            self.fill(&hole, marks)?;
+            self.fill(&hole, fixed)?;
         }
         let known = self.hard_state.commit.max(applied);
         if known >= self.next_index {
@@ -76,7 +74,7 @@ impl Log {
                 from_offset: self.next_offset,
                 to_offset: self.next_offset.max(applied_offset.unwrap_or_default()),
             };
-            self.fill(&hole, marks)?;
+            self.fill(&hole, fixed)?;
             (self.next_index, self.next_offset) = (hole.to, hole.to_offset);
         }
         let has_unknown_tail = damage.as_ref().is_some_and(|damage| damage.unknown_tail);
@@ -137,16 +135,13 @@ impl Log {
         if self.next_offset > Offset(0) {
             return Ok(None);
         }
-        let mut next = applied.next();
+        let next = applied.next();
         let hole = missing.iter().find(|hole| hole.to > next);
         let hole = hole.map(|hole| hole.from.max(next));
-        let end = hole.unwrap_or(self.next_index);
-        while next < end {
-            for frame in self.read(next, end, READ_BYTES)? {
-                if frame.kind == FrameKind::Lost {
-                    return Ok(Some(frame.index));
-                }
-                next = frame.index.next();
+        for frame in self.frames(next..hole.unwrap_or(self.next_index)) {
+            let frame = frame?;
+            if frame.kind == FrameKind::Lost {
+                return Ok(Some(frame.index));
             }
         }
         Ok(hole)
@@ -193,9 +188,9 @@ impl Log {
     }
 
     /// Fills a hole between what is there.
-    fn fill(&mut self, hole: &MissingFrames, marks: Landmarks) -> Result<()> {
+    fn fill(&mut self, hole: &MissingFrames, fixed: FixedPoints) -> Result<()> {
         let term = |index| self.term_of(index);
-        let lost = lost_frames(&as_hole(hole), marks, 0, 0, term);
+        let lost = lost_frames(&as_hole(hole), fixed, 0, 0, term);
         let frames = |salt| -> Vec<_> { lost.iter().map(|frame| frame.with_salt(salt)).collect() };
         if let Some(head) = self
             .heads

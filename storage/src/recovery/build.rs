@@ -115,9 +115,16 @@ impl Build {
     pub(super) fn truncate(&mut self, index: RaftIndex, offset: Offset) -> segment::Result<()> {
         self.heads.clear();
         self.sealed.retain(|it| it.spec().first_index < index);
-        if let Some(last) = self.sealed.last_mut() {
-            last.truncate(index)?;
-        }
+        match self.sealed.last_mut().map(|last| last.truncate(index)) {
+            // The place lies in a hole, so the log ends before that.
+            Some(Err(segment::Error::Damaged { hole, reason })) if hole.from < index => {
+                self.reasons.push(reason);
+                self.truncate(hole.from, hole.from_offset)?;
+                self.lose_until(index, offset);
+                return Ok(());
+            }
+            truncated => truncated.transpose()?,
+        };
         self.terms.retain(|(first, _)| *first < index);
         (self.next_index, self.next_offset) = (index, offset);
         Ok(())

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::error::{Error, Hole, Result};
 use super::file::Segment;
+use super::replacement::read_around_errors;
 use super::walk::{Step, Touch, Walk};
 use crate::RaftIndex;
 use crate::frame::{self, Decoded, FrameHeader, HEADER_BYTES};
@@ -44,7 +45,7 @@ impl Segment {
         let read = |position: u64, len: usize| {
             let left = spec.file_bytes.saturating_sub(position);
             let mut bytes = vec![0; usize::try_from(left).map_or(len, |left| left.min(len))];
-            (file.read_exact_at(&mut bytes, position.min(spec.file_bytes))).map(|()| bytes)
+            read_around_errors(&*file, &mut bytes, position.min(spec.file_bytes)).map(|()| bytes)
         };
         let decode = |bytes: &[u8]| frame::decode_header(bytes, spec.salt);
         let end = self.end().position;

@@ -40,7 +40,7 @@ pub(crate) use check::Lost;
 pub(crate) use error::{Error, Hole, Result};
 pub(crate) use file::Segment;
 pub(crate) use files::{Limits, SegmentFiles, next_file_bytes, path_of};
-pub(crate) use repair::{Landmarks, lost_frames};
+pub(crate) use repair::{FixedPoints, lost_frames};
 pub(crate) use replacement::Replacement;
 pub(crate) use sealed::SealedSegment;
 pub(crate) use spec::{Generation, SegmentEnd, SegmentSpec};

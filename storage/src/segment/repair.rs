@@ -13,14 +13,14 @@ use crate::{Offset, RaftIndex, Term};
 
 /// What the frames that stand for lost ones must agree with.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Landmarks {
+pub(crate) struct FixedPoints {
     /// Where the compacted part of the log ends.
     pub(crate) rewritten_below: RaftIndex,
     /// The index and the offset at which the applied state goes on.
     pub(crate) applied_until: Option<(RaftIndex, Offset)>,
 }
 
-impl Landmarks {
+impl FixedPoints {
     /// The end of the offsets that the frame at `index` of `hole` may take.
     fn offset_limit(&self, hole: &Hole, index: RaftIndex) -> Offset {
         match self.applied_until {
@@ -49,18 +49,18 @@ impl Segment {
     pub(crate) fn put_lost(
         self: &Arc<Self>,
         lost: &Lost,
-        marks: Landmarks,
+        fixed: FixedPoints,
         term: impl Fn(RaftIndex) -> Term,
     ) -> Result<()> {
         let length = lost.range.end - lost.range.start;
-        let count = lost.hole.to.0 - first_stand_in(&lost.hole, marks.rewritten_below, length).0;
+        let count = lost.hole.to.0 - first_stand_in(&lost.hole, fixed.rewritten_below, length).0;
         let filling = length.checked_sub(count * HEADER_BYTES as u64);
         let filling = filling.filter(|filling| *filling <= count * u64::from(MAX_PAYLOAD_BYTES));
         if filling.is_none() {
             let reason = std::io::Error::other(format!("{count} frames do not fit {length} bytes"));
             return Err(fs::Error::new(FsOperation::Write, self.path(), reason).into());
         }
-        let frames = lost_frames(&lost.hole, marks, self.spec().salt, length, term);
+        let frames = lost_frames(&lost.hole, fixed, self.spec().salt, length, term);
         let bytes: Vec<u8> = frames.iter().flat_map(EncodedFrame::to_vec).collect();
         let file = Arc::clone(&self.open()?.file);
         file.write_all_at(&bytes, lost.range.start)?;
@@ -80,19 +80,19 @@ impl Segment {
 /// share the payload that makes them `bytes` long together.
 pub(crate) fn lost_frames(
     hole: &Hole,
-    marks: Landmarks,
+    fixed: FixedPoints,
     salt: u64,
     bytes: u64,
     term: impl Fn(RaftIndex) -> Term,
 ) -> Vec<EncodedFrame> {
     let mut offset = hole.from_offset;
     let mut frames = Vec::new();
-    let mut index = first_stand_in(hole, marks.rewritten_below, bytes);
+    let mut index = first_stand_in(hole, fixed.rewritten_below, bytes);
     let headers = (hole.to.0 - index.0).saturating_mul(HEADER_BYTES as u64);
     let mut filling =
         usize::try_from(bytes.saturating_sub(headers)).expect("part of a mapped file");
     while index < hole.to {
-        let until = marks.offset_limit(hole, index);
+        let until = fixed.offset_limit(hole, index);
         let offset_count = u32::try_from(until.0 - offset.0).unwrap_or(u32::MAX);
         let left = usize::try_from(hole.to.0 - index.0).unwrap_or(usize::MAX);
         let share = filling.div_ceil(left).next_multiple_of(frame::ALIGNMENT);
@@ -101,7 +101,7 @@ pub(crate) fn lost_frames(
         let frame = NewFrame {
             index,
             term: term(index),
-            kind: if index < marks.rewritten_below {
+            kind: if index < fixed.rewritten_below {
                 FrameKind::Filler
             } else {
                 FrameKind::Lost
@@ -143,7 +143,7 @@ mod tests {
             from_offset: Offset(0),
             to_offset: Offset(6),
         };
-        let frames = lost_frames(&hole, Landmarks::default(), 7, 968, |_| Term(1));
+        let frames = lost_frames(&hole, FixedPoints::default(), 7, 968, |_| Term(1));
         let shares = frames.iter().map(|frame| frame.header().payload_len);
         assert_eq!(Vec::from_iter(shares), [272, 264, 264]);
         let beyond_one = u64::from(MAX_PAYLOAD_BYTES) + 64;

@@ -138,7 +138,11 @@ impl Drop for Replacement {
 }
 
 /// Fills `bytes` from `position`, with zeros for the pages that the disk cannot read.
-fn read_around_errors(file: &dyn File, bytes: &mut [u8], position: u64) -> fs::Result<()> {
+pub(super) fn read_around_errors(
+    file: &dyn File,
+    bytes: &mut [u8],
+    position: u64,
+) -> fs::Result<()> {
     if file.read_exact_at(bytes, position).is_ok() {
         return Ok(());
     }

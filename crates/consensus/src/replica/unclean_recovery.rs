@@ -21,8 +21,6 @@ use crate::{Error, ReplicaId};
 
 /// Terms to skip: more than the old group can have used in elections while failing.
 const TERM_STEP: u64 = 1_000;
-/// Bytes of frames read at once.
-const READ_BYTES: u64 = 1 << 20;
 
 /// A term that a group which was last seen in `term` has not reached.
 pub(super) fn later_term(term: Term) -> Term {
@@ -43,12 +41,8 @@ pub(super) fn recover_as_sole_voter<M: Machine>(
     turn: &mut Turn,
 ) -> Result<AppliedState, Error> {
     let last = log.last_index();
-    let mut next = applied.index.next();
-    while next <= last {
-        for frame in log.read(next, last.next(), READ_BYTES)? {
-            next = frame.index.next();
-            apply(machine, replica, frame)?;
-        }
+    for frame in log.frames(applied.index.next()..last.next()) {
+        apply(machine, replica, frame?)?;
     }
     let term = log.term_at(last)?.unwrap_or(applied.term);
     // The first leader commits them with its own empty entry, before it serves.

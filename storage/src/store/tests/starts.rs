@@ -524,3 +524,41 @@ fn cached_frames_behind_a_hole_and_a_journaled_frame_are_reported() {
     fs.corrupt(SEGMENT, |bytes| bytes[4096 + 360 + 200] ^= 1);
     assert_tail_is_lost(&fs, 3);
 }
+
+#[test]
+fn a_lost_truncation_behind_damaged_headers_stops_no_start() {
+    let fs = SimFs::new(1);
+    let store = &open(&fs).store;
+    let mut log = create(store, 7);
+    fill(store, &mut log, 1..=9, 1);
+    (0..2).for_each(|_| checkpoint(store, &mut [&mut log], 3));
+    let mut turn = store.turn();
+    log.truncate_suffix(&mut turn, RaftIndex(8)).unwrap();
+    store.submit(turn);
+    fill(store, &mut log, 8..=9, 2);
+    let fs = crash(&fs, CrashMode::Process);
+    remove_journal(&fs);
+    fs.corrupt(SEGMENT, |bytes| bytes[4096 + 6 * 360..][..512].fill(1));
+    assert_tail_is_unknown(&fs);
+    repair(&fs);
+    assert!(entries(&log).starts_with(&entries(&open(&fs).logs[0].log)));
+}
+
+#[test]
+fn a_later_applied_state_is_stored_before_a_hole_is_filled() {
+    let fs = killed(false, 9);
+    repair(&fs);
+    fs.corrupt(SEGMENT, |bytes| bytes[4096 + 4 * 360 + 200] ^= 1);
+    let plan = |fs: &SimFs| Repair::plan(Arc::new(fs.clone()), Box::new(|| 77), config()).unwrap();
+    let mut repair = plan(&fs);
+    let mut applied = repair.damaged_logs().next().unwrap().1.applied.clone();
+    applied.index = RaftIndex(5);
+    fs.record_images();
+    repair.advance([(LogId(7), applied)].into()).unwrap();
+    repair.execute().unwrap();
+    for image in fs.take_images() {
+        let fs = image.crash(CrashMode::Process, 1);
+        let is_advanced = open(&fs).logs[0].applied.index == RaftIndex(5);
+        assert!(is_advanced || plan(&fs).findings().len() == 1, "{image:?}");
+    }
+}
