@@ -9,7 +9,8 @@
 //! [`PartitionShared`], from which readers are served without asking the shard. They get the
 //! records from [`PartitionLog`].
 //!
-//! [`TransactionTable`] holds the open and aborted transactions.
+//! [`TransactionTable`] holds the open and aborted transactions, and [`LostEnds`] ends those that a
+//! repair would leave open.
 //!
 //! [`compaction`] removes the records that later ones with the same key have replaced, and
 //! [`remote`] knows those that are in object storage. [`queue`] has the progress of share groups.
@@ -20,6 +21,7 @@ mod error;
 mod evicted;
 mod leaderships;
 mod log;
+mod lost_ends;
 mod machine;
 mod marks;
 mod pending;
@@ -45,6 +47,7 @@ pub use leaderships::Leaderships;
 pub use log::{
     LogSize, PartitionLog, ReadError, RecordTime, SearchError, Tier, TierError, has_records,
 };
+pub use lost_ends::{LogPart, LostEnds};
 pub use machine::{
     Command, FirstSequence, Limits, NO_TIMESTAMP, PartitionMachine, Response, TrimTo,
     check_timestamp,

@@ -102,14 +102,7 @@ impl State {
     ) -> Result<Vec<(OpenTransaction, u64)>, BadSnapshot> {
         let mut state = Self::decode(snapshot)?;
         for frame in frames {
-            let applied = match frame.kind {
-                FrameKind::Batch => BatchHeader::parse(&frame.payload)
-                    .map_err(|error| error.to_string())
-                    .and_then(|header| state.apply_batch(frame.base_offset, &(&header).into())),
-                FrameKind::Events => state.apply_events(&frame.payload),
-                _ => state.apply_lost(frame.base_offset, frame.offset_count),
-            };
-            if applied.is_err() {
+            if state.apply_frame(&frame).is_err() {
                 break;
             }
         }
@@ -117,6 +110,17 @@ impl State {
         let numbered =
             |open: &OpenTransaction| (*open, table.status(open.producer.id).fence.number);
         Ok(table.view().open.iter().map(numbered).collect())
+    }
+
+    /// Applies an entry as the log stores it. The error says why it is invalid.
+    pub(super) fn apply_frame(&mut self, frame: &Frame) -> Result<(), String> {
+        match frame.kind {
+            FrameKind::Batch => BatchHeader::parse(&frame.payload)
+                .map_err(|error| error.to_string())
+                .and_then(|header| self.apply_batch(frame.base_offset, &(&header).into())),
+            FrameKind::Events => self.apply_events(&frame.payload),
+            _ => self.apply_lost(frame.base_offset, frame.offset_count),
+        }
     }
 
     /// Applies the batch at `base_offset`. The error says why it is invalid.

@@ -139,14 +139,15 @@ impl TransactionTable {
 
     pub(super) fn apply_marker(&mut self, marker: &Marker, next_offset: Offset) {
         let id = marker.producer.id;
-        // An aborted transaction is still open here only if a repair gave up its control batch.
-        let last_offset = Offset(next_offset.0.saturating_sub(1));
-        self.close(
-            id,
-            (marker.outcome == Outcome::Abort).then_some(last_offset),
-        );
+        self.end(id, marker.outcome, next_offset);
         let (fence, noted) = self.fences.entry(id).or_default();
         (*fence, *noted) = (fence.after(marker), None);
+    }
+
+    /// An aborted transaction is still open here only if a repair gave up its control batch.
+    pub(super) fn end(&mut self, id: ProducerId, outcome: Outcome, next_offset: Offset) {
+        let last_offset = Offset(next_offset.0.saturating_sub(1));
+        self.close(id, (outcome == Outcome::Abort).then_some(last_offset));
     }
 
     fn close(&mut self, id: ProducerId, aborted_at: Option<Offset>) {

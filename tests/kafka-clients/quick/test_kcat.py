@@ -5,12 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.brokers import Highwater, binary, highwater_dev
+from harness.brokers import Highwater, highwater_dev
 from harness.processes import TIMEOUT_S, Process, require, run, wait_for
 from harness.rdkafka import Client
-
-# The start of an abort marker's record, up to the length of its value.
-ABORT_MARKER = bytes.fromhex("20 00 00 00 08 00000000 0c")
 
 
 def kcat(bootstrap: str, arguments: str, stdin: str = "") -> str:
@@ -54,55 +51,6 @@ def test_dev_creates_a_topic_at_its_first_record(tmp_path: Path, size: int) -> N
         kcat(bootstrap, "-P -t events -X enable.idempotence=true", "hello\n")
         assert kcat(bootstrap, "-C -t events -c 1") == "hello\n"
         wait_for("all brokers", lambda: f" {size} brokers:" in kcat(bootstrap, "-L"))
-
-
-def repair(folder: Path) -> str:
-    data = folder / "data-1"
-    return run(binary("highwater-broker"), "repair", "--data-dir", data, "--accept-loss", "--yes")
-
-
-def give_up(folder: Path, content: bytes) -> str:
-    """Damages the batches that hold `content`, and accepts their loss. Returns the report."""
-    for segment in folder.rglob("*.segment"):
-        segment.write_bytes(segment.read_bytes().replace(content, b"!" * len(content)))
-    report = repair(folder)
-    assert "are lost" in report
-    return report
-
-
-def test_a_repair_names_the_transaction_whose_end_may_be_lost(tmp_path: Path) -> None:
-    with Highwater(tmp_path) as broker:
-        broker.cli("topic create t")
-        Client(broker.bootstrap).transact("t", ["first", "aborted", "second"])
-        broker.kill(1)
-        # Opening the directory moves the entries out of the journal.
-        repair(tmp_path)
-        report = give_up(tmp_path, ABORT_MARKER)
-        assert report.count("the transaction from") == 1
-        assert "the transaction from offset 1 on" in report
-        broker.start(1)
-
-
-def test_committed_records_follow_an_abort_whose_marker_is_lost(tmp_path: Path) -> None:
-    with Highwater(tmp_path) as broker:
-        broker.cli("topic create t")
-        Client(broker.bootstrap).transact("t", ["first", "aborted", "second"])
-        broker.stop(1)
-        give_up(tmp_path, ABORT_MARKER)
-        broker.start(1)
-        read = kcat(broker.bootstrap, "-C -t t -e -X isolation.level=read_committed")
-        assert read.split() == ["first", "second"]
-
-
-def test_reading_ends_behind_records_that_a_repair_gave_up(tmp_path: Path) -> None:
-    with Highwater(tmp_path) as broker:
-        broker.cli("topic create t")
-        for line in ("kept\n", "given up\n"):
-            broker.cli("produce t", line)
-        broker.stop(1)
-        give_up(tmp_path, b"given up")
-        broker.start(1)
-        assert kcat(broker.bootstrap, "-C -t t -e") == "kept\n"
 
 
 def test_a_consumer_is_listed_without_its_control_characters(

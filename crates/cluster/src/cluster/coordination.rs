@@ -76,11 +76,12 @@ fn catalog_of(image: &ClusterImage) -> Catalog {
         .with_mixing(image.has_feature(highwater_controller::Feature::MixedGroups))
 }
 
-/// A recovery or a restore makes a new Raft group. A log that caches its writes can also go back
-/// within its group, but not without a new start of one of its brokers.
+/// A recovery or a restore makes a new Raft group. A log that caches its writes, or a sole replica
+/// that is repaired, can also go back within its group, but not without a new start of a broker.
 fn log_of(image: &ClusterImage, topic: &Topic, partition: &Partition) -> u64 {
-    let caching = (partition.replicas.iter()).filter(|_| topic.config.caches_writes());
-    let runs = caching.filter_map(|it| Some(image.broker(it.broker)?.start.run_id));
+    let may_go_back = topic.config.caches_writes() || partition.replicas.len() == 1;
+    let replicas = partition.replicas.iter().filter(|_| may_go_back);
+    let runs = replicas.filter_map(|it| Some(image.broker(it.broker)?.start.run_id));
     runs.fold(partition.group.0, u64::wrapping_add)
 }
 

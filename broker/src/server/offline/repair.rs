@@ -1,0 +1,155 @@
+//! `highwater-broker repair`: shows what a data directory has lost, and accepts that.
+
+use std::sync::Arc;
+
+use clap::Args;
+use highwater_consensus::Members;
+use highwater_machines::{Aftermath, Settlement};
+use highwater_storage::{LogId, Offset, Repair};
+
+use super::{Stopped, is_confirmed, open_directory};
+
+/// Options of `repair`.
+#[derive(Debug, Args)]
+pub(crate) struct AcceptLoss {
+    #[command(flatten)]
+    stopped: Stopped,
+    /// Accept the loss; without this flag it is only shown
+    #[arg(long)]
+    accept_loss: bool,
+    /// Also in logs that have other replicas. Only if those are lost too: the replicas would differ
+    #[arg(long)]
+    include_replicated: bool,
+    /// Only this log, which `highwater cluster health` names; may be repeated [default: all]
+    #[arg(long = "log", value_name = "ID")]
+    logs: Vec<u64>,
+    /// Commit this transaction, which the command shows as in doubt; may be repeated
+    #[arg(long, value_name = "LOG:OFFSET", value_parser = log_and_offset)]
+    committed: Vec<(LogId, Offset)>,
+    /// Do not ask
+    #[arg(long, requires = "accept_loss")]
+    yes: bool,
+}
+
+fn log_and_offset(text: &str) -> Result<(LogId, Offset), &'static str> {
+    let parts = text.split_once(':');
+    let both = parts.and_then(|(log, offset)| log.parse().ok().zip(offset.parse().ok()));
+    let (log, offset) = both.ok_or("give a log and an offset as this command shows them: 2:140")?;
+    Ok((LogId(log), Offset(offset)))
+}
+
+/// Shows what is lost, and accepts the loss if that is requested and confirmed.
+pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
+    let config = options.stopped.config()?;
+    let fs = Arc::new(open_directory(&config.data_dir)?);
+    let random = Box::new(rand::random::<u64>);
+    let open = match options.accept_loss {
+        true => Repair::plan,
+        false => Repair::dry_run,
+    };
+    let mut plan = open(fs, random, config.storage.to_storage())?;
+    for named in &options.logs {
+        anyhow::ensure!(
+            plan.findings().iter().any(|one| one.log.0 == *named),
+            "no log {named} is damaged here, so no loss was accepted; without --log, this \
+             command lists those that are"
+        );
+    }
+    plan.spare(|log, _| !options.logs.is_empty() && !options.logs.contains(&log.0));
+    let spared = plan.spare(|log, applied| {
+        let voters = Members::as_of(applied).voters;
+        !options.include_replicated && voters.iter().any(|voter| voter.0 != log.0)
+    });
+    for finding in &spared {
+        println!("{finding}\n  it has other replicas, so it is not repaired here");
+    }
+    for directory in plan.unknown_directories() {
+        println!(
+            "{directory} belongs to no log, and is not repaired. If health names it for a \
+             partition that is down, move it out of the data directory: the replica begins empty"
+        );
+    }
+    if plan.findings().is_empty() {
+        anyhow::ensure!(
+            spared.is_empty(),
+            "no loss was accepted: start the broker, and see in `highwater cluster health` how \
+             these logs are rebuilt. For one whose other replicas are lost too, add \
+             --include-replicated --log ID"
+        );
+        println!("nothing is lost: there is nothing to repair");
+        return Ok(());
+    }
+    for finding in plan.findings() {
+        println!("{finding}");
+    }
+    let settlement = settle(&plan, &options.committed)?;
+    if options.include_replicated && options.logs.is_empty() && plan.findings().len() > 1 {
+        eprintln!(
+            "warning: this gives up the records of all these logs, also of those that another \
+             replica could restore; choose with --log ID"
+        );
+    }
+    if !options.accept_loss {
+        anyhow::bail!(
+            "nothing was changed; to continue without the lost records, run this again with \
+             --accept-loss"
+        );
+    }
+    if !options.yes && !is_confirmed("discard these records permanently")? {
+        anyhow::bail!("no loss was accepted");
+    }
+    advise(&highwater_machines::accept_loss(plan, settlement)?);
+    Ok(())
+}
+
+/// Plans how the transactions at the losses end, and shows those in doubt.
+fn settle(plan: &Repair, committed: &[(LogId, Offset)]) -> anyhow::Result<Settlement> {
+    let settlement = Settlement::plan(plan, committed)?;
+    let mut unknown = committed.to_vec();
+    for (log, offsets) in &settlement.in_doubt {
+        let (first, end) = (offsets.start, offsets.end);
+        println!(
+            "log {log}: the transaction from offset {first} on may have lost its commit or abort"
+        );
+        if settlement.unsettled.contains(log) {
+            continue;
+        }
+        unknown.retain(|named| *named != (*log, first));
+        match committed.contains(&(*log, first)) {
+            true => println!("  its records below offset {end} count as committed"),
+            false => println!(
+                "  its records below offset {end} may count as aborted. If you know that it was \
+                 committed, add --committed {log}:{first}"
+            ),
+        }
+    }
+    for log in &settlement.unsettled {
+        println!(
+            "log {log}: no transaction can be ended without the other replicas. One that has lost \
+             its end gets the outcome of its producer's next one"
+        );
+    }
+    if let Some((log, first)) = unknown.first() {
+        anyhow::bail!(
+            "--committed {log}:{first} names no transaction in doubt that can be ended here, so \
+             no loss was accepted; without that flag, this command lists them"
+        );
+    }
+    Ok(settlement)
+}
+
+fn advise(aftermath: &Aftermath) {
+    for log in &aftermath.unfenced {
+        println!(
+            "log {log}: this coordinator cannot fence its producers. Stop all transactional \
+             producers before you start the broker"
+        );
+    }
+    match aftermath.needs_recovery {
+        true => println!(
+            "the loss is accepted. Other brokers may have entries that the controller's log here \
+             has lost: stop them all, and run `highwater-broker recover` before any starts"
+        ),
+        false => println!("the loss is accepted: start the broker. Readers skip the lost offsets"),
+    }
+}

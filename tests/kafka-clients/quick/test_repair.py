@@ -1,0 +1,114 @@
+"""What clients find after `highwater-broker repair` has given up entries."""
+
+import re
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from confluent_kafka import KafkaException, Producer
+
+from harness.brokers import Highwater, binary
+from harness.processes import TIMEOUT_S, require, run
+from harness.rdkafka import Client
+
+# The start of an abort marker's record, up to the length of its value.
+ABORT_MARKER = bytes.fromhex("20 00 00 00 08 00000000 0c")
+FRAME = b"HWF1"
+
+
+def committed(broker: Highwater) -> list[str]:
+    require("kcat")
+    return run("kcat", "-b", broker.bootstrap, "-m", TIMEOUT_S, "-C", "-e", "-t", "t").split()
+
+
+def repair(folder: Path, *more: str) -> str:
+    arguments = ["repair", "--data-dir", folder / "data-1", "--accept-loss", "--yes", *more]
+    return run(binary("highwater-broker"), *arguments)
+
+
+def damage(folder: Path, content: bytes, place: Callable[[bytes], slice]) -> str:
+    """Overwrites a part of the segment that holds `content`. Returns the id of its log."""
+    # Opening the directory moves the entries out of the journal.
+    repair(folder)
+    [segment] = [it for it in folder.rglob("*.segment") if content in it.read_bytes()]
+    data = segment.read_bytes()
+    part = place(data)
+    segment.write_bytes(data[: part.start] + b"!" * len(data[part]) + data[part.stop :])
+    return segment.parent.name.split("-")[1]
+
+
+def give_up(folder: Path, content: bytes) -> None:
+    """Damages the first entry that holds `content`, and accepts its loss."""
+    damage(folder, content, lambda data: slice(data.index(content), data.index(content) + 1))
+    assert "are lost" in repair(folder)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "offset"), [(b"first", b"aborted", 0), (b"aborted", b"second", 1)]
+)
+def test_a_transaction_without_its_end_does_not_share_the_next_outcome(
+    tmp_path: Path, before: bytes, after: bytes, offset: int
+) -> None:
+    def between(data: bytes) -> slice:
+        return slice(data.find(FRAME, data.index(before)), data.rfind(FRAME, 0, data.index(after)))
+
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        Client(broker.bootstrap).transact("t", ["first", "aborted", "second"])
+        broker.kill(1)
+        log = damage(tmp_path, before, between)
+        report = repair(tmp_path, *([f"--committed={log}:0"] if before == b"first" else []))
+        assert re.findall(r"the transaction from offset (\d+)", report) == [str(offset)]
+        broker.start(1)
+        assert committed(broker) == ["first", "second"]
+
+
+def test_a_queue_whose_opening_is_lost_is_opened_again(tmp_path: Path) -> None:
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        broker.cli("produce t", "job\n")
+        broker.cli("group seek workers --queue --to start --topics t")
+        broker.kill(1)
+        give_up(tmp_path, b"workers")
+        broker.start(1)
+        assert broker.cli("consume t --queue workers -n 1") == "job\n"
+
+
+def test_a_coordinator_with_an_unknown_end_fences_its_producers(tmp_path: Path) -> None:
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "old"})
+        producer.init_transactions(TIMEOUT_S)
+        producer.begin_transaction()
+        producer.produce("t", "open")
+        assert producer.flush(TIMEOUT_S) == 0
+        for topic in ("in-one-entry", "later"):
+            broker.cli(f"topic create {topic}")
+        broker.kill(1)
+        for file in (tmp_path / "data-1" / "journal").iterdir():
+            file.write_bytes(file.read_bytes().replace(b"in-one-entry", b"!" * 12))
+        assert "may be lost" in repair(tmp_path)
+        broker.start(1)
+        with pytest.raises(KafkaException, match=r"FENCED|PRODUCER"):
+            producer.commit_transaction(TIMEOUT_S)
+
+
+def test_committed_records_follow_an_abort_whose_marker_is_lost(tmp_path: Path) -> None:
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        Client(broker.bootstrap).transact("t", ["first", "aborted", "second"])
+        broker.stop(1)
+        give_up(tmp_path, ABORT_MARKER)
+        broker.start(1)
+        assert committed(broker) == ["first", "second"]
+
+
+def test_reading_ends_behind_records_that_a_repair_gave_up(tmp_path: Path) -> None:
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        for line in ("kept\n", "lost\n"):
+            broker.cli("produce t", line)
+        broker.stop(1)
+        give_up(tmp_path, b"lost")
+        broker.start(1)
+        assert committed(broker) == ["kept"]
