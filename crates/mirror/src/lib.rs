@@ -30,6 +30,7 @@ mod checkpoint;
 mod checkpoint_log;
 mod cluster;
 mod common_record;
+mod configs;
 mod context;
 mod error;
 mod finish;

@@ -10,8 +10,8 @@ use std::ops::Range;
 use highwater_proto::batch::{BatchHeader, Records, TimestampType};
 
 use crate::checkpoint::Checkpoint;
+use crate::configs::is_compacted;
 use crate::repack::MAX_DECOMPRESSED_BYTES;
-use crate::topic::is_compacted;
 use crate::{Cluster, ErrorKind, Partition, Result};
 
 /// How many of the last copies are compared. One alone may have been sent again.

@@ -21,7 +21,7 @@ use crate::partition::PartitionCopy;
 use crate::retry::Retry;
 use crate::topic::{self, Route};
 use crate::way_back::finished;
-use crate::{Cluster, Error, ErrorKind, Event, Options, Result, Topic, TopicStatus};
+use crate::{Cluster, Error, ErrorKind, Event, Options, Result, Topic, TopicStatus, configs};
 
 const PARALLEL_LOOKS: usize = 16;
 /// A topic counts as deleted when its cluster has denied it for so many intervals. A broker that
@@ -267,17 +267,17 @@ impl<'a> Mirror<'a> {
                 .begin_round()
                 .await?;
         }
-        let mut configs = None;
-        if context.options.follow {
-            let look = async || {
-                let configs = topic::followed_configs(context, name).await?;
-                topic::note_differences(context, &route, &configs).await?;
-                Ok(configs)
-            };
-            // A user who may not read them can still continue a copy.
-            configs = context.retry.run(look).await.ok();
-        }
-        let configs = &KnownConfigs::new(configs);
+        let look = async || {
+            let followed = configs::followed_configs(context, name).await?;
+            if route.target.partitions > 0 {
+                configs::note_differences(context, &route, &followed).await?;
+            }
+            configs::note_missed_tombstones(context, &route).await?;
+            Ok(followed)
+        };
+        // A user who may not read them can still continue a copy.
+        let configs = context.retry.run(look).await.ok();
+        let configs = &KnownConfigs::new(configs.filter(|_| context.options.follow));
         let mut copies = FuturesUnordered::new();
         let mut started = 0;
         loop {
@@ -329,7 +329,7 @@ impl<'a> Mirror<'a> {
         let Some(known) = &mut *configs else {
             return Ok(());
         };
-        match topic::copy_changes(&self.context, topic, known).await {
+        match configs::copy_changes(&self.context, topic, known).await {
             Err(error) if error.kind != ErrorKind::Transient => {
                 self.context.note(format!(
                     "topic \"{topic}\": changes of configs are not copied: {error}"

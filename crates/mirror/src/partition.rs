@@ -11,11 +11,12 @@ use highwater_proto::batch::set_producer;
 
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
+use crate::configs::batch_limit;
 use crate::context::Context;
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::repack::{Batch, repack};
 use crate::retry::Backoff;
-use crate::topic::{Route, batch_limit, conflict, foreign_records};
+use crate::topic::{Route, conflict, foreign_records};
 use crate::way_back::Origin;
 use crate::{Bounds, Error, ErrorKind, Partition, Result};
 
@@ -241,6 +242,8 @@ impl<'a> PartitionCopy<'a> {
                 idle = Backoff::default();
             }
         }
+        // Only a note depends on it.
+        drop(self.note_expired_copies(&position).await);
         Ok(())
     }
 
@@ -302,7 +305,13 @@ impl<'a> PartitionCopy<'a> {
             self.check_target_reaches(next.target).await?;
             position.reached_at = Instant::now();
         }
+        let mut checked_at = Instant::now();
         for batch in batches {
+            // Kafka forgets a producer of old records within minutes, and then takes any sequence.
+            if checked_at.elapsed() >= self.context.options.interval {
+                self.check_unchanged(&position).await?;
+                checked_at = Instant::now();
+            }
             self.append(&mut position, &batch).await?;
             if keeps {
                 self.copied_records

@@ -4,37 +4,14 @@ use std::collections::BTreeMap;
 
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
+use crate::configs::{
+    CLEANUP_POLICY, CREATE_TIME, LARGEST_MESSAGE_BYTES, MAX_MESSAGE_BYTES, SEGMENT_BYTES,
+    TIMESTAMP_TYPE, apply_chosen, batch_limit, target_configs,
+};
 use crate::context::Context;
 use crate::likeness::Likeness;
 use crate::way_back::{Round, finished, unless_refused};
-use crate::{Cluster, Config, Error, ErrorKind, NewTopic, Partition, Result, Topic};
-
-const CLEANUP_POLICY: &str = "cleanup.policy";
-const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
-const TIMESTAMP_TYPE: &str = "message.timestamp.type";
-const SEGMENT_BYTES: &str = "segment.bytes";
-const CREATE_TIME: &str = "CreateTime";
-
-/// Copied even where the source inherits them: other defaults would delete or refuse records.
-const ESSENTIAL_CONFIGS: &[&str] = &[
-    CLEANUP_POLICY,
-    MAX_MESSAGE_BYTES,
-    "retention.bytes",
-    "retention.ms",
-];
-
-/// Copied where the topic sets them and the target accepts them. The remaining configs describe the
-/// cluster rather than the data, or would refuse old records.
-const OPTIONAL_CONFIGS: &[&str] = &[
-    "compression.type",
-    "delete.retention.ms",
-    "max.compaction.lag.ms",
-    "message.timestamp.after.max.ms",
-    "min.cleanable.dirty.ratio",
-    "min.compaction.lag.ms",
-    SEGMENT_BYTES,
-    "segment.ms",
-];
+use crate::{Cluster, Error, ErrorKind, NewTopic, Partition, Result, Topic};
 
 pub(crate) const OF_ANOTHER_TOPIC: &str = "the target is a copy of another topic with this name";
 
@@ -47,8 +24,6 @@ const CHECKPOINT_CONFIGS: [(&str, &str); 5] = [
     (SEGMENT_BYTES, "16777216"),
 ];
 
-/// The largest batch that Highwater takes over gRPC by default.
-const LARGEST_MESSAGE_BYTES: usize = 16 << 20;
 const MAX_NAME_CHARS: usize = 249;
 
 /// The topics that take part in the copy of one topic. In a dry run, `target` and `checkpoints`
@@ -95,14 +70,11 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
         ..copy.clone()
     };
     let origins = origins_of(context, source).await?;
-    if standing(context, source).await? == Standing::Missing {
+    let is_new = standing(context, source).await? == Standing::Missing;
+    if is_new {
         copy.configs = target_configs(context, source, &copy).await?;
     }
     let target = ensure(cluster, &copy).await?;
-    let max_message_bytes = match target.partitions {
-        0 => LARGEST_MESSAGE_BYTES,
-        _ => batch_limit(cluster, &copy.name).await?,
-    };
     let checkpoints = match ensure(cluster, &companion).await {
         // Small segments only save space, and hosted clusters may forbid them.
         Err(error) if error.kind == ErrorKind::InvalidConfig => {
@@ -114,6 +86,13 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
     let own = CheckpointLog::any_last(cluster, &checkpoints).await?;
     let own = own.filter(|own| own.target_topic == target.id);
     let round = Round::find(context, origins.as_ref(), [source, &target], own.as_ref()).await?;
+    if !is_new {
+        apply_chosen(context, &copy.name, own.is_none() || round.is_new).await?;
+    }
+    let max_message_bytes = match target.partitions {
+        0 => LARGEST_MESSAGE_BYTES,
+        _ => batch_limit(cluster, &copy.name).await?,
+    };
     Ok(Route {
         source: source.clone(),
         target,
@@ -308,133 +287,6 @@ async fn check_untouched(
         }
     }
     Ok(())
-}
-
-/// The configs for the copy of `source`. Tells the user which ones are left out.
-async fn target_configs(
-    context: &Context<'_>,
-    source: &Topic,
-    copy: &NewTopic,
-) -> Result<BTreeMap<String, String>> {
-    let originals = context.source.configs(&source.name).await?;
-    let mut configs = BTreeMap::from([(TIMESTAMP_TYPE.to_owned(), CREATE_TIME.to_owned())]);
-    let mut left_out = Vec::new();
-    for (name, Config { value, is_override }) in originals {
-        let is_essential = ESSENTIAL_CONFIGS.contains(&name.as_str());
-        let is_optional = OPTIONAL_CONFIGS.contains(&name.as_str());
-        let is_copied = match configs.get(&name) {
-            _ if context.options.configs.contains_key(&name) => continue,
-            Some(fixed) => *fixed == value,
-            None if is_essential => true,
-            None if !is_override => continue,
-            None => is_optional && accepts(context.target, copy, &name, &value).await?,
-        };
-        if is_copied {
-            configs.insert(name, value);
-        } else if let Some(fixed) = configs.get(&name) {
-            left_out.push(format!("{name}={value} (the copy has {fixed})"));
-        } else {
-            left_out.push(format!("{name}={value}"));
-        }
-    }
-    if !left_out.is_empty() {
-        let (topic, list) = (&source.name, left_out.join(", "));
-        context.note(format!("topic \"{topic}\": configs not copied: {list}"));
-    }
-    configs.extend(context.options.configs.clone());
-    Ok(configs)
-}
-
-/// The configs of a source topic that its copy follows, by name.
-pub(crate) async fn followed_configs(
-    context: &Context<'_>,
-    source: &str,
-) -> Result<BTreeMap<String, String>> {
-    let configs = context.source.configs(source).await?.into_iter();
-    let followed = configs.filter(|(name, config)| {
-        let is_optional = config.is_override && OPTIONAL_CONFIGS.contains(&name.as_str());
-        (is_optional || ESSENTIAL_CONFIGS.contains(&name.as_str()))
-            && !context.options.configs.contains_key(name)
-    });
-    Ok(followed
-        .map(|(name, config)| (name, config.value))
-        .collect())
-}
-
-/// Tells the user where an existing copy keeps less than its source. Someone may have set it so.
-pub(crate) async fn note_differences(
-    context: &Context<'_>,
-    route: &Route,
-    originals: &BTreeMap<String, String>,
-) -> Result<()> {
-    let copies = context.target.configs(&route.target.name).await?;
-    let essential = ESSENTIAL_CONFIGS
-        .iter()
-        .filter(|name| **name != MAX_MESSAGE_BYTES);
-    for name in essential {
-        if let Some((original, copy)) = originals.get(*name).zip(copies.get(*name))
-            && *original != copy.value
-        {
-            let (topic, copy) = (&route.source.name, &copy.value);
-            context.note(format!(
-                "topic \"{topic}\" has {name}={original}, and its copy keeps {copy}"
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// Copies the configs that have changed in the source since they were `known`.
-pub(crate) async fn copy_changes(
-    context: &Context<'_>,
-    topic: &str,
-    known: &mut BTreeMap<String, String>,
-) -> Result<()> {
-    let copy = format!("{}{topic}", context.options.prefix);
-    let now = followed_configs(context, topic).await?;
-    for name in ESSENTIAL_CONFIGS.iter().chain(OPTIONAL_CONFIGS) {
-        let value = now.get(*name);
-        if value == known.get(*name) {
-            continue;
-        }
-        let setting = context
-            .target
-            .set_config(&copy, name, value.map(String::as_str));
-        let shown = value.map_or("its default", String::as_str);
-        context.note(match setting.await {
-            Ok(()) => format!("topic \"{topic}\": {name} is {shown} in the copy too"),
-            Err(error) if error.kind == ErrorKind::Transient => return Err(error),
-            Err(error) => {
-                format!("topic \"{topic}\": {name} is {shown}, but not in the copy: {error}")
-            }
-        });
-    }
-    *known = now;
-    Ok(())
-}
-
-/// The largest batch that a topic takes.
-pub(crate) async fn batch_limit(cluster: &dyn Cluster, topic: &str) -> Result<usize> {
-    let config = cluster.configs(topic).await?.remove(MAX_MESSAGE_BYTES);
-    let limit = config.and_then(|config| config.value.parse().ok());
-    Ok(limit.unwrap_or(LARGEST_MESSAGE_BYTES))
-}
-
-pub(crate) async fn is_compacted(cluster: &dyn Cluster, topic: &str) -> Result<bool> {
-    let policy = cluster.configs(topic).await?.remove(CLEANUP_POLICY);
-    Ok(policy.is_some_and(|policy| policy.value.contains("compact")))
-}
-
-async fn accepts(cluster: &dyn Cluster, topic: &NewTopic, name: &str, value: &str) -> Result<bool> {
-    let trial = NewTopic {
-        configs: [(name.to_owned(), value.to_owned())].into(),
-        validate_only: true,
-        ..topic.clone()
-    };
-    match cluster.create_topic(&trial).await {
-        Err(error) if error.kind == ErrorKind::InvalidConfig => Ok(false),
-        result => result.map(|()| true),
-    }
 }
 
 /// Makes sure that a topic exists with enough partitions.

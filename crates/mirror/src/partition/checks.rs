@@ -10,14 +10,37 @@ use highwater_proto::batch::{BatchHeader, Records};
 use super::{PartitionCopy, Position};
 use crate::checkpoint::Checkpoint;
 use crate::common_record::Common;
+use crate::configs::is_compacted;
 use crate::context::Context;
 use crate::likeness::{Likeness, compare};
 use crate::repack::{MAX_DECOMPRESSED_BYTES, find_record, find_record_in};
-use crate::topic::{OF_ANOTHER_TOPIC, foreign_records, is_compacted, open_transaction};
+use crate::topic::{OF_ANOTHER_TOPIC, foreign_records, open_transaction};
 use crate::way_back::Origin;
 use crate::{Error, ErrorKind, Fetched, Result};
 
 impl PartitionCopy<'_> {
+    /// Tells the user if the target has deleted the copy of the source's first record.
+    pub(super) async fn note_expired_copies(&self, position: &Position) -> Result<()> {
+        let (source, target) = (self.context.source, self.context.target);
+        let start = match self.has_target && position.origin.is_none() {
+            true => target.bounds(&self.target).await?.start,
+            false => 0,
+        };
+        if start == 0 {
+            return Ok(());
+        }
+        let first = source.rest(&self.source, 0).await?.start;
+        if first < position.next.source && self.place(position, first + 1).await? <= start {
+            self.context.note(format!(
+                "{}: the target has deleted its offsets below {start}, and the source still has \
+                 some of those records. Groups that have not read them miss them; to keep them, \
+                 start over with more retention (-c)",
+                self.target
+            ));
+        }
+        Ok(())
+    }
+
     /// Checks that what was `fetched` follows on the copies. With a new leader or after an outage,
     /// the source may have lost records and given their offsets to others.
     pub(super) async fn check_source_is_same(

@@ -69,10 +69,9 @@ impl PartitionCopy<'_> {
             origin: origin.map(Rc::new),
         };
         if position.checkpoint.is_none() && !self.context.options.dry_run {
-            // With nothing to copy, only a checkpoint names the source, or keeps the offsets.
+            // With nothing to copy, only a checkpoint names the source and where it began.
             let is_due = match keeps_offsets {
                 true => source.stable_end == target.end && source.start == target.end,
-                false if self.source.index > 0 => false,
                 false => {
                     let rest = self.context.source.rest(&self.source, 0).await?;
                     rest.start >= source.stable_end

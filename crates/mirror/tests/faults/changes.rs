@@ -13,7 +13,7 @@ use crate::{END, OFFSETS, Pair, TOPIC, commit, copy, options};
 
 const LIMIT: &str = "max.message.bytes";
 
-fn configure(cluster: &Memory, name: &str, value: &str) {
+pub(crate) fn configure(cluster: &Memory, name: &str, value: &str) {
     let mut log = cluster.log(TOPIC);
     log.configs.insert(name.into(), value.into());
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod changes;
+mod configs;
 mod memory;
 mod way_back;
 
@@ -207,7 +208,7 @@ async fn checkpoints_of_expired_records_are_deleted() {
     let pair = Pair::copied().await;
     pair.target.log(TOPIC).start = 10;
     commit(&pair.source, "late", 21);
-    assert_eq!(pair.run().await, "");
+    assert!(pair.run().await.contains("deleted its offsets below 10"));
     assert_eq!(pair.target.log(CHECKPOINTS).start, 2);
     assert_eq!(pair.committed("late"), 11);
 }

@@ -47,7 +47,7 @@ fn unread(cluster: &Memory, group: &str) -> Vec<u64> {
 }
 
 /// The source took 40 and 41 and was lost. The target took 50 to 52 before the copy was finished.
-async fn failed_over() -> Pair {
+pub(crate) async fn failed_over() -> Pair {
     let pair = Pair::copied().await;
     pair.source.groups.take();
     pair.target.groups.take();

@@ -1,0 +1,235 @@
+//! The configs of a copy, and what they make it lose.
+
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+use crate::checkpoint_log::CheckpointLog;
+use crate::context::Context;
+use crate::topic::Route;
+use crate::{Cluster, Config, ErrorKind, NewTopic, Result, Topic};
+
+pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
+pub(crate) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+pub(crate) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+pub(crate) const SEGMENT_BYTES: &str = "segment.bytes";
+pub(crate) const CREATE_TIME: &str = "CreateTime";
+const RETENTION_BYTES: &str = "retention.bytes";
+const TOMBSTONE_RETENTION: &str = "delete.retention.ms";
+
+/// Copied even where the source inherits them: other defaults would delete or refuse records.
+const ESSENTIAL_CONFIGS: &[&str] = &[
+    CLEANUP_POLICY,
+    MAX_MESSAGE_BYTES,
+    RETENTION_BYTES,
+    "retention.ms",
+];
+
+/// Copied where the topic sets them and the target accepts them. The remaining configs describe the
+/// cluster rather than the data, or would refuse old records.
+const OPTIONAL_CONFIGS: &[&str] = &[
+    "compression.type",
+    TOMBSTONE_RETENTION,
+    "max.compaction.lag.ms",
+    "message.timestamp.after.max.ms",
+    "min.cleanable.dirty.ratio",
+    "min.compaction.lag.ms",
+    SEGMENT_BYTES,
+    "segment.ms",
+];
+
+/// The largest batch that Highwater takes over gRPC by default.
+pub(crate) const LARGEST_MESSAGE_BYTES: usize = 16 << 20;
+
+/// The configs for the copy of `source`. Tells the user which ones are left out.
+pub(crate) async fn target_configs(
+    context: &Context<'_>,
+    source: &Topic,
+    copy: &NewTopic,
+) -> Result<BTreeMap<String, String>> {
+    let originals = context.source.configs(&source.name).await?;
+    let mut configs = BTreeMap::from([(TIMESTAMP_TYPE.to_owned(), CREATE_TIME.to_owned())]);
+    let mut left_out = Vec::new();
+    for (name, Config { value, is_override }) in originals {
+        let is_essential = ESSENTIAL_CONFIGS.contains(&name.as_str());
+        let is_optional = OPTIONAL_CONFIGS.contains(&name.as_str());
+        let is_copied = match configs.get(&name) {
+            _ if context.options.configs.contains_key(&name) => continue,
+            Some(fixed) => *fixed == value,
+            None if is_essential => true,
+            None if !is_override => continue,
+            None => is_optional && accepts(context.target, copy, &name, &value).await?,
+        };
+        if is_copied {
+            configs.insert(name, value);
+        } else if let Some(fixed) = configs.get(&name) {
+            left_out.push(format!("{name}={value} (the copy has {fixed})"));
+        } else {
+            left_out.push(format!("{name}={value}"));
+        }
+    }
+    if !left_out.is_empty() {
+        let (topic, list) = (&source.name, left_out.join(", "));
+        context.note(format!("topic \"{topic}\": configs not copied: {list}"));
+    }
+    let deletes = (configs.get(CLEANUP_POLICY)).is_none_or(|policy| policy.contains("delete"));
+    let limit = configs.get(RETENTION_BYTES);
+    if let Some(limit) = limit.filter(|it| deletes && !it.starts_with('-')) {
+        context.note(format!(
+            "topic \"{}\": {RETENTION_BYTES}={limit} can delete records in the copy that the \
+             source still has, because Kafka keeps up to a segment more. To keep them all, begin \
+             the copy with -c {RETENTION_BYTES}=-1",
+            source.name
+        ));
+    }
+    configs.extend(context.options.configs.clone());
+    Ok(configs)
+}
+
+/// Gives an existing `copy` the configs that the user has chosen, if this run `begins` to fill it.
+/// Later runs only name a difference: someone may have set it so.
+pub(crate) async fn apply_chosen(context: &Context<'_>, copy: &str, begins: bool) -> Result<()> {
+    let (cluster, options) = (context.target, &context.options);
+    if options.configs.is_empty() {
+        return Ok(());
+    }
+    let present = cluster.configs(copy).await?;
+    for (name, value) in &options.configs {
+        let old = present.get(name).map_or("its default", |it| &it.value);
+        if old == value {
+            continue;
+        }
+        if begins && !options.dry_run {
+            let set = cluster.set_config(copy, name, Some(value)).await;
+            let remedy = format!("set {name}={value} in the target, or leave it out of -c");
+            set.map_err(|error| error.remedy(remedy))?;
+        }
+        context.note(match begins {
+            true => format!("topic \"{copy}\" in the target gets {name}={value} for {old}"),
+            false => format!(
+                "topic \"{copy}\" in the target keeps {old} for {name}: -c counts only when a \
+                 copy begins"
+            ),
+        });
+    }
+    Ok(())
+}
+
+/// Tells the user if the way back begins so late that the source may have dropped tombstones.
+pub(crate) async fn note_missed_tombstones(context: &Context<'_>, route: &Route) -> Result<()> {
+    let (cluster, topic) = (context.source, &route.source.name);
+    let Some(origins) = route.origins.as_ref().filter(|_| route.round.is_new) else {
+        return Ok(());
+    };
+    if !is_compacted(cluster, topic).await? {
+        return Ok(());
+    }
+    let kept = cluster.configs(topic).await?.remove(TOMBSTONE_RETENTION);
+    let kept_ms = kept.and_then(|it| it.value.parse::<u128>().ok());
+    let partition = &origins.partition(0);
+    let end = CheckpointLog { cluster, partition }.offsets().await?.end;
+    let last = cluster
+        .header_from(partition, end.saturating_sub(1))
+        .await?;
+    let finished_ms = last.and_then(|it| u128::try_from(it.max_timestamp_ms).ok());
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    if (finished_ms.zip(kept_ms)).is_some_and(|(at, kept)| at + kept <= now.as_millis()) {
+        context.note(format!(
+            "topic \"{topic}\": the copy into the source ended more than {TOMBSTONE_RETENTION} \
+             ago, so keys that were deleted there may stay in the target. To rule that out, \
+             delete the target topic and copy all of it"
+        ));
+    }
+    Ok(())
+}
+
+/// The configs of a source topic that its copy follows, by name.
+pub(crate) async fn followed_configs(
+    context: &Context<'_>,
+    source: &str,
+) -> Result<BTreeMap<String, String>> {
+    let configs = context.source.configs(source).await?.into_iter();
+    let followed = configs.filter(|(name, config)| {
+        let is_optional = config.is_override && OPTIONAL_CONFIGS.contains(&name.as_str());
+        (is_optional || ESSENTIAL_CONFIGS.contains(&name.as_str()))
+            && !context.options.configs.contains_key(name)
+    });
+    Ok(followed
+        .map(|(name, config)| (name, config.value))
+        .collect())
+}
+
+/// Tells the user where an existing copy keeps less than its source. Someone may have set it so.
+pub(crate) async fn note_differences(
+    context: &Context<'_>,
+    route: &Route,
+    originals: &BTreeMap<String, String>,
+) -> Result<()> {
+    let copies = context.target.configs(&route.target.name).await?;
+    let essential = ESSENTIAL_CONFIGS
+        .iter()
+        .filter(|name| **name != MAX_MESSAGE_BYTES);
+    for name in essential {
+        if let Some((original, copy)) = originals.get(*name).zip(copies.get(*name))
+            && *original != copy.value
+        {
+            let (topic, copy) = (&route.source.name, &copy.value);
+            context.note(format!(
+                "topic \"{topic}\" has {name}={original}, and its copy keeps {copy}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Copies the configs that have changed in the source since they were `known`.
+pub(crate) async fn copy_changes(
+    context: &Context<'_>,
+    topic: &str,
+    known: &mut BTreeMap<String, String>,
+) -> Result<()> {
+    let copy = format!("{}{topic}", context.options.prefix);
+    let now = followed_configs(context, topic).await?;
+    for name in ESSENTIAL_CONFIGS.iter().chain(OPTIONAL_CONFIGS) {
+        let value = now.get(*name);
+        if value == known.get(*name) {
+            continue;
+        }
+        let setting = context
+            .target
+            .set_config(&copy, name, value.map(String::as_str));
+        let shown = value.map_or("its default", String::as_str);
+        context.note(match setting.await {
+            Ok(()) => format!("topic \"{topic}\": {name} is {shown} in the copy too"),
+            Err(error) if error.kind == ErrorKind::Transient => return Err(error),
+            Err(error) => {
+                format!("topic \"{topic}\": {name} is {shown}, but not in the copy: {error}")
+            }
+        });
+    }
+    *known = now;
+    Ok(())
+}
+
+/// The largest batch that a topic takes.
+pub(crate) async fn batch_limit(cluster: &dyn Cluster, topic: &str) -> Result<usize> {
+    let config = cluster.configs(topic).await?.remove(MAX_MESSAGE_BYTES);
+    let limit = config.and_then(|config| config.value.parse().ok());
+    Ok(limit.unwrap_or(LARGEST_MESSAGE_BYTES))
+}
+
+pub(crate) async fn is_compacted(cluster: &dyn Cluster, topic: &str) -> Result<bool> {
+    let policy = cluster.configs(topic).await?.remove(CLEANUP_POLICY);
+    Ok(policy.is_some_and(|policy| policy.value.contains("compact")))
+}
+
+async fn accepts(cluster: &dyn Cluster, topic: &NewTopic, name: &str, value: &str) -> Result<bool> {
+    let trial = NewTopic {
+        configs: [(name.to_owned(), value.to_owned())].into(),
+        validate_only: true,
+        ..topic.clone()
+    };
+    match cluster.create_topic(&trial).await {
+        Err(error) if error.kind == ErrorKind::InvalidConfig => Ok(false),
+        result => result.map(|()| true),
+    }
+}

@@ -1,0 +1,58 @@
+//! Configs by which a copy keeps less than its source.
+
+use highwater_mirror::Options;
+
+use crate::changes::configure;
+use crate::way_back::failed_over;
+use crate::{Pair, TOPIC, copy, options};
+
+#[tokio::test]
+async fn records_that_only_the_target_deletes_are_announced_and_reported() {
+    let pair = Pair::new();
+    configure(&pair.source, "retention.bytes", "100");
+    assert!(pair.run().await.contains("-c retention.bytes=-1"));
+    pair.target.log(TOPIC).start = 2;
+    pair.source.log(TOPIC).start = 6;
+    assert!(pair.run().await.contains("deleted its offsets below 2"));
+    pair.source.log(TOPIC).start = 7;
+    assert_eq!(pair.run().await, "");
+}
+
+#[tokio::test]
+async fn chosen_configs_are_set_when_the_way_back_begins_and_not_later() {
+    let Pair { source, target } = &failed_over().await;
+    for (dry_run, expected, note) in [
+        (true, "7", "gets retention.ms=-1"),
+        (false, "-1", "gets retention.ms=-1"),
+        (false, "7", "keeps 7 for retention.ms"),
+    ] {
+        configure(source, "retention.ms", "7");
+        let chosen = Options {
+            configs: [("retention.ms".into(), "-1".into())].into(),
+            dry_run,
+            ..options()
+        };
+        let said = copy(target, source, chosen).await;
+        assert!(said.contains(note), "{said}");
+        assert_eq!(source.log(TOPIC).configs["retention.ms"], expected);
+    }
+}
+
+#[tokio::test]
+async fn another_policy_of_an_existing_target_is_named() {
+    let pair = Pair::new();
+    configure(&pair.source, "cleanup.policy", "compact");
+    configure(&pair.target, "cleanup.policy", "delete");
+    assert!(pair.run().await.contains("its copy keeps delete"));
+}
+
+#[tokio::test]
+async fn a_late_way_back_warns_of_missed_tombstones() {
+    for (kept_ms, warns) in [("0", true), ("86400000", false)] {
+        let Pair { source, target } = &failed_over().await;
+        configure(target, "cleanup.policy", "compact");
+        configure(target, "delete.retention.ms", kept_ms);
+        let said = copy(target, source, options()).await;
+        assert_eq!(said.contains("keys that were deleted"), warns, "{said}");
+    }
+}
