@@ -4745,6 +4745,9 @@ pub struct DescribeResponse {
     /// How it authenticates clients, as text to compare and to show; empty: it does not.
     #[prost(string, tag = "15")]
     pub client_auth: ::prost::alloc::string::String,
+    /// The settings that decide who a client is, each as `key = value`. Empty from older versions.
+    #[prost(string, repeated, tag = "16")]
+    pub identity_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The sender and the receiver of this stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -78,6 +78,7 @@ finding_reasons! {
     RemoteShared "REMOTE_SHARED"
     RemoteHeld "REMOTE_HELD"
     RemoteRestoreStuck "REMOTE_RESTORE_STUCK"
+    KafkaListenerMissing "KAFKA_LISTENER_MISSING"
 }
 
 impl FindingReason {

@@ -193,8 +193,8 @@ impl RevocationLists {
         self.check_one(&certificate, &webpki::spki_for_anchor(path.anchor()))
     }
 
-    /// Leaves out the authorities that another one of them has issued and revoked. A file of
-    /// authorities often holds a whole chain, and a path ends at the first one that is trusted.
+    /// Leaves out the authorities that another one of them has issued and revoked, and all below
+    /// them. A file often holds a whole chain, and a path ends at the first one that is trusted.
     pub fn unrevoked<'a>(&self, authorities: &[CertificateDer<'a>]) -> Vec<CertificateDer<'a>> {
         let is_revoked_by = |certificate: &CertificateDer<'_>, other: &CertificateDer<'_>| {
             let key =
@@ -208,7 +208,18 @@ impl RevocationLists {
                 .filter(|other| other.as_ref() != certificate.as_ref());
             others.any(|other| is_revoked_by(certificate, other))
         };
-        Vec::from_iter(authorities.iter().filter(|one| !is_revoked(one)).cloned())
+        let (mut dropped, mut kept): (Vec<_>, Vec<_>) =
+            authorities.iter().cloned().partition(|one| is_revoked(one));
+        while let Some(issuer) = dropped.pop() {
+            // The same key may be trusted through another certificate.
+            let is_orphan = |one: &CertificateDer<'_>| {
+                has_issued(&issuer, one) && !kept.iter().any(|other| has_issued(other, one))
+            };
+            let (orphans, rest): (Vec<_>, _) = kept.iter().cloned().partition(|it| is_orphan(it));
+            dropped.extend(orphans);
+            kept = rest;
+        }
+        kept
     }
 
     /// The lists that count and whose next update is before `now`, in seconds since the Unix epoch.
@@ -252,6 +263,15 @@ impl RevocationLists {
         }
         Ok(())
     }
+}
+
+fn has_issued(issuer: &[u8], certificate: &[u8]) -> bool {
+    let parsed = [issuer, certificate].map(x509_parser::parse_x509_certificate);
+    let [Ok((_, issuer)), Ok((_, certificate))] = parsed else {
+        return false;
+    };
+    certificate.issuer().as_raw() == issuer.subject().as_raw()
+        && (certificate.verify_signature(Some(issuer.public_key()))).is_ok()
 }
 
 /// The lists that no other one replaces.
@@ -454,6 +474,14 @@ mod tests {
             let lists = RevocationLists::parse(sample(list).as_bytes()).unwrap();
             assert_eq!(lists.unrevoked(&both), left, "{list}");
         }
+    }
+
+    #[test]
+    fn what_a_revoked_authority_has_issued_is_left_out_too() {
+        let all = certificates(joined(&["leaf", "intermediate", "root"]).as_bytes()).unwrap();
+        let list = sample("list-of-root-intermediate");
+        let lists = RevocationLists::parse(list.as_bytes()).unwrap();
+        assert_eq!(lists.unrevoked(&all), all[2..]);
     }
 
     #[test]

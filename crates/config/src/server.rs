@@ -208,6 +208,18 @@ impl ServerConfig {
     }
 }
 
+impl ServerConfig {
+    /// The hosts that the first listeners of clients advertise, where they have TLS.
+    #[must_use]
+    pub fn hosts_advertised_with_tls(&self) -> Vec<String> {
+        let (client, kafka) = (&self.client, &self.kafka);
+        let client = client.tls.then_some([&client.advertised, &client.address]);
+        let kafka = kafka.tls.then_some([&kafka.advertised, &kafka.address]);
+        let host = |both: [&String; 2]| Some(both.iter().find_map(|it| split_host_port(it))?.0);
+        client.into_iter().chain(kafka).filter_map(host).collect()
+    }
+}
+
 impl ListenerConfig {
     /// The host and port advertised to clients, given the bound address.
     #[must_use]

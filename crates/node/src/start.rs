@@ -396,6 +396,7 @@ fn me(config: &Config, recovered: &Recovered) -> LocalBroker {
         feature_level: LATEST_FEATURE_LEVEL,
         seeds: config.cluster.seeds.clone(),
         client_auth: auth_comparison::summary(&config.auth),
+        identity_settings: auth_comparison::identity_settings(&config.auth),
         was_empty: identity.cluster.is_none()
             && recovered.logs.is_empty()
             && recovered.controller.newest.is_none(),

@@ -23,6 +23,8 @@ pub struct LocalBroker {
     pub seeds: String,
     /// How it authenticates clients; empty: it does not.
     pub client_auth: String,
+    /// The settings that decide who a client is, each as `key = value`.
+    pub identity_settings: Vec<String>,
     /// Whether the data directory held nothing at the start: no cluster, no log.
     pub was_empty: bool,
 }
@@ -140,6 +142,7 @@ impl Identity {
             feature_level: self.me.feature_level,
             seeds: self.me.seeds.clone(),
             client_auth: self.me.client_auth.clone(),
+            identity_settings: self.me.identity_settings.clone(),
             is_empty: self.me.was_empty && cluster_id.is_none(),
             registration: self.registration.load().as_deref().cloned(),
             ..DescribeResponse::default()
@@ -177,6 +180,7 @@ mod tests {
             feature_level: 1,
             seeds: "1@a:1,2@b:2".to_owned(),
             client_auth: String::new(),
+            identity_settings: Vec::new(),
             was_empty: true,
         };
         Identity::new(me, None)

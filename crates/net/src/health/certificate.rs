@@ -56,7 +56,7 @@ pub(super) fn findings(tls: &Tls, now: u64) -> Vec<HealthFinding> {
 /// times are seconds since the Unix epoch.
 fn expiry(end: u64, now: u64) -> Option<HealthFinding> {
     const REMEDY: &str = "Replace the file that server.tls.certificate names, and the key with it: \
-        the broker reads them without a restart";
+        the broker reads them without a restart. Intermediate certificates in it count too";
     if now > end {
         let ago = Age(Duration::from_secs(now - end));
         let message = format!(

@@ -58,8 +58,8 @@ pub enum Problem {
     },
     /// The certificate has expired.
     #[error(
-        "it expired {ago} ago and is refused. Renew it; the broker reads a replaced file \
-         automatically"
+        "it expired {ago} ago and is refused. Renew it, with any intermediate certificate in its \
+         file; the broker reads a replaced file automatically"
     )]
     Expired {
         /// Since then.
@@ -81,6 +81,9 @@ pub enum Problem {
     /// wrong.
     #[error("brokers that trust what server.tls.peer_ca names would not accept it: {0}")]
     Untrusted(String),
+    /// A renewed certificate lacks a host that the broker advertises.
+    #[error("it is not for {0}, which this broker advertises: issue it for that name too")]
+    LostHost(String),
 }
 
 impl Problem {

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater_auth::certificate::Names;
 use highwater_auth::file::Content;
 use highwater_auth::revocation::{Refusal, RevocationLists};
 use highwater_auth::tls::{Form, Identity, certificates};
@@ -20,7 +19,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion
 
 use super::error::{Error, Problem};
 use super::lists::{Lists, OF_BROKERS, OF_CLIENTS};
-use super::names::{broker_name, dns_names};
+use super::names::{broker_name, dns_names, is_valid_for};
 use super::validity;
 use super::verifier::{self, Verifier};
 
@@ -49,6 +48,8 @@ pub(super) struct Source {
     peer_ca: Option<PathBuf>,
     peer_revoked: Option<PathBuf>,
     broker: BrokerId,
+    /// The hosts that clients with TLS are sent to.
+    hosts: Vec<String>,
 }
 
 /// The contents of the files.
@@ -95,7 +96,7 @@ pub(super) struct Material {
     pub(super) dial: Arc<ClientConfig>,
     pub(super) client_lists: Lists,
     pub(super) peer_lists: Lists,
-    /// The last second in which the certificate is valid, since the Unix epoch.
+    /// The last second in which the whole chain is valid, since the Unix epoch.
     pub(super) certificate_end: Option<u64>,
     /// The certificate of this broker, followed by those between it and its authority.
     chain: Vec<CertificateDer<'static>>,
@@ -119,6 +120,7 @@ impl Source {
             peer_ca: named(&tls.peer_ca).filter(|_| config.server.peer.tls),
             peer_revoked: named(&tls.peer_revoked).filter(|_| config.server.peer.tls),
             broker: BrokerId(config.broker_id),
+            hosts: config.server.hosts_advertised_with_tls(),
         }
     }
 
@@ -224,7 +226,6 @@ impl Material {
         };
         // Without a CA for brokers there is no TLS listener for them, and no peer is trusted.
         let trusted = of_brokers.clone().unwrap_or_else(RootCertStore::empty);
-        let names = Names::of(&identity.chain[0]);
         Ok(Self {
             clients: server(WITH_OTHERS, Arc::clone(&of_clients), HTTP_2)?,
             web: server(WITH_OTHERS, of_clients, HTTP_1)?,
@@ -233,7 +234,10 @@ impl Material {
             dial: Arc::new(client_config(&identity, trusted).map_err(wrong(CERTIFICATE))?),
             client_lists,
             peer_lists,
-            certificate_end: names.and_then(|names| names.not_after.try_into().ok()),
+            certificate_end: match previous.filter(|it| it.chain == identity.chain) {
+                Some(same) => same.certificate_end,
+                None => validity::end_of(&identity.chain, UnixTime::now()),
+            },
             chain: identity.chain,
             of_brokers,
             files,
@@ -247,6 +251,16 @@ impl Material {
             None => validity::check_for_clients(&self.chain, now),
         };
         checked.map_err(|problem| source.wrong(CERTIFICATE, problem))
+    }
+
+    /// Checks that the certificate is for each advertised host that the `previous` one is for.
+    pub(super) fn check_hosts(&self, previous: &Self, source: &Source) -> Result<(), Error> {
+        let (old, new) = (&previous.chain[0], &self.chain[0]);
+        let is_lost = |host: &&String| is_valid_for(old, host) && !is_valid_for(new, host);
+        match source.hosts.iter().find(is_lost) {
+            Some(host) => Err(source.wrong(CERTIFICATE, Problem::LostHost(host.clone()))),
+            None => Ok(()),
+        }
     }
 
     /// Whether other brokers are shown the certificate.

@@ -233,6 +233,7 @@ impl Tls {
         {
             return Err(error);
         }
+        material.check_hosts(&current, &self.source)?;
         let mut doubts = material.doubts_about_lists();
         match part {
             Part::Revocations => doubts.extend(material.client_lists.kept()),

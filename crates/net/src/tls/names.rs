@@ -2,7 +2,7 @@
 
 use highwater_auth::BROKER_NAME_PREFIX;
 use highwater_proto::BrokerId;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, ServerName};
 use webpki::EndEntityCert;
 
 /// The DNS name, among the subject alternative names of its certificate, by which a broker proves
@@ -24,6 +24,13 @@ pub(super) fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
                 .collect()
         },
     )
+}
+
+/// Whether a client that connects to `host` finds it in the certificate.
+pub(super) fn is_valid_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    let host = ServerName::try_from(host.trim_matches(['[', ']'])).ok();
+    let both = EndEntityCert::try_from(certificate).ok().zip(host);
+    both.is_some_and(|(it, host)| it.verify_is_valid_for_subject_name(&host).is_ok())
 }
 
 /// The brokers that a certificate speaks for. Whether it is to be trusted is another question.

@@ -341,6 +341,27 @@ fn a_renewed_certificate_that_others_would_refuse_leaves_the_old_one_in_force() 
 }
 
 #[test]
+fn a_renewed_certificate_must_keep_the_advertised_host() {
+    let authority = Authority::new();
+    let mut place = CertificateFolder::new(1, &["broker-1", "one.example"], &authority);
+    place.config.server.client.advertised = "one.example:7410".to_owned();
+    let tls = place.tls();
+    place.show(authority.issue(&["broker-1", "other.example"], |_| {}));
+    let refused = tls.take_up(Part::Own, UnixTime::now()).unwrap_err();
+    assert!(matches!(refused.problem, Problem::LostHost(_)), "{refused}");
+}
+
+#[test]
+fn a_chain_ends_with_the_next_of_its_certificates() {
+    let chain = [4000, 3000, 2020].map(|year| {
+        let (pem, _) = Authority::new().issue(&[], |it| it.not_after = date_time_ymd(year, 1, 1));
+        CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()
+    });
+    let end = validity::end_of(&chain, UnixTime::now());
+    assert_eq!(end, Some(32_503_680_000));
+}
+
+#[test]
 fn a_certificate_for_clients_only_never_keeps_a_broker_from_starting() {
     let authority = Authority::new();
     let mut place = CertificateFolder::new(1, &["b.example.com"], &authority);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use highwater_auth::certificate::Names;
 use highwater_auth::tls::Flaw;
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
@@ -45,6 +46,19 @@ pub(super) fn check_for_clients(
         Ok(()) | Err(Problem::Untrusted(_)) => Ok(()),
         wrong => wrong,
     }
+}
+
+/// The last second in which `chain` is valid, since the Unix epoch. An intermediate certificate
+/// that has expired by `now` does not count: files keep old cross-signatures that nobody needs.
+pub(super) fn end_of(chain: &[CertificateDer<'_>], now: UnixTime) -> Option<u64> {
+    let end = |one: &CertificateDer<'_>| u64::try_from(Names::of(one)?.not_after).ok();
+    let (own, intermediates) = chain.split_first()?;
+    let others = intermediates.iter().filter_map(end);
+    Some(
+        others
+            .filter(|it| *it >= now.as_secs())
+            .fold(end(own)?, u64::min),
+    )
 }
 
 fn verify(

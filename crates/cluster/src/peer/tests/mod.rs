@@ -157,6 +157,7 @@ impl TestBroker {
                 feature_level: 1,
                 seeds: String::new(),
                 client_auth: String::new(),
+                identity_settings: Vec::new(),
                 was_empty: false,
             },
             cluster_id: spec.cluster_id,

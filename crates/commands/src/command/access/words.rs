@@ -29,7 +29,14 @@ pub(super) struct RuleText {
     pub(super) literal: bool,
     #[serde(default)]
     pub(super) deny: bool,
+    #[serde(default, deserialize_with = "given_host")]
     pub(super) host: Option<String>,
+}
+
+/// A template whose variable is not set leaves `host:`, which must not stand for every address.
+fn given_host<'de, D: serde::Deserializer<'de>>(value: D) -> Result<Option<String>, D::Error> {
+    let empty = || serde::de::Error::custom("`host` is empty: give an address, or '*' for all");
+    Option::deserialize(value)?.ok_or_else(empty).map(Some)
 }
 
 impl RuleText {
@@ -150,4 +157,18 @@ pub(super) fn command(verb: &str, rule: &Rule) -> String {
     line.extend(text.deny.then_some(" --deny"));
     line.extend((rule.host != Host::ANY).then(|| format!(" --host {}", rule.host)));
     line
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_may_be_left_out_but_not_empty() {
+        let rule = "principal: ada\noperation: alter\nresource: cluster\n";
+        let read = |host| serde_saphyr::from_str::<RuleText>(&format!("{rule}{host}"));
+        assert_eq!(read("").unwrap().host, None);
+        assert_eq!(read("host: '*'").unwrap().host.unwrap(), "*");
+        assert!(read("host:\n").unwrap_err().to_string().contains("empty"));
+    }
 }
