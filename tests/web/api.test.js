@@ -343,6 +343,24 @@ test("a tail misses and repeats nothing when a leader is killed, and when its ow
   await cluster.boot(2);
 });
 
+test("a compressed body is refused", async () => {
+  await cluster.create("packed", 1);
+  const request = { body: "bytes", headers: { "content-encoding": "GZip" } };
+  assert.equal((await cluster.ask("POST /topics/packed/records?format=text", request)).status, 415);
+});
+
+test("a lower retention does not pass for harmless while a partition is down", async () => {
+  await cluster.create("partial", 3, { replicas: 1 });
+  await cluster.kill(3);
+  const body = { config: { "retention.ms": "7" }, dry_run: true };
+  const [change] = await until("a controller", async () => {
+    const { status, json } = await cluster.ask("PATCH /topics/partial", { body });
+    return status === 200 && json;
+  });
+  await cluster.boot(3);
+  assert.equal(change.may_lose_more, true);
+});
+
 test("without a majority, what is known is shown, and what is missing is said", async () => {
   await cluster.create("single", 3, { replicas: 1 });
   await produce(
@@ -361,6 +379,7 @@ test("without a majority, what is known is shown, and what is missing is said", 
   const page = await cluster.api("GET /topics/single/records");
   const lost = partitions.filter((it) => it.leader !== 1).map((it) => it.partition);
   assert.deepEqual([page.unavailable, page.is_complete], [lost, false]);
+  assert.equal((await cluster.ask("GET /topics/single/records?from=end")).status, 503);
   await Promise.all([cluster.boot(2), cluster.boot(3)]);
   let [records, cursor] = [page.records, page.cursor];
   await until("the other partitions", async () => {

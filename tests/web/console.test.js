@@ -238,6 +238,27 @@ test("a decoded record is sent again byte for byte, or encoded anew if it is edi
   );
 });
 
+test("a record that is sent again keeps its partition and the headers that are not edited", async () => {
+  await cluster.create("replays", 6);
+  const headers = [
+    { key: "binary", value: { base64: "AAAAyA==" } },
+    { key: "none", value: null },
+    { key: "trace", value: "failed\r\n at a.b(C.java:7) " },
+    { key: "x:retries", value: "3" },
+  ];
+  const body = { key: "ada", value: "job", partition: 0, headers };
+  await cluster.api("POST /topics/replays/records?keep_partitions", { body });
+  await visit("topics/replays");
+  await press("0");
+  await press("Send again");
+  const typed = dialog().locator("[name=headers]");
+  await typed.fill((await typed.inputValue()).replace("retries: 3", "retries: 0"));
+  await press("Produce", dialog());
+  await dialog().waitFor({ state: "detached" });
+  const { records } = await cluster.api("GET /topics/replays/records?partitions=0");
+  assert.deepEqual(records[1].headers, headers.with(3, { key: "x:retries", value: "0" }));
+});
+
 test("a share group shows its queues, what holds them up, and its configs", async () => {
   await cluster.create("mails", 1);
   await cluster.cli("produce mails", "hello\n");

@@ -146,6 +146,23 @@ test("JSON is produced through a schema, and searched and followed decoded", asy
   tail.close();
 });
 
+test("a filter finds what was produced, and tells of what it cannot decode", async (t) => {
+  const own = await Cluster.start({ count: 1 });
+  t.after(() => own.stop());
+  await own.create("sums", 1, { replicas: 1 });
+  const add = (name, schema) => ask(`POST /subjects/${name}/versions`, { schema }, 1, own);
+  await add("k", '"string"');
+  const { id } = await add("v", record("Sum", { name: "d", type: "double" }));
+  const cut = { value: { base64: Buffer.from([0, 0, 0, 0, id, 1]).toString("base64") } };
+  await own.api("POST /topics/sums/records", { body: cut });
+  const body = { key: '"ada"', value: '{"d":42}' };
+  await own.api("POST /topics/sums/records?key_schema=k&schema=v", { body });
+  const tail = await own.tail("/topics/sums/tail?from=start&decode&key=ada&field=d%3D42");
+  assert.match((await tail.next()).data.message, /offset 0 .* not decoded/);
+  assert.equal((await tail.next()).data.offset, 1);
+  tail.close();
+});
+
 test("a filter passes over no record while the registry does not answer", async (t) => {
   const own = await Cluster.start();
   t.after(() => own.stop());

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use highwater_client::{Admin, PartitionDescription, TopicDescription};
 use highwater_diagnosis::now_ms;
+use highwater_terminal::counted;
 use tokio::time::timeout;
 
 use crate::failure::Failure;
@@ -32,14 +33,45 @@ type Configs = BTreeMap<String, String>;
 /// A config and its new value; `None`: the default.
 pub(crate) type Change<'a> = (&'a str, Option<&'a str>);
 
+/// The records that fall outside retention.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Loss {
+    pub(crate) records: u64,
+    /// Whether there may be more, in partitions that did not answer.
+    pub(crate) is_uncounted: bool,
+}
+
+impl Loss {
+    const UNCOUNTED: Self = Self {
+        records: 0,
+        is_uncounted: true,
+    };
+
+    pub(crate) fn and(self, other: Self) -> Self {
+        Self {
+            records: self.records + other.records,
+            is_uncounted: self.is_uncounted || other.is_uncounted,
+        }
+    }
+
+    /// What the change does; `None` if it deletes nothing.
+    pub(crate) fn effect(self) -> Option<String> {
+        match (self.records, self.is_uncounted) {
+            (_, true) => Some("may delete records that cannot be counted now".to_owned()),
+            (0, false) => None,
+            (records, false) => Some(format!("deletes up to {}", counted(records, "record"))),
+        }
+    }
+}
+
 /// How many more records of these topics fall outside retention after the changes. Some may stay,
-/// because retention deletes whole segments and counts age from the append. Failed lookups are left
-/// out: a topic without leaders can still be changed, and the caller reports a missing topic.
+/// because retention deletes whole segments and counts age from the append. A topic without leaders
+/// can still be changed, and the caller reports a missing topic.
 pub(crate) async fn records_lost<'a>(
     admin: &Admin,
     topics: impl IntoIterator<Item = (&'a str, Vec<Change<'a>>)>,
-) -> u64 {
-    let mut lost = 0;
+) -> Loss {
+    let mut lost = Loss::default();
     for (name, changes) in topics {
         let is_about_retention = |(name, _): &Change<'_>| {
             name.contains("retention.") || *name == POLICY.0 || name.starts_with("remote.")
@@ -48,14 +80,13 @@ pub(crate) async fn records_lost<'a>(
             continue;
         }
         let of_topic = async {
-            let topic = admin.topic(name).await.ok()?;
-            records_lost_of(admin, &topic, &changes).await.ok()
+            match admin.topic(name).await {
+                Ok(topic) => records_lost_of(admin, &topic, &changes).await.ok(),
+                Err(error) => (!error.is_retriable()).then(Loss::default),
+            }
         };
-        lost += timeout(PATIENCE, of_topic)
-            .await
-            .ok()
-            .flatten()
-            .unwrap_or(0);
+        let counted = timeout(PATIENCE, of_topic).await.ok().flatten();
+        lost = lost.and(counted.unwrap_or(Loss::UNCOUNTED));
     }
     lost
 }
@@ -64,7 +95,7 @@ async fn records_lost_of(
     admin: &Admin,
     topic: &TopicDescription,
     changes: &[Change<'_>],
-) -> Result<u64, Failure> {
+) -> Result<Loss, Failure> {
     let mut older: Vec<Position> = Vec::new();
     if let Some(keep_ms) = lowered(&topic.configs, changes, RETENTION_MS) {
         let since = OffsetSpec::Time(now_ms().saturating_sub(keep_ms));
@@ -84,7 +115,11 @@ async fn records_lost_of(
         let uploaded = uploaded.map_or(0, |end| end.saturating_sub(partition.start.0));
         older.max(surplus).max(uploaded)
     });
-    Ok(lost.sum())
+    let lacks_sizes = topic.partitions.iter().any(|it| it.error.is_some());
+    Ok(Loss {
+        records: lost.sum(),
+        is_uncounted: lacks_sizes && (drops || keep_bytes.is_some()),
+    })
 }
 
 /// Whether the changes make a local limit delete uploaded records, or lower one that does.

@@ -172,6 +172,9 @@ impl Api {
         };
         let share = self.shares.of(&visitor.client.login);
         let body = body::read(self, &share.memory, body, most, &mut paid).await?;
+        if has_records {
+            body::check_is_plain(&request.headers)?;
+        }
         let query = request.uri.query().unwrap_or_default();
         let with_parameters = if has_records { &[][..] } else { &body };
         let mut parameters = Parameters::read(query, with_parameters, route.parameters)?;

@@ -1,7 +1,8 @@
 //! Reads the body of a request.
 
 use highwater_client::Reason;
-use http::StatusCode;
+use http::header::CONTENT_ENCODING;
+use http::{HeaderMap, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use tokio::time::error::Elapsed;
@@ -31,6 +32,18 @@ pub(crate) async fn read(
         collect(api, memory, body, most, paid),
     );
     reading.await.map_err(stalled)?
+}
+
+/// Refuses a compressed body, which would be stored as it is. Some clients name a charset there.
+pub(crate) fn check_is_plain(headers: &HeaderMap) -> Result<(), Error> {
+    const COMPRESSIONS: [&str; 6] = ["gzip", "x-gzip", "deflate", "br", "zstd", "compress"];
+    let values = headers.get_all(CONTENT_ENCODING).into_iter();
+    let mut names = values.flat_map(|it| it.to_str().unwrap_or_default().split(','));
+    if names.any(|name| COMPRESSIONS.contains(&&*name.trim().to_ascii_lowercase())) {
+        let message = "a compressed body is not read: send it without Content-Encoding";
+        return Err(Error::invalid(message).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
+    }
+    Ok(())
 }
 
 fn stalled(_: Elapsed) -> Error {

@@ -13,9 +13,11 @@ mod tail;
 use std::io::Write as _;
 
 use highwater_client::schemas::Part;
-use highwater_client::{ConsumedRecord, ConsumerBuilder, Header, TopicId};
+use highwater_client::{
+    Admin, ConsumedRecord, ConsumerBuilder, Header, Isolation, StartOffset, TopicId,
+};
 use highwater_commands::offset_spec::OffsetSpec;
-use highwater_commands::positions;
+use highwater_commands::positions::{self, Position};
 use highwater_formats::schemas::Decoded;
 use highwater_formats::{Record, json_record};
 use jiff::Timestamp;
@@ -33,6 +35,25 @@ use crate::error::Error;
 const MAX_BATCH_BYTES: usize = 16 << 20;
 /// Offsets that are looked up at once.
 const LOOKUPS_AT_ONCE: usize = 64;
+
+/// Where reading forward begins. An offset behind an open transaction is not beyond the end: the
+/// reader waits there.
+async fn find_start(
+    admin: &Admin,
+    topic: &str,
+    partition: u32,
+    from: OffsetSpec,
+) -> Result<Position, highwater_client::Error> {
+    let mut position = positions::find_one(admin, topic, partition, from).await?;
+    if position.offset > position.held.end {
+        let admin = admin.isolation(Isolation::Uncommitted);
+        let end = admin.find_offset(topic, partition, StartOffset::Latest);
+        if position.offset <= end.await?.offset.0 {
+            position.held.end = position.offset;
+        }
+    }
+    Ok(position)
+}
 
 /// The partitions that a request is about.
 struct Selection {

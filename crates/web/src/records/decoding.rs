@@ -60,6 +60,12 @@ impl Decoder {
         Decoded::default()
     }
 
+    /// The reasons, each once, why a filter has seen records undecoded.
+    pub(super) fn take_filter_notes(&self) -> Vec<String> {
+        let decoding = self.decoding.as_ref().filter(|_| self.is_filtered);
+        decoding.map(Decoding::take_notes).unwrap_or_default()
+    }
+
     /// Why records were left as they are.
     pub(super) fn into_notes(self) -> impl Iterator<Item = String> {
         let failure = self.failure.into_inner();

@@ -2,6 +2,7 @@
 
 use highwater_client::ConsumedRecord;
 use highwater_formats::json_field;
+use highwater_formats::schemas::Decoded;
 use memchr::memmem::Finder;
 
 use crate::error::Error;
@@ -44,7 +45,8 @@ impl Filter {
         })
     }
 
-    pub(super) fn passes(&self, record: &ConsumedRecord) -> bool {
+    pub(super) fn passes(&self, record: &ConsumedRecord, decoded: Decoded) -> bool {
+        let [is_key_decoded, is_value_decoded] = decoded.map(|schema| schema.is_some());
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         let has_header = |(name, wanted): &(String, Option<String>)| {
             record.headers.exact().any(|(key, value)| {
@@ -60,9 +62,18 @@ impl Filter {
                 || headers.any(|(key, value)| is_in(Some(&key)) || is_in(value.as_deref()))
         };
         let has_field = |(path, wanted): &(Vec<String>, String)| {
-            (value.and_then(|value| json_field(value, path))).is_some_and(|found| found == *wanted)
+            // A double that was produced as 42 is decoded as 42.0.
+            (value.and_then(|value| json_field(value, path))).is_some_and(|found| {
+                found == *wanted || is_value_decoded && found.strip_suffix(".0") == Some(wanted)
+            })
         };
-        (self.key.as_ref()).is_none_or(|wanted| key == Some(wanted.as_bytes()))
+        let has_key = |wanted: &String| {
+            let text = key
+                .filter(|_| is_key_decoded)
+                .and_then(|it| json_field(it, &[]));
+            key == Some(wanted.as_bytes()) || text.is_some_and(|text| text == *wanted)
+        };
+        self.key.as_ref().is_none_or(has_key)
             && self.header.as_ref().is_none_or(has_header)
             && self.contains.as_ref().is_none_or(contains)
             && self.field.as_ref().is_none_or(has_field)

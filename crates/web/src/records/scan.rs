@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use highwater_client::{Client, ConsumedRecord, StartOffset};
+use highwater_client::{Client, ConsumedRecord, Reason, StartOffset};
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_commands::positions;
 use highwater_formats::schemas::Decoded;
@@ -183,11 +183,25 @@ impl Run<'_> {
     /// `None` if the partition does not answer.
     async fn begin(&self, partition: u32, from: OffsetSpec) -> Result<Option<Lane>, Error> {
         let (scan, admin) = (self.scan, self.client.admin());
-        let finding = positions::find_one(&admin, &scan.selection.topic, partition, from);
+        let finding = async {
+            let topic = &scan.selection.topic;
+            match scan.is_backward {
+                true => positions::find_one(&admin, topic, partition, from).await,
+                false => super::find_start(&admin, topic, partition, from).await,
+            }
+        };
         let deadline = self.deadline.min(Instant::now() + PATIENCE);
         let position = match timeout_at(deadline, finding).await {
             Ok(Ok(position)) => position,
             Ok(Err(error)) if !error.is_retriable() => return Err(error.into()),
+            // A later page could not tell where the end is now.
+            _ if matches!(from, OffsetSpec::End) && !scan.is_backward => {
+                let message = format!(
+                    "partition {partition} does not tell where it ends: try again, or name the \
+                     others in `partitions`"
+                );
+                return Err(Error::new(Reason::LeaderNotAvailable, message));
+            }
             _ => {
                 self.page.borrow_mut().unavailable.push(partition);
                 return Ok(None);

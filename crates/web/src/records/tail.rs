@@ -86,7 +86,7 @@ impl Tail {
         let admin = client.admin();
         let lookups = selection.partitions.iter().map(|partition| {
             let resumed = cursor.offsets.get(partition).copied();
-            positions::find_one(
+            super::find_start(
                 &admin,
                 &topic,
                 *partition,
@@ -171,6 +171,9 @@ impl Tail {
             match received {
                 Some(Ok(mut record)) if self.feed.settle() => {
                     let decoded = self.decoder.apply(&mut record).await?;
+                    for message in self.decoder.take_filter_notes() {
+                        self.tell("note", &json!({"message": message}));
+                    }
                     self.add(&record, decoded);
                 }
                 Some(Ok(_)) => {}
@@ -189,7 +192,7 @@ impl Tail {
     /// Leaves the cursor before a record for which there is no memory.
     fn add(&mut self, record: &ConsumedRecord, decoded: Decoded) {
         let (partition, next) = (record.partition, record.offset + 1);
-        if !self.filter.passes(record) {
+        if !self.filter.passes(record, decoded) {
             self.cursor.offsets.insert(partition, next);
             return;
         }

@@ -69,23 +69,40 @@ async function stored(record) {
   return found;
 }
 
+/** A header on one line. @param {Schemas["Record"]["headers"][number]} header */
+const headerLine = ({ key, value }) => `${key}: ${plain(value)}`.replace(/\r\n?|\n/g, "\u21b5");
+
+/** What is typed in the place of `old`. @param {string} text @param {Schemas["Bytes"]} [old] */
+const edited = (text, old) => (old && typeof old === "object" ? { base64: text } : text);
+
+/**
+ * The headers of a text. A line that still shows one of `originals` stands for exactly that one.
+ * @param {string} text @param {Schemas["Record"]["headers"]} originals
+ */
+function typedHeaders(text, originals) {
+  const unused = [...originals];
+  const lines = text.split(/\r?\n/).filter((line) => line.trim());
+  return lines.flatMap((line) => {
+    const at = unused.findIndex((it) => headerLine(it) === line);
+    if (at >= 0) return unused.splice(at, 1);
+    const old = unused.find((it) => line.startsWith(`${it.key}: `));
+    const name = old?.key ?? line.split(":")[0] ?? "";
+    const value = line.slice(name.length + 1).trim();
+    const key = old?.key ?? name.trim();
+    return [{ key, value: edited(old ? value.replaceAll("\u21b5", "\n") : value, old?.value) }];
+  });
+}
+
 /**
  * A button that produces a record. What is not edited is sent as `like` has it, byte for byte.
  * @param {{topic: string, label: string, kind?: string, like?: Schemas["Record"],
  *   onDone?: () => void}} props
  */
 export function Produce({ topic, label, kind, like, onDone }) {
-  const headers = like?.headers.map((it) => `${it.key}: ${plain(it.value)}`).join("\n") ?? "";
+  const headers = like?.headers.map(headerLine).join("\n") ?? "";
   const [key, value] = [plain(like?.key ?? null), plain(like?.value ?? null)];
   /** Fields change line ends. @param {string} a @param {string} b */
   const isSame = (a, b) => like && a.replace(/\r\n?/g, "\n") === b.replace(/\r\n?/g, "\n");
-  /** @param {string} text @param {Schemas["Bytes"] | undefined} old */
-  const edited = (text, old) => (old && typeof old === "object" ? { base64: text } : text);
-  /** @param {string} line */
-  const header = (line) => {
-    const [name = "", ...rest] = line.split(":");
-    return { key: name.trim(), value: rest.join(":").trim() };
-  };
   /** @param {string} name @param {string} defaultValue @param {number} rows */
   const area = (name, defaultValue, rows) =>
     h("textarea", { name, defaultValue, rows, spellcheck: false });
@@ -108,7 +125,11 @@ export function Produce({ topic, label, kind, like, onDone }) {
       like?.key_schema && schema("key"),
       schema("value"),
       labelled("Headers", area("headers", headers, 2), "One on each line, as name: value"),
-      field("Partition", "partition", { type: "number", min: 0, placeholder: "by the key" }),
+      field("Partition", "partition", {
+        type: "number",
+        min: 0,
+        placeholder: like ? `${like.partition}, unless the key or topic changes` : "by the key",
+      }),
       check("Send null as the value, which deletes the key in a compacted topic", "tombstone"),
     ],
     apply: async ({ to = topic, tombstone, partition, ...entered }) => {
@@ -128,10 +149,11 @@ export function Produce({ topic, label, kind, like, onDone }) {
         schemas.key_schema && "__key_schema_id",
         schemas.schema && "__value_schema_id",
       ];
-      const lines = newHeaders.split("\n").filter((line) => line.trim());
-      const all = isSame(newHeaders, headers) ? (old?.headers ?? []) : lines.map(header);
+      const all = typedHeaders(newHeaders, old?.headers ?? []);
+      // Its producer may have placed the key in another way.
+      const ownPartition = keepsKey && to === topic ? like?.partition : undefined;
       const record = {
-        partition: partition ? Number(partition) : undefined,
+        partition: partition ? Number(partition) : ownPartition,
         key: keepsKey ? old?.key : edited(newKey, like?.key) || null,
         value: keepsValue ? old?.value : edited(newValue, like?.value),
         headers: all.filter((it) => !it.key || !outdated.includes(it.key)),

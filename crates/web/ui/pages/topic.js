@@ -91,10 +91,11 @@ function Delete({ topic: { topic } }) {
     verb: "Delete",
     confirm: topic,
     preview: async () => {
-      const { data } = await change("delete", "/topics/{topic}", { topic, dry_run: true });
+      const { data, notes } = await change("delete", "/topics/{topic}", { topic, dry_run: true });
       id.current = data.topic_id;
       const lost = `${counted(data.records, "record")} in ${counted(data.partitions, "partition")}`;
-      return notice("warning", `This deletes ${lost}. It cannot be undone.`);
+      const doubts = notes.filter((it) => it.startsWith("warning")).map((it) => h("p", null, it));
+      return notice("warning", `This deletes ${lost}. It cannot be undone.`, doubts);
     },
     apply: async () => {
       await change("delete", "/topics/{topic}", { topic, topic_id: id.current });
@@ -293,6 +294,7 @@ function Alter({ topic, config: { name, value, documentation }, onDone }) {
       const { data } = await alter(to, true);
       const lost = data[0]?.records_lost ?? 0;
       const losses = lost > 0 ? [`deletes up to ${counted(lost, "record")}`] : [];
+      if (data[0]?.may_lose_more) losses[0] = "may delete records that cannot be counted now";
       if (name === "cleanup.policy" && to?.includes("compact") && !value.includes("compact")) {
         losses.push("deletes all but the last record of each key");
       }

@@ -2,7 +2,6 @@
 
 use clap::Args;
 use highwater_client::Admin;
-use highwater_terminal::counted;
 
 use super::plan::{Action, Plan, Step};
 use super::report::{by_topic, summary, text};
@@ -56,13 +55,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let lost = records_lost(&admin, plan.steps.iter().filter_map(Step::to_configs)).await;
     let deletes = plan.steps.iter().any(Step::deletes);
     let cluster = context.cluster();
-    let lost = match lost {
-        0 => String::new(),
-        lost => format!(
-            "; retention is lowered, which deletes up to {}",
-            counted(lost, "record")
-        ),
-    };
+    let lowered = |effect| format!("; retention is lowered, which {effect}");
+    let lost = lost.effect().map_or_else(String::new, lowered);
     if deletes || !lost.is_empty() {
         context.note(&format!("at {cluster}: {}{lost}", summary(&topics)));
     }

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use highwater_client::{Admin, ConfigChanges, PartitionPlacement, Reassignment, TopicDescription};
-use highwater_terminal::{Table, counted, parse_at_least_one};
+use highwater_terminal::{Table, parse_at_least_one};
 use serde::Serialize;
 
 use super::selection::{LongSelection, Selection};
@@ -15,7 +15,7 @@ use crate::explain::explain;
 use crate::failure::Failure;
 use crate::ownership::Ownership;
 use crate::pair;
-use crate::retention_change::records_lost;
+use crate::retention_change::{Loss, records_lost};
 
 /// The error heading if the whole command fails.
 const WHAT: &str = "cannot alter topics";
@@ -78,6 +78,9 @@ struct Changed {
     to: Option<String>,
     /// The most records that all changes of its topic let retention delete.
     records_lost: u64,
+    /// Whether there may be more, in partitions that did not answer.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    may_lose_more: bool,
 }
 
 /// How the number of replicas is called beside the configs.
@@ -107,10 +110,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     for name in &names {
         losses.push(records_lost(&admin, [(name.as_str(), options.to_configs())]).await);
     }
-    let lost = losses.iter().sum();
-    if lost > 0 {
-        let lost = counted(lost, "record");
-        let deed = format!("alter {}, which deletes up to {lost}", names.join(", "));
+    let lost = losses.iter().copied().fold(Loss::default(), Loss::and);
+    if let Some(effect) = lost.effect() {
+        let deed = format!("alter {}, which {effect}", names.join(", "));
         match dry_run {
             true => context.note(&format!("at {}: {deed}", context.cluster())),
             false => consent.ask_of_cluster(context, WHAT, &deed)?,
@@ -164,7 +166,7 @@ async fn alter(
     context: &CommandContext,
     name: &str,
     options: &Changes,
-    lost: u64,
+    lost: Loss,
 ) -> Result<Vec<Changed>, Failure> {
     let what = format!("cannot alter topic \"{name}\"");
     let before = match admin.topic(name).await {
@@ -210,7 +212,7 @@ impl Changes {
         changes
     }
 
-    fn compared_with(&self, before: &TopicDescription, records_lost: u64) -> Vec<Changed> {
+    fn compared_with(&self, before: &TopicDescription, lost: Loss) -> Vec<Changed> {
         let set = self.configs.iter().map(|(name, value)| (name, Some(value)));
         let unset = self.unset.iter().map(|name| (name, None));
         let replicas = self.replicas.map(|to| Changed {
@@ -218,7 +220,8 @@ impl Changes {
             config: REPLICAS.to_owned(),
             from: Some(before.replication_factor.to_string()),
             to: Some(to.to_string()),
-            records_lost,
+            records_lost: lost.records,
+            may_lose_more: lost.is_uncounted,
         });
         set.chain(unset)
             .map(|(config, to)| Changed {
@@ -226,7 +229,8 @@ impl Changes {
                 config: config.clone(),
                 from: before.configs.get(config).cloned(),
                 to: to.cloned(),
-                records_lost,
+                records_lost: lost.records,
+                may_lose_more: lost.is_uncounted,
             })
             .chain(replicas)
             .collect()
