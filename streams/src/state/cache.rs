@@ -7,7 +7,7 @@
 //! value: M in postcard | V as `Format` writes it
 //! ```
 
-use super::{Format, HashMap, Store, Stored, parts};
+use super::{Format, HashMap, RoundTrips, Store, Stored, parts};
 use crate::error::{Error, Result, catch_panic};
 use crate::task::{Setup, StateLog};
 use crate::{BoxError, Key};
@@ -66,7 +66,7 @@ pub(crate) struct Cache<K, M, V> {
     /// Every entry has a slot, so a miss needs no read.
     is_complete: bool,
     stored_bytes: usize,
-    written: u64,
+    round_trips: RoundTrips,
     since_flush: Traffic,
 }
 
@@ -106,7 +106,7 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             reported: 0,
             deleted: Vec::new(),
             stored_bytes: 0,
-            written: 0,
+            round_trips: RoundTrips::default(),
             since_flush: Traffic::default(),
         }
     }
@@ -281,11 +281,7 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             postcard::to_io(meta, &mut bytes)?;
             let start = bytes.len();
             self.format.write(value, &mut bytes)?;
-            // State that cannot be read back would show only at the next start.
-            self.written += 1;
-            if self.written.is_power_of_two() {
-                self.format.check(&bytes[start..])?;
-            }
+            (self.round_trips).note(&self.format, value, &bytes[start..])?;
             parts::write(log, &stored_key, Some(&bytes), old_bytes)?;
             slot.stored_bytes = stored_key.len() + bytes.len();
             self.stored_bytes += slot.stored_bytes;

@@ -17,10 +17,12 @@ use serde::de::DeserializeOwned;
 use super::earlier::Earlier;
 use super::{nulls, shape};
 use crate::BoxError;
-use crate::error::catch_panic;
 
 /// What an app can keep as state or move between partitions. Implemented for every type with these
 /// bounds, so deriving `Serialize` and `Deserialize` is enough.
+///
+/// The two must agree: a field that is skipped is not kept, and an app warns if it finds that a
+/// value would be read back as another.
 pub trait Stored: Serialize + DeserializeOwned + Send + 'static {}
 
 impl<T: Serialize + DeserializeOwned + Send + 'static> Stored for T {}
@@ -86,17 +88,6 @@ impl<T: Stored> Format<T> {
             Some(_) => nulls::read(value),
             None => Err("it was written as another type, which `state_from` can convert".into()),
         }
-    }
-
-    /// Fails if what [`Format::write`] has written cannot be read.
-    pub(crate) fn check(&self, bytes: &[u8]) -> Result<(), String> {
-        let read = catch_panic(|| self.read(bytes).map(drop).map_err(|it| it.to_string()));
-        read.flatten().map_err(|error| {
-            format!(
-                "its type cannot read what it writes ({error}). `Serialize` and `Deserialize` must \
-                 agree, so a `deserialize_with` needs a `serialize_with`"
-            )
-        })
     }
 
     /// Whether values with this id are of this type, or of it before it gained optional fields.

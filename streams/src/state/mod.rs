@@ -9,12 +9,14 @@ mod earlier;
 mod format;
 mod nulls;
 mod parts;
+mod round_trip;
 mod shape;
 mod store;
 
 pub(crate) use self::cache::{Cache, Persist};
 pub use self::format::Stored;
 pub(crate) use self::format::{Format, Upgrade};
+pub(crate) use self::round_trip::RoundTrips;
 pub(crate) use self::store::{Change, Checkpoint, Landmark, Store, Visit};
 
 pub(crate) type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::source::source;
 use crate::error::{Error, Result};
-use crate::state::Format;
+use crate::state::{Format, RoundTrips};
 use crate::task::{Announce, Decoded, Occasion, Pass, Step, TopicWriter, check_state_key};
 use crate::time::{Mark, Provisional};
 use crate::topic::key_bytes;
@@ -32,6 +32,7 @@ pub(crate) fn mover<K: Key, V: Value + Stored>(is_table: bool) -> Mover {
         sink: Arc::new(move |_| {
             Ok(Box::new(Sender::<K, V> {
                 format: Format::new(&[]),
+                round_trips: RoundTrips::default(),
                 is_table,
                 sent: Vec::new(),
                 watermark: Time::MIN,
@@ -105,6 +106,7 @@ fn decode<K: Key, V: Stored>(
 
 struct Sender<K, V> {
     format: Format<V>,
+    round_trips: RoundTrips,
     is_table: bool,
     /// The last report that this instance of the task sent to each partition.
     sent: Vec<Option<Report>>,
@@ -190,7 +192,10 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
             }
             value.clear();
             postcard::to_io(&Envelope::Event(event.time), &mut value)?;
+            let start = value.len();
             self.format.write(&event.value, &mut value)?;
+            // The receiver reports an event that it cannot read.
+            drop((self.round_trips).note(&self.format, &event.value, &value[start..]));
             writer.write(partition, now, key, Some(&value), headers)
         })
     }
