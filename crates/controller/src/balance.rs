@@ -21,7 +21,7 @@ use highwater_proto::{BrokerId, PartitionIndex};
 use planner::{Load, Placed, Planner, count};
 
 use crate::command::{Command, MoveReplicas, PartitionMove};
-use crate::image::{BrokerState, ClusterImage, Topic};
+use crate::image::{Broker, BrokerState, ClusterImage, Topic};
 use crate::machine::MOVES_UNDER_WAY;
 
 /// Counts are nearly even if a plan changes none by more than one in so many.
@@ -114,6 +114,16 @@ impl ClusterImage {
         draining.or_else(|| expected.next().map(Obstacle::Down))
     }
 
+    /// The brokers that Kafka's clients cannot reach, if they can reach any.
+    pub fn without_kafka_listener(&self) -> BTreeSet<BrokerId> {
+        let has_one = |it: &Broker| it.listeners.iter().any(|it| it.name.starts_with("kafka/"));
+        let lacking = self.brokers().filter(|it| !has_one(it)).map(|it| it.id);
+        match self.brokers().any(|it| has_one(it)) {
+            true => lacking.collect(),
+            false => BTreeSet::new(),
+        }
+    }
+
     /// Plans the moves that balance the cluster. Partitions that are being changed count where they
     /// will be. It visits every partition.
     pub fn plan_balance(&self, absence: &Absence, disks: &Disks) -> BalancePlan {
@@ -137,6 +147,12 @@ impl ClusterImage {
         if pools.iter().all(|pool| pool.before == pool.after) {
             if self.obstacle_to_balancing(absence).is_some() {
                 return BalancePlan::default();
+            }
+            // A broker that lacks what others have could not serve what it gets.
+            for lacking in [&self.without_kafka_listener(), &disks.without_bucket] {
+                if !planner.brokers.is_subset(lacking) {
+                    planner.brokers = &planner.brokers - lacking;
+                }
             }
             let causes = pools.iter_mut().map(|pool| pool.balance(&mut planner));
             cause = causes.flatten().min();

@@ -20,6 +20,7 @@ use super::racks::Racks;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct BrokerLoad {
     is_down: bool,
+    is_in_maintenance: bool,
     replicas: usize,
     preferred_leaders: usize,
 }
@@ -38,6 +39,7 @@ impl Placement {
     pub(super) fn new(image: &ClusterImage, avoid: &BTreeSet<BrokerId>, room: Room) -> Self {
         let place = |broker: &super::Broker| BrokerLoad {
             is_down: avoid.contains(&broker.id),
+            is_in_maintenance: image.is_in_maintenance(broker.id),
             replicas: image.tally.of(broker.id).coming,
             preferred_leaders: image.tally.of(broker.id).preferred_leaders,
         };
@@ -99,7 +101,11 @@ impl Placement {
         let fits = |id| self.room.fit(id, bytes) != Fit::Over;
         let company = |id| self.racks.neighbours(id, &staying);
         let keeps_racks = |id| may_wait && fits(id) && company(id) <= company(old);
-        let id = (self.best(&staying, bytes, keeps_racks))
+        // A move to a broker in maintenance waits if that stops, as it never counts as dead.
+        let is_steady = |id| !self.places[&id].is_down && !self.places[&id].is_in_maintenance;
+        let is_ideal = |id| is_steady(id) && fits(id) && company(id) <= company(old);
+        let id = (self.best(&staying, bytes, is_ideal))
+            .or_else(|| self.best(&staying, bytes, keeps_racks))
             .or_else(|| self.best(&staying, bytes, fits))?;
         Some(self.take(id, bytes))
     }
@@ -182,6 +188,21 @@ mod tests {
             places: places.collect(),
             racks: Racks::new(brokers.map(|(id, name)| (id, name.as_deref(), true))),
             room: Room::default(),
+        }
+    }
+
+    #[test]
+    fn a_broker_in_maintenance_succeeds_only_if_no_other_can() {
+        for (count, heir) in [(3, 3), (2, 2)] {
+            let mut placement = placement(&vec![None; count], &BTreeSet::new());
+            placement.places.remove(&BrokerId(1));
+            placement
+                .places
+                .entry(BrokerId(2))
+                .or_default()
+                .is_in_maintenance = true;
+            let found = placement.succeed(BrokerId(1), &[BrokerId(1)], 0, true);
+            assert_eq!(found, Some(BrokerId(heir)));
         }
     }
 

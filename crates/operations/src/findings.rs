@@ -20,6 +20,7 @@ pub fn partition_findings(partitions: &Partitions, redundancy: &Redundancy) -> V
         compaction_stuck(partitions),
         refusing_producers(partitions),
         rack_exposed(&redundancy.exposure).filter(|_| leads_controller),
+        kafka_listener_missing(partitions),
     ];
     findings.into_iter().flatten().collect()
 }
@@ -47,6 +48,16 @@ pub(crate) fn crash_loop(absence: &Absence) -> Option<HealthFinding> {
          its replicas are built on others. Its log says why it ends"
     );
     (!brokers.is_empty()).then(|| finding(HealthState::Warning, FindingReason::CrashLoop, message))
+}
+
+/// The finding that Kafka's clients reach other brokers, and not this one.
+fn kafka_listener_missing(partitions: &Partitions) -> Option<HealthFinding> {
+    let lacking = partitions.cluster.image().without_kafka_listener();
+    let message = "other brokers have a Kafka listener and this one has none, so Kafka's clients \
+                   cannot reach the partitions and groups that it leads. Restart it with \
+                   --kafka-listen";
+    let (state, reason) = (HealthState::Warning, FindingReason::KafkaListenerMissing);
+    (lacking.contains(&partitions.me())).then(|| finding(state, reason, message.to_owned()))
 }
 
 /// The finding that groups have no coordinator, if it applies.

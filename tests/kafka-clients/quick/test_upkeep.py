@@ -139,6 +139,15 @@ def test_three_brokers_grow_to_five_on_request(tmp_path: Path, group: str) -> No
         wait_for("no gauge", lambda: cluster.metric(1, 'highwater_peer_up{broker="5"}') is None)
 
 
+def test_a_broker_without_a_kafka_listener_is_named_and_gets_nothing(tmp_path: Path) -> None:
+    with growing(tmp_path, "abcd", 3) as (cluster, client):
+        client.create_topic(8)
+        cluster.configure(4, {"server.kafka.address": ""})
+        cluster.start(4)
+        wait_for("the finding alone", lambda: reasons(cluster) == {"KAFKA_LISTENER_MISSING"})
+        assert cluster.cli_json("cluster balance --dry-run") == []
+
+
 def test_what_was_made_without_a_rack_is_found_and_spread(tmp_path: Path, group: str) -> None:
     with growing(tmp_path, "aabbc", 4) as (cluster, client):
         topic = client.create_topic(4)

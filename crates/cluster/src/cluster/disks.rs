@@ -63,8 +63,13 @@ impl DiskSurvey {
         let up = image.brokers().filter(|it| !absence.down.contains(&it.id));
         let asking = Vec::from_iter(up.map(|broker| self.ask(broker.id)));
         let answers = try_join_all(asking).await?;
+        let finds_bucket = |id: &BrokerId| match *id == self.peers.me().broker {
+            true => self.peers.reads_bucket(),
+            false => self.peers.peer_reads_bucket(*id),
+        };
+        let (ids, mut disks) = (image.brokers().map(|it| it.id), Disks::default());
+        disks.without_bucket = ids.filter(|id| !finds_bucket(id)).collect();
         blocking(move || {
-            let mut disks = Disks::default();
             for (broker, disk) in answers.into_iter().flatten() {
                 let logs = disk.group_ids.into_iter().map(GroupId).zip(disk.log_bytes);
                 disks.add(broker, disk.free_bytes, logs, percent);
@@ -109,8 +114,9 @@ impl DiskSurvey {
                 (here.group.0, all.saturating_sub(uploaded))
             });
             let (group_ids, log_bytes) = logs.unzip();
+            let room_bytes = space.free_bytes + space.spare_bytes + uploaded_bytes;
             wire::DescribeDiskResponse {
-                free_bytes: (space.free_bytes + uploaded_bytes).saturating_sub(space.floor_bytes),
+                free_bytes: room_bytes.saturating_sub(space.floor_bytes),
                 group_ids,
                 log_bytes,
             }

@@ -1,6 +1,6 @@
 //! How much each broker's disk holds and may hold.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_consensus::GroupId;
 use highwater_proto::BrokerId;
@@ -19,6 +19,8 @@ pub struct Disks {
     used: BTreeMap<BrokerId, u64>,
     /// The bytes of each partition's largest replica.
     sizes: BTreeMap<GroupId, u64>,
+    /// The brokers that find no bucket.
+    pub without_bucket: BTreeSet<BrokerId>,
 }
 
 impl Disks {

@@ -370,6 +370,17 @@ fn replicas_that_a_dead_broker_was_to_add_are_added_elsewhere() {
 }
 
 #[test]
+fn a_broker_without_the_bucket_of_the_others_gets_nothing() {
+    let controller = with_racks("ab", &[&[1][..]; 4]);
+    for (lacking, moves) in [(&[2][..], 0), (&[1, 2], 2)] {
+        let mut disks = Disks::default();
+        (disks.without_bucket).extend(lacking.iter().copied().map(BrokerId));
+        let plan = controller.image().plan_balance(&absent(&[], &[]), &disks);
+        assert_eq!(plan.moves.len(), moves);
+    }
+}
+
+#[test]
 fn a_replica_that_is_on_its_way_out_makes_no_room_yet() {
     let mut controller = with_racks("ab", &[&[1][..]; 4]);
     controller.done(placed("b", 2, &[&[2], &[2]]));
