@@ -70,6 +70,12 @@ pub(super) fn lost(mut offset_count: u64) -> Vec<Entry> {
     entries
 }
 
+/// Whether a frame stands for an entry that a repair has given up. Those of [`lost`] replace
+/// nothing: they have offsets, and fill no bytes.
+pub(super) fn is_given_up(frame: &Frame) -> bool {
+    frame.kind == FrameKind::Lost && (frame.offset_count == 0 || !frame.payload.is_empty())
+}
+
 fn lost_data(offset_count: u32, max_timestamp_ms: i64) -> Bytes {
     let mut data = [0; LOST_BYTES];
     data[..4].copy_from_slice(&offset_count.to_le_bytes());

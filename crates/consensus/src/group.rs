@@ -416,6 +416,7 @@ impl Group {
     }
 
     fn fetched(&mut self, contexts: Vec<GetEntriesContext>, frames: Vec<Frame>) {
+        self.node.mut_store().note_lost(&frames, self.applied.0);
         let entries = frames.into_iter().map(entry::from_frame).collect();
         self.node.mut_store().set_fetched(entries);
         for context in contexts {

@@ -13,7 +13,7 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
-use highwater_storage::{HardState, Log, Offset, RaftIndex, Term};
+use highwater_storage::{Frame, HardState, Log, Offset, RaftIndex, Term};
 use raft::eraftpb::{ConfState, Entry, Snapshot};
 use raft::{GetEntriesContext, RaftState, StorageError};
 
@@ -49,6 +49,8 @@ pub(super) struct LogStorage {
     /// Followers that lack entries below this index get a snapshot, although the log has the
     /// entries.
     copy_below: RaftIndex,
+    /// The same for an applied entry that a repair has given up: only the state has its effects.
+    lost_below: RaftIndex,
     /// Whether that currently also applies to a follower with an empty log.
     newcomer_copies: bool,
     /// Whether it always does, because the copy may leave out records that are offloaded.
@@ -84,6 +86,7 @@ impl LogStorage {
             wanted: RefCell::default(),
             offered: None,
             copy_below: RaftIndex(0),
+            lost_below: RaftIndex(0),
             newcomer_copies: false,
             has_offloaded: false,
         }
@@ -134,6 +137,14 @@ impl LogStorage {
         self.copy_below = index;
     }
 
+    /// Looks among `frames` that were read for a follower for those that it must not replay.
+    pub(super) fn note_lost(&mut self, frames: &[Frame], applied: RaftIndex) {
+        let is_lost = |frame: &&Frame| frame.index <= applied && entry::is_given_up(frame);
+        if let Some(lost) = frames.iter().rfind(is_lost) {
+            self.lost_below = self.lost_below.max(lost.index.next());
+        }
+    }
+
     /// Sets whether a follower that lacks the first entry gets a snapshot instead.
     pub(super) fn set_newcomer_copies(&mut self, newcomer_copies: bool) {
         self.newcomer_copies = newcomer_copies;
@@ -146,7 +157,8 @@ impl LogStorage {
     /// Whether a follower that lacks the entry at `low` must get a snapshot instead.
     fn is_for_snapshot(&self, low: u64) -> bool {
         let copies_empty = self.newcomer_copies || self.has_offloaded;
-        self.offered.is_some() || low < self.copy_below.0 || copies_empty && low == 1
+        let copy_below = self.copy_below.max(self.lost_below);
+        self.offered.is_some() || low < copy_below.0 || copies_empty && low == 1
     }
 
     /// Evicts entries up to `applied`: they are in the log and unlikely to be read soon.

@@ -55,6 +55,7 @@ pub struct Queues {
     caught_up_at: AtomicU64,
     /// A feeder leaves only while this is locked and no call waits for it, so none is lost.
     feeders: Mutex<HashMap<FeederId, mpsc::Sender<Call>>>,
+    couriers: dead_letters::OwnCouriers,
 }
 
 impl Queues {
@@ -72,6 +73,7 @@ impl Queues {
             clock,
             caught_up_at: AtomicU64::new(0),
             feeders: Mutex::default(),
+            couriers: Mutex::default(),
         }
     }
 

@@ -8,7 +8,7 @@ import pytest
 from confluent_kafka import KafkaException, Producer
 
 from harness.brokers import Highwater, binary
-from harness.processes import TIMEOUT_S, require, run
+from harness.processes import TIMEOUT_S, require, run, wait_for
 from harness.rdkafka import Client
 
 # The start of an abort marker's record, up to the length of its value.
@@ -37,6 +37,11 @@ def damage(folder: Path, content: bytes, place: Callable[[bytes], slice]) -> str
     return segment.parent.name.split("-")[1]
 
 
+def between(data: bytes, before: bytes, after: bytes) -> slice:
+    """The frames between those that hold these contents."""
+    return slice(data.find(FRAME, data.index(before)), data.rfind(FRAME, 0, data.index(after)))
+
+
 def give_up(folder: Path, content: bytes) -> None:
     """Damages the first entry that holds `content`, and accepts its loss."""
     damage(folder, content, lambda data: slice(data.index(content), data.index(content) + 1))
@@ -49,18 +54,30 @@ def give_up(folder: Path, content: bytes) -> None:
 def test_a_transaction_without_its_end_does_not_share_the_next_outcome(
     tmp_path: Path, before: bytes, after: bytes, offset: int
 ) -> None:
-    def between(data: bytes) -> slice:
-        return slice(data.find(FRAME, data.index(before)), data.rfind(FRAME, 0, data.index(after)))
-
     with Highwater(tmp_path) as broker:
         broker.cli("topic create t")
         Client(broker.bootstrap).transact("t", ["first", "aborted", "second"])
         broker.kill(1)
-        log = damage(tmp_path, before, between)
+        log = damage(tmp_path, before, lambda data: between(data, before, after))
         report = repair(tmp_path, *([f"--committed={log}:0"] if before == b"first" else []))
         assert re.findall(r"the transaction from offset (\d+)", report) == [str(offset)]
         broker.start(1)
         assert committed(broker) == ["first", "second"]
+
+
+def test_later_replicas_keep_the_outcome_of_a_lost_commit(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 2, {"cluster.balancing": "off"}) as cluster:
+        cluster.cli("topic create t -r 1")
+        cluster.cli("cluster move t 0 --to 1 --wait")
+        Client(cluster.bootstrap).transact("t", ["first", "aborted", "second"])
+        cluster.stop(1)
+        damage(tmp_path, b"first", lambda data: between(data, b"first", b"aborted"))
+        repair(tmp_path)
+        cluster.start(1)
+        for broker in (2, 1):
+            cluster.cli("cluster health --wait")
+            cluster.cli(f"cluster move t 0 --to {broker} --wait")
+            wait_for("both commits", lambda: committed(cluster) == ["first", "second"])
 
 
 def test_a_queue_whose_opening_is_lost_is_opened_again(tmp_path: Path) -> None:
@@ -72,6 +89,30 @@ def test_a_queue_whose_opening_is_lost_is_opened_again(tmp_path: Path) -> None:
         give_up(tmp_path, b"workers")
         broker.start(1)
         assert broker.cli("consume t --queue workers -n 1") == "job\n"
+
+
+def test_a_dead_letter_is_not_taken_for_one_whose_steps_are_lost(tmp_path: Path) -> None:
+    worker = tmp_path / "reject"
+    worker.write_text('[ "$(cat)" != "$1" ] || exit 65')
+
+    def reject(job: str) -> None:
+        broker.cli("produce t", f"{job}\n")
+        broker.cli(f"queue work g t -e -- sh {worker} {job}")
+        wait_for("its letter", lambda: job in broker.cli("consume dead -e"))
+
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        broker.cli("topic create dead -c errors.deadletterqueue.group.enable=true")
+        broker.cli("group alter g -c errors.deadletterqueue.topic.name=dead")
+        broker.cli("group seek g --queue --to start --topics t")
+        reject("first")
+        reject("second")
+        broker.cli("produce t", "harmless\n")
+        broker.kill(1)
+        damage(tmp_path, b"harmless", lambda data: between(data, b"second", b"harmless"))
+        repair(tmp_path)
+        broker.start(1)
+        reject("third")
 
 
 def test_a_coordinator_with_an_unknown_end_fences_its_producers(tmp_path: Path) -> None:

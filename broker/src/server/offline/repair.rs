@@ -123,6 +123,12 @@ fn settle(plan: &Repair, committed: &[(LogId, Offset)]) -> anyhow::Result<Settle
             ),
         }
     }
+    if !settlement.in_doubt.is_empty() {
+        println!(
+            "stop the transactional producers before you start the broker, or one could still \
+             commit the rest of such a transaction"
+        );
+    }
     for log in &settlement.unsettled {
         println!(
             "log {log}: no transaction can be ended without the other replicas. One that has lost \

@@ -4,32 +4,40 @@
 //! logs them with the producer's id and sequence. The second appends it, and the step finishes the
 //! records. After a failure at any point the same batch is sent again, and is stored once.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use highwater_machines::HostedPartition;
+use highwater_partition::PartitionRole;
 use highwater_partition::queue::{Courier, Draft, Queue, Status};
 use highwater_proto::batch::{BatchBuilder, Compression, Header, NewRecord, ProducerStamp, Record};
 use highwater_proto::queue::DEAD_LETTER_PREFIX;
 use highwater_proto::{
-    ApiError, PartitionIndex, ProducerEpoch, Reason, Sequence, TopicIdPartition,
+    ApiError, PartitionIndex, ProducerEpoch, ProducerId, Reason, Sequence, TopicIdPartition,
 };
 use highwater_storage::Offset;
+use highwater_storage::mutex::lock;
 use highwater_topic::{ShareConfig, Validation};
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::Queues;
 use super::stock::{Purpose, Stock};
+use super::{FeederId, Queues, feeder_id};
 use crate::isolation::Isolation;
 
 /// The most records of a batch, and the bytes from which it takes no further one.
 const LETTERS_AT_ONCE: usize = 500;
 const BATCH_BYTES: u64 = 256 << 10;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// With more, a broker forgets its couriers. That costs each queue a producer id.
+const MAX_OWN_COURIERS: usize = 1 << 16;
+
+/// The producer id that this broker has drawn for each queue, with its term as the leader.
+pub(super) type OwnCouriers = Mutex<HashMap<FeederId, (PartitionRole, ProducerId)>>;
 
 /// The dead letters of one feeder. Dropping it ends the errand that is under way.
 pub(super) struct Post {
@@ -157,10 +165,7 @@ impl Origin {
         let most = BATCH_BYTES.min(target.max_batch_bytes);
         let chosen = self.write(queue, &offsets, &config, most).await?;
         offsets.truncate(chosen.record_count() as usize);
-        let (producer, sequence) = match usable {
-            Some(courier) => (courier.producer, courier.sequence),
-            None => (self.queues.producer_ids.next().await?, Sequence(0)),
-        };
+        let (producer, sequence) = self.next_stamp(usable.as_deref()).await?;
         let courier = Courier {
             producer,
             target: target.partition,
@@ -168,6 +173,23 @@ impl Origin {
             offsets,
         };
         Ok(Report::Addressed { before, courier })
+    }
+
+    /// A courier of an earlier term gets no new batch. The log may have gone back since, and the
+    /// target would take a sequence that it has seen for a retry.
+    async fn next_stamp(&self, last: Option<&Courier>) -> Result<(ProducerId, Sequence), ApiError> {
+        let (id, role) = (feeder_id(&self.here, &self.group), self.here.shared.role());
+        let own = lock(&self.queues.couriers).get(&id).copied();
+        if let Some(last) = last.filter(|last| own == Some((role, last.producer))) {
+            return Ok((last.producer, last.sequence));
+        }
+        let producer = self.queues.producer_ids.next().await?;
+        let mut couriers = lock(&self.queues.couriers);
+        if couriers.len() >= MAX_OWN_COURIERS {
+            couriers.clear();
+        }
+        couriers.insert(id, (role, producer));
+        Ok((producer, Sequence(0)))
     }
 
     async fn post(
