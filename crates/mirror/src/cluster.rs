@@ -245,6 +245,8 @@ pub struct Fetched {
     pub next_offset: u64,
     /// The partition's last stable offset.
     pub stable_end: u64,
+    /// Its high watermark.
+    pub end: u64,
 }
 
 impl Fetched {

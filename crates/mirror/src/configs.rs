@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use crate::checkpoint_log::CheckpointLog;
 use crate::context::Context;
-use crate::topic::Route;
+use crate::topic::{Route, has_records};
 use crate::{Cluster, Config, ErrorKind, NewTopic, Result, Topic};
 
 pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -85,33 +85,46 @@ pub(crate) async fn target_configs(
     Ok(configs)
 }
 
-/// Gives an existing `copy` the configs that the user has chosen, if this run `begins` to fill it.
-/// Later runs only name a difference: someone may have set it so.
-pub(crate) async fn apply_chosen(context: &Context<'_>, copy: &str, begins: bool) -> Result<()> {
+/// Gives an existing `target` the configs that the user has chosen, if this run `begins` to fill it
+/// and they cannot delete its records. Otherwise it names the difference: someone may have set it.
+pub(crate) async fn apply_chosen(
+    context: &Context<'_>,
+    target: &Topic,
+    begins: bool,
+) -> Result<()> {
     let (cluster, options) = (context.target, &context.options);
     if options.configs.is_empty() {
         return Ok(());
     }
+    let copy = &*target.name;
     let present = cluster.configs(copy).await?;
+    let is_empty = begins && !has_records(cluster, target).await?;
     for (name, value) in &options.configs {
         let old = present.get(name).map_or("its default", |it| &it.value);
         if old == value {
             continue;
         }
-        if begins && !options.dry_run {
+        let applies = is_empty || begins && keeps_more(name, old, value);
+        if applies && !options.dry_run {
             let set = cluster.set_config(copy, name, Some(value)).await;
             let remedy = format!("set {name}={value} in the target, or leave it out of -c");
             set.map_err(|error| error.remedy(remedy))?;
         }
-        context.note(match begins {
+        context.note(match applies {
             true => format!("topic \"{copy}\" in the target gets {name}={value} for {old}"),
             false => format!(
-                "topic \"{copy}\" in the target keeps {old} for {name}: -c counts only when a \
-                 copy begins"
+                "topic \"{copy}\" in the target keeps {old} for {name}: it is in use, so set \
+                 {value} there if you mean it"
             ),
         });
     }
     Ok(())
+}
+
+/// Whether a change raises a limit of retention. A negative one is no limit.
+fn keeps_more(name: &str, old: &str, new: &str) -> bool {
+    let [old, new] = [old, new].map(|it| it.parse().ok().map(i64::cast_unsigned));
+    name.starts_with("retention.") && old.is_some() && new > old
 }
 
 /// Tells the user if the way back begins so late that the source may have dropped tombstones.

@@ -159,6 +159,7 @@ impl Cluster for HighwaterCluster {
             },
             next_offset: fetched.next_offset,
             stable_end: fetched.last_stable_offset.unwrap_or(fetched.high_watermark),
+            end: fetched.high_watermark,
         })
     }
 

@@ -48,7 +48,7 @@ mod status;
 mod topic;
 mod way_back;
 
-pub use access::{Access, AccessCopy};
+pub use access::{Access, AccessCopy, SUBJECT as ACCESS_SUBJECT};
 pub use checkpoint::Producer;
 pub use cluster::{Bounds, Cluster, Commit, Commits, Config, Fetched, NewTopic, Partition, Topic};
 pub use error::{Error, ErrorKind, Result};

@@ -37,8 +37,8 @@ pub struct Mirror<'a> {
     context: Rc<Context<'a>>,
     partitions: RefCell<Partitions<'a>>,
     groups: GroupCopies,
-    /// When following: the last status of each topic that failed as a whole, and its time.
-    failed: RefCell<Vec<(TopicStatus, Instant)>>,
+    /// When following: the last status of each topic that has not begun or has failed as a whole.
+    stalled: RefCell<BTreeMap<String, (TopicStatus, Instant)>>,
     /// Whether a topic that was followed has been finished.
     has_finished: Cell<bool>,
     verdict: RefCell<Verdict>,
@@ -67,7 +67,7 @@ impl<'a> Mirror<'a> {
             }),
             partitions: RefCell::default(),
             groups: GroupCopies::default(),
-            failed: RefCell::default(),
+            stalled: RefCell::default(),
             has_finished: Cell::new(false),
             verdict: RefCell::default(),
             started_at,
@@ -164,8 +164,8 @@ impl<'a> Mirror<'a> {
         is_any_final
     }
 
-    /// How far each topic is, by name. Topics that are still being prepared are not listed. One
-    /// that has failed as a whole is listed only when following: it falls further behind.
+    /// How far each topic is, by name. One that is still being prepared, or has failed as a whole,
+    /// is listed only when following: it falls further behind.
     pub fn status(&self) -> Vec<TopicStatus> {
         let mut groups = self.groups.by_topic();
         let mut topics = BTreeMap::new();
@@ -177,19 +177,19 @@ impl<'a> Mirror<'a> {
                 groups: Vec::from_iter(groups.remove(&name.topic).unwrap_or_default()),
                 ..TopicStatus::default()
             });
-            let complete_at = copy.complete_at.get().unwrap_or(self.started_at);
+            let complete_at = copy.freshness.complete_at.get().unwrap_or(self.started_at);
             status.partitions += 1;
             status.records += copy.copied_records.get();
             status.lag = status.lag.zip(copy.lag()).map(|(a, b)| a.saturating_add(b));
             status.behind = status.behind.max(complete_at.elapsed());
         }
-        let failed = self.failed.borrow();
-        let failed = failed.iter().map(|(last, at)| TopicStatus {
+        let stalled = self.stalled.borrow();
+        let stalled = stalled.values().map(|(last, at)| TopicStatus {
             lag: None,
             behind: last.behind + at.elapsed(),
             ..last.clone()
         });
-        let mut topics = Vec::from_iter(topics.into_values().chain(failed));
+        let mut topics = Vec::from_iter(topics.into_values().chain(stalled));
         topics.sort_by(|a, b| a.topic.cmp(&b.topic));
         topics
     }
@@ -201,7 +201,7 @@ impl<'a> Mirror<'a> {
             behind: self.started_at.elapsed(),
             ..TopicStatus::default()
         });
-        self.failed.borrow_mut().push((last, Instant::now()));
+        (self.stalled.borrow_mut()).insert(name.into(), (last, Instant::now()));
     }
 
     async fn wait_for_new_topics(
@@ -232,11 +232,14 @@ impl<'a> Mirror<'a> {
     }
 
     async fn copy_or_report(&self, name: String) {
+        let follows = self.context.options.follow;
+        if follows {
+            self.keep_last_status(&name);
+        }
         let Err(error) = self.copy_topic(&name).await else {
             return;
         };
-        let follows = self.context.options.follow;
-        let has_begun = self.status().iter().any(|status| status.topic == name);
+        let has_begun = self.stalled.borrow_mut().remove(&name).is_none();
         let is_finished = error.kind == ErrorKind::Finished;
         self.has_finished.update(|any| any || is_finished);
         if follows && !is_finished {
@@ -280,6 +283,7 @@ impl<'a> Mirror<'a> {
         let configs = &KnownConfigs::new(configs.filter(|_| context.options.follow));
         let mut copies = FuturesUnordered::new();
         let mut started = 0;
+        self.stalled.borrow_mut().remove(name);
         loop {
             for index in started..route.source.partitions {
                 let copy = Rc::new(PartitionCopy::new(Rc::clone(&self.context), &route, index));
@@ -288,7 +292,10 @@ impl<'a> Mirror<'a> {
                 copies.push(async move {
                     match self.copy_partition(&copy, configs).await {
                         Err(error) if error.kind == ErrorKind::Finished => return Err(error),
-                        Err(error) => context.fail(copy.source.to_string(), error),
+                        Err(error) => {
+                            copy.has_failed.set(context.options.follow);
+                            context.fail(copy.source.to_string(), error);
+                        }
                         Ok(()) => {}
                     }
                     Ok(())

@@ -1,6 +1,7 @@
 //! Copies the records of one partition.
 
 mod checks;
+mod freshness;
 mod resuming;
 
 use std::cell::{Cell, RefCell};
@@ -9,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use highwater_proto::batch::set_producer;
 
+use self::freshness::Freshness;
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
 use crate::configs::batch_limit;
@@ -45,11 +47,12 @@ pub(crate) struct PartitionCopy<'a> {
     has_diverged: Cell<bool>,
     /// How often the position was found anew. Offsets may be translated differently each time.
     pub(crate) resumptions: Cell<u64>,
-    /// The source's last stable offset, as last seen.
+    /// The source's high watermark, as last seen.
     source_end: Cell<u64>,
     pub(crate) copied_records: Cell<u64>,
-    /// The target has everything that the source had at this time.
-    pub(crate) complete_at: Cell<Option<Instant>>,
+    pub(crate) freshness: Freshness,
+    /// Whether it was followed and has ended with an error, so that its lag is unknown.
+    pub(crate) has_failed: Cell<bool>,
 }
 
 #[derive(Clone)]
@@ -108,7 +111,8 @@ impl<'a> PartitionCopy<'a> {
             resumptions: Cell::default(),
             source_end: Cell::default(),
             copied_records: Cell::default(),
-            complete_at: Cell::default(),
+            freshness: Freshness::default(),
+            has_failed: Cell::default(),
         }
     }
 
@@ -121,7 +125,7 @@ impl<'a> PartitionCopy<'a> {
     /// Source offsets that remain. `None` unless the position is known.
     pub(crate) fn lag(&self) -> Option<u64> {
         let next = self.known_position()?.next;
-        Some(self.source_end.get().saturating_sub(next.source))
+        (!self.has_failed.get()).then(|| self.source_end.get().saturating_sub(next.source))
     }
 
     /// Where a consumer at the offset `source` continues. `None` unless the position is known.
@@ -289,7 +293,7 @@ impl<'a> PartitionCopy<'a> {
             }
             fetched => fetched?,
         };
-        self.source_end.set(fetched.stable_end);
+        self.source_end.set(fetched.end);
         self.check_source_is_same(&mut position, &fetched).await?;
         if let Some(origin) = &position.origin {
             fetched.batches.retain(|batch| !origin.has_copied(batch));
@@ -435,8 +439,8 @@ impl<'a> PartitionCopy<'a> {
             let added = position.next.target.saturating_sub(before.next.target);
             self.copied_records.update(|copied| copied + added);
         }
-        if self.lag() == Some(0) {
-            self.complete_at.set(Some(asked_at));
+        if !self.has_diverged.get() {
+            (self.freshness).note(position.next.source, self.source_end.get(), asked_at);
         }
     }
 

@@ -253,6 +253,7 @@ mod tests {
             batches: batches.collect(),
             next_offset: end,
             stable_end: end,
+            end,
         }
     }
 

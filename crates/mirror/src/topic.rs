@@ -87,7 +87,7 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
     let own = own.filter(|own| own.target_topic == target.id);
     let round = Round::find(context, origins.as_ref(), [source, &target], own.as_ref()).await?;
     if !is_new {
-        apply_chosen(context, &copy.name, own.is_none() || round.is_new).await?;
+        apply_chosen(context, &target, own.is_none() || round.is_new).await?;
     }
     let max_message_bytes = match target.partitions {
         0 => LARGEST_MESSAGE_BYTES,
@@ -209,21 +209,26 @@ pub(crate) async fn standing(context: &Context<'_>, source: &Topic) -> Result<St
         let remedy = format!("set {TIMESTAMP_TYPE}={CREATE_TIME} on it until the copy is complete");
         return Err(Error::permanent("the target topic would replace timestamps").remedy(remedy));
     }
-    if checkpoints.is_none() && !turns {
-        for index in 0..target.partitions {
-            let bounds = cluster.bounds(&target.partition(index)).await?;
-            if bounds.start < bounds.end {
-                return Err(conflict(
-                    name,
-                    "the target topic already holds other records",
-                ));
-            }
-        }
+    if checkpoints.is_none() && !turns && has_records(cluster, target).await? {
+        return Err(conflict(
+            name,
+            "the target topic already holds other records",
+        ));
     }
     Ok(match is_copy {
         true => Standing::Copy,
         false => Standing::Blank,
     })
+}
+
+pub(crate) async fn has_records(cluster: &dyn Cluster, topic: &Topic) -> Result<bool> {
+    for index in 0..topic.partitions {
+        let bounds = cluster.bounds(&topic.partition(index)).await?;
+        if bounds.start < bounds.end {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Whether the records show that a copy which names no topic is one of `source`.

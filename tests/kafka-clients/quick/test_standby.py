@@ -172,8 +172,9 @@ def test_access_that_a_finished_topic_holds_back_is_reported(tmp_path: Path) -> 
             follower.wait_for_output("that of others goes on")
         refused = attempt(*west.command(f"{copy} --finish"))
         assert (refused.returncode, "that of others goes on" in refused.stderr) == (1, True)
-        for _ in range(2):
-            west.cli("import --from profile:east late --access --finish")
+        for is_late in (False, True):
+            done = attempt(*west.command("import --from profile:east late --access --finish"))
+            assert (done.returncode, "were not copied" in done.stderr) == (0, is_late)
 
 
 def test_a_revocation_is_copied_although_a_quota_is_refused(tmp_path: Path) -> None:

@@ -238,6 +238,8 @@ fn user_actions(
 }
 
 fn password_actions(wanted: &User, current: &User, now_ms: i64) -> Vec<UserAction> {
+    /// By how much the copy of a grace period may end later: the target counts it by its own clock.
+    const SKEW_MS: u64 = 60_000;
     let [newest, previous] = passwords(wanted, now_ms);
     let set = |verifiers, grace| UserAction::SetPassword { verifiers, grace };
     let [has_newest, has_previous] = passwords(current, now_ms);
@@ -247,8 +249,11 @@ fn password_actions(wanted: &User, current: &User, now_ms: i64) -> Vec<UserActio
             .filter_map(|it| it.valid_until_ms)
             .max()
     };
+    let left_ms = |user| end_ms(user).map_or(0, |end| end.abs_diff(now_ms));
+    let rotate = |newest| set(newest, Duration::from_millis(left_ms(wanted)));
     if newest == has_newest && previous == has_previous {
-        Vec::new()
+        let is_shortened = !previous.is_empty() && left_ms(wanted) + SKEW_MS < left_ms(current);
+        Vec::from_iter(is_shortened.then(|| rotate(newest)))
     } else if newest.is_empty() {
         let remove = has_newest.iter().map(|it| it.mechanism).collect();
         let set = Vec::new();
@@ -256,8 +261,7 @@ fn password_actions(wanted: &User, current: &User, now_ms: i64) -> Vec<UserActio
     } else if previous.is_empty() {
         vec![set(newest, Duration::ZERO)]
     } else {
-        let left_ms = end_ms(wanted).map_or(0, |end| end.abs_diff(now_ms));
-        let rotate = set(newest, Duration::from_millis(left_ms));
+        let rotate = rotate(newest);
         match previous == has_newest {
             true => vec![rotate],
             false => vec![set(previous, Duration::ZERO), rotate],
@@ -397,6 +401,14 @@ mod tests {
             panic!("{plan:?}");
         };
         assert_eq!(add[0].effect, Effect::Deny);
+    }
+
+    #[test]
+    fn a_shortened_grace_period_is_copied() {
+        let until = |end| access(&[user("ada", &[("old", Some(end)), ("new", None)])], &[]);
+        let steps = |end| lines(&planned(&until(160), &until(end), &until(end), false));
+        assert_eq!(steps(86_400_000), ["user \"ada\": rotate"]);
+        assert!(steps(900).is_empty());
     }
 
     #[test]

@@ -52,8 +52,10 @@ impl Connection {
         let tcp = tcp.map_err(|error| failure(address, error).remedy(CHECK_ADDRESS))?;
         let stream: Box<dyn Stream> = match tls {
             Some(tls) => Box::new(tls.handshake(address, tcp).await.map_err(|error| {
-                failure(address, format!("TLS failed: {error}"))
-                    .remedy("check that the listener uses TLS, and its authority: --kafka-tls-ca")
+                failure(address, format!("TLS failed: {error}")).remedy(
+                    "check that the listener uses TLS, and its authority: --kafka-tls-ca. It may \
+                     also need --kafka-tls-certificate",
+                )
             })?),
             None => Box::new(tcp),
         };

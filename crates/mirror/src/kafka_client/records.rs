@@ -133,6 +133,7 @@ async fn fetch_within(
         batches,
         next_offset: next_offset.unwrap_or(offset),
         stable_end: known_offset(result.last_stable_offset)?,
+        end: known_offset(result.high_watermark)?,
     })
 }
 

@@ -24,7 +24,7 @@ impl PartitionCopy<'_> {
     pub(super) async fn resume(&self) -> Result<(Position, Bounds)> {
         let asked_at = Instant::now();
         let source = self.context.source.bounds(&self.source).await?;
-        self.source_end.set(source.stable_end);
+        self.source_end.set(source.end);
         let Opened {
             checkpoint,
             next_checkpoint_offset,

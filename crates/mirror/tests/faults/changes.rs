@@ -479,3 +479,27 @@ async fn a_target_may_forbid_small_segments() {
         "-1"
     );
 }
+
+#[tokio::test]
+async fn records_behind_an_open_transaction_are_lag() {
+    let pair = Pair::new();
+    pair.source.log(TOPIC).open_from = Some(20);
+    let mirror = Mirror::new(&pair.source, &pair.target, options(), &drop);
+    mirror.run(&[TOPIC.into()]).await;
+    assert_eq!(mirror.status()[0].lag, Some(END - 20));
+}
+
+#[tokio::test]
+async fn a_followed_topic_is_listed_while_it_waits_to_begin() {
+    let pair = Pair::copied().await;
+    pair.target.is_down.set(true);
+    let following = Options {
+        follow: true,
+        timeout: None,
+        ..quick()
+    };
+    let mirror = Mirror::new(&pair.source, &pair.target, following, &drop);
+    let listed = pin!(until(|| !mirror.status().is_empty()));
+    select(mirror.run(&[TOPIC.into()]), listed).await;
+    assert_eq!(mirror.status()[0].lag, None);
+}

@@ -56,3 +56,22 @@ async fn a_late_way_back_warns_of_missed_tombstones() {
         assert_eq!(said.contains("keys that were deleted"), warns, "{said}");
     }
 }
+
+#[tokio::test]
+async fn a_chosen_config_never_deletes_what_the_target_has() {
+    let shorter = || Options {
+        configs: [("retention.ms".into(), "7".into())].into(),
+        ..options()
+    };
+    let (back, reused) = (failed_over().await, Pair::copied().await);
+    reused.target.logs.borrow_mut().remove(TOPIC);
+    reused.target.log(TOPIC).put(0, 0);
+    for (from, to) in [
+        (&back.target, &back.source),
+        (&reused.source, &reused.target),
+    ] {
+        configure(to, "retention.ms", "-1");
+        assert!(copy(from, to, shorter()).await.contains("keeps -1"));
+        assert_eq!(to.log(TOPIC).configs["retention.ms"], "-1");
+    }
+}

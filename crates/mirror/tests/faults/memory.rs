@@ -242,6 +242,7 @@ impl Cluster for Memory {
                 .filter(has_records)
                 .collect(),
             stable_end,
+            end: log.end,
         })
     }
 

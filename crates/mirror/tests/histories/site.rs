@@ -267,6 +267,7 @@ impl Cluster for Site {
                 next_offset: taken.clone().last().map_or(stable_end.max(offset), next),
                 batches: taken.filter(is_shown).map(|it| it.bytes.clone()).collect(),
                 stable_end,
+                end: log.end,
             })
         })
     }

@@ -211,7 +211,15 @@ impl CopyOptions {
         let report = Report::new(context, self.follow.then_some(self.interval.0));
         let is_complete = Cell::new(true);
         let on_event = |event: Event| match &event {
-            Event::Failed { error, .. } if self.finish && error.kind == ErrorKind::Finished => {}
+            Event::Failed { subject, error }
+                if self.finish && error.kind == ErrorKind::Finished =>
+            {
+                if subject == highwater_mirror::ACCESS_SUBJECT {
+                    report.note(&format!(
+                        "{subject} were not copied, because the copy is finished: add --resume"
+                    ));
+                }
+            }
             Event::Failed { .. } => {
                 is_complete.set(false);
                 report.event(event);
