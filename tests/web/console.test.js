@@ -259,6 +259,25 @@ test("a record that is sent again keeps its partition and the headers that are n
   assert.deepEqual(records[1].headers, headers.with(3, { key: "x:retries", value: "0" }));
 });
 
+test("an abort spares a transaction that began after its dialog was opened", async (t) => {
+  const [open, aborts] = [{ owner: "pay", state: "open", age_ms: 90_000, partitions: [] }, []];
+  t.after(() => page.unrouteAll());
+  await page.route(/v1\/transactions/, (route) => {
+    if (route.request().method() === "POST") aborts.push(open.age_ms);
+    return route.fulfill({ json: [{ ...open, timeout_ms: 900_000 }] });
+  });
+  await visit("cluster/transactions");
+  await press("Abort");
+  await page.getByLabel("To confirm").fill("pay");
+  open.age_ms = 5;
+  await press("Abort", dialog());
+  await shows(page, "has begun another");
+  open.age_ms = 800_000;
+  await press("Abort", dialog());
+  await dialog().waitFor({ state: "detached" });
+  assert.deepEqual(aborts, [800_000]);
+});
+
 test("a share group shows its queues, what holds them up, and its configs", async () => {
   await cluster.create("mails", 1);
   await cluster.cli("produce mails", "hello\n");

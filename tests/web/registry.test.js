@@ -152,15 +152,16 @@ test("a filter finds what was produced, and tells of what it cannot decode", asy
   await own.create("sums", 1, { replicas: 1 });
   const add = (name, schema) => ask(`POST /subjects/${name}/versions`, { schema }, 1, own);
   await add("k", '"string"');
-  const { id } = await add("v", record("Sum", { name: "d", type: "double" }));
+  const { id } = await add("v", record("Sum", { name: "d", type: "double" }, NOTE));
   const cut = { value: { base64: Buffer.from([0, 0, 0, 0, id, 1]).toString("base64") } };
   await own.api("POST /topics/sums/records", { body: cut });
-  const body = { key: '"ada"', value: '{"d":42}' };
+  const body = { key: '"ada"', value: '{"d":42,"note":"2.1.0"}' };
   await own.api("POST /topics/sums/records?key_schema=k&schema=v", { body });
   const tail = await own.tail("/topics/sums/tail?from=start&decode&key=ada&field=d%3D42");
   assert.match((await tail.next()).data.message, /offset 0 .* not decoded/);
   assert.equal((await tail.next()).data.offset, 1);
   tail.close();
+  assert.deepEqual((await own.api("GET /topics/sums/records?decode&field=note%3D2.1")).records, []);
 });
 
 test("a filter passes over no record while the registry does not answer", async (t) => {

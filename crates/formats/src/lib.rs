@@ -17,5 +17,5 @@ mod separator;
 pub mod time_spec;
 
 pub use format::Format;
-pub use json_text::json_field;
+pub use json_text::{json_field, raw_json_field};
 pub use record::{InputRecord, Record};

@@ -36,10 +36,10 @@ pub(crate) async fn read(
 
 /// Refuses a compressed body, which would be stored as it is. Some clients name a charset there.
 pub(crate) fn check_is_plain(headers: &HeaderMap) -> Result<(), Error> {
-    const COMPRESSIONS: [&str; 6] = ["gzip", "x-gzip", "deflate", "br", "zstd", "compress"];
+    const COMPRESSIONS: &str = "gzip deflate br zstd compress snappy lz4 bzip2 xz";
     let values = headers.get_all(CONTENT_ENCODING).into_iter();
-    let mut names = values.flat_map(|it| it.to_str().unwrap_or_default().split(','));
-    if names.any(|name| COMPRESSIONS.contains(&&*name.trim().to_ascii_lowercase())) {
+    let mut names = values.map(|it| it.to_str().unwrap_or_default().to_ascii_lowercase());
+    if names.any(|names| COMPRESSIONS.split(' ').any(|it| names.contains(it))) {
         let message = "a compressed body is not read: send it without Content-Encoding";
         return Err(Error::invalid(message).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
     }

@@ -1,8 +1,8 @@
 //! Which records are wanted. A filter is data: nothing in it is run.
 
 use highwater_client::ConsumedRecord;
-use highwater_formats::json_field;
 use highwater_formats::schemas::Decoded;
+use highwater_formats::{json_field, raw_json_field};
 use memchr::memmem::Finder;
 
 use crate::error::Error;
@@ -63,9 +63,9 @@ impl Filter {
         };
         let has_field = |(path, wanted): &(Vec<String>, String)| {
             // A double that was produced as 42 is decoded as 42.0.
-            (value.and_then(|value| json_field(value, path))).is_some_and(|found| {
-                found == *wanted || is_value_decoded && found.strip_suffix(".0") == Some(wanted)
-            })
+            let whole = || raw_json_field(value?, path)?.strip_suffix(".0");
+            (value.and_then(|value| json_field(value, path))).is_some_and(|found| found == *wanted)
+                || is_value_decoded && whole() == Some(wanted)
         };
         let has_key = |wanted: &String| {
             let text = key

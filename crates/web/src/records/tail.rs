@@ -72,7 +72,8 @@ impl Tail {
         let _place = call.share.tails.try_take();
         let _place = _place.ok_or_else(|| Error::busy("tails", "server.web.max_tails"))?;
         let selection = Selection::of(call, MAX_PARTITIONS).await?;
-        let resumed = match call.request.headers.get("last-event-id") {
+        let last_id = call.request.headers.get("last-event-id");
+        let resumed = match last_id.filter(|id| !id.is_empty()) {
             Some(id) => Some(String::from_utf8_lossy(id.as_bytes()).into_owned()),
             None => call.parameters.text("cursor")?,
         };

@@ -84,7 +84,7 @@ function stages(app) {
     { title: "Task", cell: (it) => `${it.stage}/${it.partition}` },
     { title: "Watermark", kind: "mono", cell: (it) => watermark([it]) ?? "–" },
     { title: "Held by", kind: "grow", cell: heldBy },
-    { title: "Lag", kind: "number", cell: (it) => count(it.lag) },
+    { title: "Lag", kind: "number", cell: (it) => (running.includes(it) ? count(it.lag) : "–") },
     { title: "State", kind: "number wide", cell: (it) => bytes(it.state_bytes) },
     { title: "Reported", kind: "number wide", cell: (it) => ago(it.reported_at_ms) },
   ];
@@ -139,14 +139,13 @@ export function App({ name, tab }) {
     { title: name, section: "Apps", status },
     loaded(query, (app) => {
       const [day, hour] = watermark(app.tasks)?.split(/(?<=\d) /) ?? [];
+      // A task that nobody runs reports nothing, while its input grows.
+      const isCurrent = app.tasks.every((task) => app.copies.includes(task.owner));
+      const lag = isCurrent ? count(sum(app.tasks.map((it) => it.lag))) : "see its group";
       return [
         stats([
           ["Watermark", hour ?? day ?? "–", hour && `on ${day}, the lowest`],
-          [
-            "Lag",
-            link(["groups", name], count(sum(app.tasks.map((it) => it.lag)))),
-            "input records",
-          ],
+          ["Lag", link(["groups", name], lag), "input records"],
           [
             "State",
             bytes(sum(app.tasks.map((it) => it.state_bytes))),

@@ -70,7 +70,7 @@ function Register({ like }) {
   const request = ({ subject = "", format, schema }) => {
     if (like) return [like.subject, successor(like, schema)];
     const schemaType = Object.keys(FORMATS).find((it) => FORMATS[it] === format);
-    return [subject, { schemaType, schema }];
+    return [subject.trim(), { schemaType, schema }];
   };
   const hint = "TOPIC-value for the values of a topic, TOPIC-key for its keys";
   return h(Action, {
