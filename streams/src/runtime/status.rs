@@ -14,7 +14,7 @@ use crate::topology::Stage;
 
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
-/// What a copy has committed since it started.
+/// What a copy has committed since it started. A commit whose answer was lost is not counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Summary {
