@@ -1,7 +1,7 @@
 //! A group's membership: voters and learners, and how they change.
 
 use bytes::Bytes;
-use highwater_storage::AppliedState;
+use highwater_storage::{AppliedState, Frame, FrameKind};
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
 
@@ -43,6 +43,29 @@ impl Members {
         decode(&applied.conf_state)
             .map(|state| Self::from_raft(&state))
             .unwrap_or_default()
+    }
+
+    /// The `conf_state` that an applied state has after the changes among `frames`.
+    ///
+    /// # Errors
+    /// [`Error::Members`] if the members or a change cannot be read.
+    pub fn conf_state_after<'a>(
+        applied: &AppliedState,
+        frames: impl Iterator<Item = &'a Frame>,
+    ) -> Result<Bytes, Error> {
+        let mut state = decode(&applied.conf_state)?;
+        let storage = raft::storage::MemStorage::new_with_conf_state(state.clone());
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let node = raft::RawNode::new(&raft::Config::new(1), storage, &logger);
+        let mut node = node.map_err(|_| Error::Members {
+            reason: "the stored members make no group",
+        })?;
+        for frame in frames.filter(|it| it.kind == FrameKind::ConfChange) {
+            // A replica passes over a change that Raft refuses, too.
+            let changed = node.apply_conf_change(&decode_change(&frame.payload)?);
+            state = changed.unwrap_or(state);
+        }
+        encode(&state)
     }
 
     /// All members; some appear twice during a membership change.

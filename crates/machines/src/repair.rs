@@ -4,9 +4,11 @@
 //! coordinator whose log has an unknown end gets a new applied state, as after a recovery. It is
 //! stored with the repair, and no entry records it: that is right only for a group's only member.
 
+mod damaged_log;
 mod transactions;
 
 use bytes::Bytes;
+pub use damaged_log::replicated_logs;
 use highwater_consensus::machine::{CommittedEntry, EntryKind};
 use highwater_consensus::{Members, ReplicaId};
 use highwater_controller::{

@@ -8,7 +8,7 @@ import pytest
 from confluent_kafka import KafkaException, Producer
 
 from harness.brokers import Highwater, binary
-from harness.processes import TIMEOUT_S, require, run, wait_for
+from harness.processes import TIMEOUT_S, attempt, require, run, wait_for
 from harness.rdkafka import Client
 
 # The start of an abort marker's record, up to the length of its value.
@@ -80,6 +80,18 @@ def test_later_replicas_keep_the_outcome_of_a_lost_commit(tmp_path: Path) -> Non
             wait_for("both commits", lambda: committed(cluster) == ["first", "second"])
 
 
+def test_a_replica_that_no_checkpoint_knows_keeps_a_log_from_being_repaired(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 2, {"cluster.balancing": "off"}) as cluster:
+        cluster.cli("topic create t -r 1")
+        cluster.cli("cluster move t 0 --to 1 --wait")
+        cluster.cli("produce t", "first\n")
+        cluster.cli("topic alter t -r 2 --wait")
+        cluster.kill(1)
+        damage(tmp_path, b"first", lambda it: slice(it.index(b"first"), it.index(b"first") + 1))
+        shown = attempt(binary("highwater-broker"), "repair", "--data-dir", tmp_path / "data-1")
+        assert "it has other replicas" in shown.stdout
+
+
 def test_a_queue_whose_opening_is_lost_is_opened_again(tmp_path: Path) -> None:
     with Highwater(tmp_path) as broker:
         broker.cli("topic create t")
@@ -128,7 +140,7 @@ def test_a_coordinator_with_an_unknown_end_fences_its_producers(tmp_path: Path) 
         broker.kill(1)
         for file in (tmp_path / "data-1" / "journal").iterdir():
             file.write_bytes(file.read_bytes().replace(b"in-one-entry", b"!" * 12))
-        assert "may be lost" in repair(tmp_path)
+        assert "the transaction from offset 0" in repair(tmp_path)
         broker.start(1)
         with pytest.raises(KafkaException, match=r"FENCED|PRODUCER"):
             producer.commit_transaction(TIMEOUT_S)

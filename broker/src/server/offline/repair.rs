@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use clap::Args;
-use highwater_consensus::Members;
 use highwater_machines::{Aftermath, Settlement};
 use highwater_storage::{LogId, Offset, Repair};
 
@@ -56,10 +55,8 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
         );
     }
     plan.spare(|log, _| !options.logs.is_empty() && !options.logs.contains(&log.0));
-    let spared = plan.spare(|log, applied| {
-        let voters = Members::as_of(applied).voters;
-        !options.include_replicated && voters.iter().any(|voter| voter.0 != log.0)
-    });
+    let replicated = highwater_machines::replicated_logs(&plan);
+    let spared = plan.spare(|log, _| !options.include_replicated && replicated.contains(&log));
     for finding in &spared {
         println!("{finding}\n  it has other replicas, so it is not repaired here");
     }
@@ -104,7 +101,7 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
 
 /// Plans how the transactions at the losses end, and shows those in doubt.
 fn settle(plan: &Repair, committed: &[(LogId, Offset)]) -> anyhow::Result<Settlement> {
-    let settlement = Settlement::plan(plan, committed)?;
+    let settlement = Settlement::plan(plan, committed);
     let mut unknown = committed.to_vec();
     for (log, offsets) in &settlement.in_doubt {
         let (first, end) = (offsets.start, offsets.end);
@@ -126,7 +123,7 @@ fn settle(plan: &Repair, committed: &[(LogId, Offset)]) -> anyhow::Result<Settle
     if !settlement.in_doubt.is_empty() {
         println!(
             "stop the transactional producers before you start the broker, or one could still \
-             commit the rest of such a transaction"
+             commit such a transaction with its next one, or only in part"
         );
     }
     for log in &settlement.unsettled {
@@ -138,7 +135,8 @@ fn settle(plan: &Repair, committed: &[(LogId, Offset)]) -> anyhow::Result<Settle
     if let Some((log, first)) = unknown.first() {
         anyhow::bail!(
             "--committed {log}:{first} names no transaction in doubt that can be ended here, so \
-             no loss was accepted; without that flag, this command lists them"
+             no loss was accepted. Without that flag, this command lists them; a repair that was \
+             interrupted may have committed it already"
         );
     }
     Ok(settlement)
