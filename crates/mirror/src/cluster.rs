@@ -28,8 +28,8 @@ pub trait Cluster {
     /// Creates a topic. If it exists already, the error is transient: the caller looks again.
     async fn create_topic(&self, topic: &NewTopic) -> Result<()>;
 
-    /// Sets a config of a topic, or with `None` returns it to its default.
-    async fn set_config(&self, topic: &str, name: &str, value: Option<&str>) -> Result<()>;
+    /// Sets configs of a topic in one step. `None` returns one to its default.
+    async fn set_configs(&self, topic: &str, changes: &[(&str, Option<&str>)]) -> Result<()>;
 
     /// Increases the number of partitions of a topic to `total`.
     async fn add_partitions(&self, name: &str, total: u32) -> Result<()>;

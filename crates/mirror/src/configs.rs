@@ -14,15 +14,18 @@ pub(crate) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 pub(crate) const SEGMENT_BYTES: &str = "segment.bytes";
 pub(crate) const CREATE_TIME: &str = "CreateTime";
 const RETENTION_BYTES: &str = "retention.bytes";
+const RETENTION_MS: &str = "retention.ms";
 const TOMBSTONE_RETENTION: &str = "delete.retention.ms";
 
 /// Copied even where the source inherits them: other defaults would delete or refuse records.
 const ESSENTIAL_CONFIGS: &[&str] = &[
-    CLEANUP_POLICY,
     MAX_MESSAGE_BYTES,
+    CLEANUP_POLICY,
     RETENTION_BYTES,
-    "retention.ms",
+    RETENTION_MS,
 ];
+/// Those that decide together which records are deleted.
+const DELETING: [&str; 3] = [CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS];
 
 /// Copied where the topic sets them and the target accepts them. The remaining configs describe the
 /// cluster rather than the data, or would refuse old records.
@@ -48,6 +51,9 @@ pub(crate) async fn target_configs(
 ) -> Result<BTreeMap<String, String>> {
     let originals = context.source.configs(&source.name).await?;
     let mut configs = BTreeMap::from([(TIMESTAMP_TYPE.to_owned(), CREATE_TIME.to_owned())]);
+    let only_compacts = originals
+        .get(CLEANUP_POLICY)
+        .is_some_and(|it| !deletes(&it.value));
     let mut left_out = Vec::new();
     for (name, Config { value, is_override }) in originals {
         let is_essential = ESSENTIAL_CONFIGS.contains(&name.as_str());
@@ -71,18 +77,40 @@ pub(crate) async fn target_configs(
         let (topic, list) = (&source.name, left_out.join(", "));
         context.note(format!("topic \"{topic}\": configs not copied: {list}"));
     }
-    let deletes = (configs.get(CLEANUP_POLICY)).is_none_or(|policy| policy.contains("delete"));
-    let limit = configs.get(RETENTION_BYTES);
-    if let Some(limit) = limit.filter(|it| deletes && !it.starts_with('-')) {
+    configs.extend(context.options.configs.clone());
+    if only_compacts && configs.get(CLEANUP_POLICY).is_some_and(|it| deletes(it)) {
+        // The source's limits have no effect there, so they must have none in the copy.
+        for name in [RETENTION_BYTES, RETENTION_MS] {
+            let chosen = context.options.configs.get(name).cloned();
+            configs.insert(name.into(), chosen.unwrap_or_else(|| "-1".into()));
+        }
+    }
+    if context.options.dry_run {
+        note_size_limit(context, &source.name, |name| configs.get(name));
+    }
+    Ok(configs)
+}
+
+fn deletes(policy: &str) -> bool {
+    policy.contains("delete")
+}
+
+/// Tells the user of a size limit in the copy, unless `-c` has asked for just that one.
+fn note_size_limit<'a>(
+    context: &Context<'_>,
+    topic: &str,
+    config: impl Fn(&str) -> Option<&'a String>,
+) {
+    if let Some(limit) = config(RETENTION_BYTES).filter(|it| !it.starts_with('-'))
+        && config(CLEANUP_POLICY).is_none_or(|policy| deletes(policy))
+        && context.options.configs.get(RETENTION_BYTES) != Some(limit)
+    {
         context.note(format!(
-            "topic \"{}\": {RETENTION_BYTES}={limit} can delete records in the copy that the \
+            "topic \"{topic}\": {RETENTION_BYTES}={limit} can delete records in the copy that the \
              source still has, because Kafka keeps up to a segment more. To keep them all, begin \
-             the copy with -c {RETENTION_BYTES}=-1",
-            source.name
+             the copy with -c {RETENTION_BYTES}=-1"
         ));
     }
-    configs.extend(context.options.configs.clone());
-    Ok(configs)
 }
 
 /// Gives an existing `target` the configs that the user has chosen, if this run `begins` to fill it
@@ -106,7 +134,7 @@ pub(crate) async fn apply_chosen(
         }
         let applies = is_empty || begins && keeps_more(name, old, value);
         if applies && !options.dry_run {
-            let set = cluster.set_config(copy, name, Some(value)).await;
+            let set = cluster.set_configs(copy, &[(name, Some(value))]).await;
             let remedy = format!("set {name}={value} in the target, or leave it out of -c");
             set.map_err(|error| error.remedy(remedy))?;
         }
@@ -149,7 +177,7 @@ pub(crate) async fn note_missed_tombstones(context: &Context<'_>, route: &Route)
         context.note(format!(
             "topic \"{topic}\": the copy into the source ended more than {TOMBSTONE_RETENTION} \
              ago, so keys that were deleted there may stay in the target. To rule that out, \
-             delete the target topic and copy all of it"
+             copy all of it under another name, with --prefix"
         ));
     }
     Ok(())
@@ -178,10 +206,10 @@ pub(crate) async fn note_differences(
     originals: &BTreeMap<String, String>,
 ) -> Result<()> {
     let copies = context.target.configs(&route.target.name).await?;
-    let essential = ESSENTIAL_CONFIGS
-        .iter()
-        .filter(|name| **name != MAX_MESSAGE_BYTES);
-    for name in essential {
+    note_size_limit(context, &route.source.name, |name| {
+        Some(&copies.get(name)?.value)
+    });
+    for name in &DELETING {
         if let Some((original, copy)) = originals.get(*name).zip(copies.get(*name))
             && *original != copy.value
         {
@@ -202,22 +230,25 @@ pub(crate) async fn copy_changes(
 ) -> Result<()> {
     let copy = format!("{}{topic}", context.options.prefix);
     let now = followed_configs(context, topic).await?;
-    for name in ESSENTIAL_CONFIGS.iter().chain(OPTIONAL_CONFIGS) {
-        let value = now.get(*name);
-        if value == known.get(*name) {
-            continue;
-        }
-        let setting = context
-            .target
-            .set_config(&copy, name, value.map(String::as_str));
-        let shown = value.map_or("its default", String::as_str);
-        context.note(match setting.await {
-            Ok(()) => format!("topic \"{topic}\": {name} is {shown} in the copy too"),
+    let names = ESSENTIAL_CONFIGS.iter().chain(OPTIONAL_CONFIGS).copied();
+    let changed = names.filter(|name| now.get(*name) != known.get(*name));
+    let changes = Vec::from_iter(changed.map(|name| (name, now.get(name).map(String::as_str))));
+    // A new policy under the old limits could delete records. Others may be refused one by one.
+    for step in changes.chunk_by(|a, b| DELETING.contains(&a.0) && DELETING.contains(&b.0)) {
+        let refusal = match context.target.set_configs(&copy, step).await {
             Err(error) if error.kind == ErrorKind::Transient => return Err(error),
-            Err(error) => {
-                format!("topic \"{topic}\": {name} is {shown}, but not in the copy: {error}")
-            }
-        });
+            outcome => outcome.err(),
+        };
+        for (name, value) in step {
+            let change = format!(
+                "topic \"{topic}\": {name} is {}",
+                value.unwrap_or("its default")
+            );
+            context.note(match &refusal {
+                None => format!("{change} in the copy too"),
+                Some(error) => format!("{change}, but not in the copy: {error}"),
+            });
+        }
     }
     *known = now;
     Ok(())

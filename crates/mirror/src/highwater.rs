@@ -118,11 +118,14 @@ impl Cluster for HighwaterCluster {
         Ok(())
     }
 
-    async fn set_config(&self, topic: &str, name: &str, value: Option<&str>) -> Result<()> {
-        let change = match value {
-            Some(value) => ConfigChanges::new().set(name, value),
-            None => ConfigChanges::new().unset(name),
-        };
+    async fn set_configs(&self, topic: &str, changes: &[(&str, Option<&str>)]) -> Result<()> {
+        let mut change = ConfigChanges::new();
+        for &(name, value) in changes {
+            change = match value {
+                Some(value) => change.set(name, value),
+                None => change.unset(name),
+            };
+        }
         Ok(self.admin.alter_topic(topic, change).await?)
     }
 

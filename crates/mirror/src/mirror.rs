@@ -234,7 +234,11 @@ impl<'a> Mirror<'a> {
     async fn copy_or_report(&self, name: String) {
         let follows = self.context.options.follow;
         if follows {
-            self.keep_last_status(&name);
+            let waiting = TopicStatus {
+                topic: name.clone(),
+                ..TopicStatus::default()
+            };
+            (self.stalled.borrow_mut()).insert(name.clone(), (waiting, Instant::now()));
         }
         let Err(error) = self.copy_topic(&name).await else {
             return;

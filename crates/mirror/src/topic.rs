@@ -69,6 +69,13 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
         configs: configs.into(),
         ..copy.clone()
     };
+    if (options.configs.get(TIMESTAMP_TYPE)).is_some_and(|it| it != CREATE_TIME) {
+        return Err(
+            Error::permanent("the target topic would replace timestamps").remedy(format!(
+                "leave {TIMESTAMP_TYPE} out of -c, and set it after the copy"
+            )),
+        );
+    }
     let origins = origins_of(context, source).await?;
     let is_new = standing(context, source).await? == Standing::Missing;
     if is_new {

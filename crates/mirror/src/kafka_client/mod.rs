@@ -77,8 +77,8 @@ impl Cluster for KafkaCluster {
         topics::create(&self.brokers, topic).await
     }
 
-    async fn set_config(&self, topic: &str, name: &str, value: Option<&str>) -> Result<()> {
-        topics::set_config(&self.brokers, topic, name, value).await
+    async fn set_configs(&self, topic: &str, changes: &[(&str, Option<&str>)]) -> Result<()> {
+        topics::set_configs(&self.brokers, topic, changes).await
     }
 
     async fn add_partitions(&self, name: &str, total: u32) -> Result<()> {

@@ -56,22 +56,23 @@ pub(super) async fn configs(brokers: &Brokers, name: &str) -> Result<BTreeMap<St
     Ok(configs.collect())
 }
 
-pub(super) async fn set_config(
+pub(super) async fn set_configs(
     brokers: &Brokers,
     topic: &str,
-    name: &str,
-    value: Option<&str>,
+    changes: &[(&str, Option<&str>)],
 ) -> Result<()> {
-    let config = IncrementallyAlterableConfig {
-        name: name.into(),
-        config_operation: value.map_or(UNSET, |_| SET),
-        value: value.map(str::to_owned),
-    };
+    let configs = changes
+        .iter()
+        .map(|&(name, value)| IncrementallyAlterableConfig {
+            name: name.into(),
+            config_operation: value.map_or(UNSET, |_| SET),
+            value: value.map(str::to_owned),
+        });
     let request = IncrementalAlterConfigsRequest {
         resources: vec![IncrementalAlterConfigsResource {
             resource_type: TOPIC_RESOURCE,
             resource_name: topic.into(),
-            configs: vec![config],
+            configs: configs.collect(),
         }],
         validate_only: false,
     };

@@ -19,17 +19,18 @@ use crate::way_back::Origin;
 use crate::{Error, ErrorKind, Fetched, Result};
 
 impl PartitionCopy<'_> {
-    /// Tells the user if the target has deleted the copy of the source's first record.
+    /// Tells the user if the target has deleted the copy of the source's first own record.
     pub(super) async fn note_expired_copies(&self, position: &Position) -> Result<()> {
         let (source, target) = (self.context.source, self.context.target);
-        let start = match self.has_target && position.origin.is_none() {
+        let start = match self.has_target {
             true => target.bounds(&self.target).await?.start,
             false => 0,
         };
         if start == 0 {
             return Ok(());
         }
-        let first = source.rest(&self.source, 0).await?.start;
+        let own_from = position.origin.as_ref().map_or(0, |it| it.start());
+        let first = source.rest(&self.source, own_from).await?.start;
         if first < position.next.source && self.place(position, first + 1).await? <= start {
             self.context.note(format!(
                 "{}: the target has deleted its offsets below {start}, and the source still has \

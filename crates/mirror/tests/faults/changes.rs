@@ -503,3 +503,15 @@ async fn a_followed_topic_is_listed_while_it_waits_to_begin() {
     select(mirror.run(&[TOPIC.into()]), listed).await;
     assert_eq!(mirror.status()[0].lag, None);
 }
+
+#[tokio::test]
+async fn a_policy_and_its_limits_change_in_one_step() {
+    let pair = Pair::copied().await;
+    let following = pin!(follow(&pair, quick().interval, usize::MAX, || {
+        configure(&pair.source, "cleanup.policy", "delete");
+        configure(&pair.source, "retention.ms", "-1");
+    }));
+    let has_limit = || pair.target.log(TOPIC).configs.contains_key("retention.ms");
+    select(following, pin!(until(has_limit))).await;
+    assert_eq!(pair.target.log(TOPIC).alterations, 1);
+}

@@ -15,7 +15,11 @@ async fn records_that_only_the_target_deletes_are_announced_and_reported() {
     pair.source.log(TOPIC).start = 6;
     assert!(pair.run().await.contains("deleted its offsets below 2"));
     pair.source.log(TOPIC).start = 7;
-    assert_eq!(pair.run().await, "");
+    let said = pair.run().await;
+    assert!(
+        said.contains("=100 can delete") && !said.contains("below"),
+        "{said}"
+    );
 }
 
 #[tokio::test]
@@ -74,4 +78,27 @@ async fn a_chosen_config_never_deletes_what_the_target_has() {
         assert!(copy(from, to, shorter()).await.contains("keeps -1"));
         assert_eq!(to.log(TOPIC).configs["retention.ms"], "-1");
     }
+}
+
+#[tokio::test]
+async fn a_chosen_policy_wakes_no_limit_and_timestamps_stay() {
+    let pair = Pair::new();
+    configure(&pair.source, "cleanup.policy", "compact");
+    configure(&pair.source, "retention.ms", "7");
+    let with = async |name: &str, value: &str| {
+        let configs = [(name.into(), value.into())].into();
+        copy(
+            &pair.source,
+            &pair.target,
+            Options {
+                configs,
+                ..options()
+            },
+        )
+        .await
+    };
+    let refused = with("message.timestamp.type", "LogAppendTime").await;
+    assert!(refused.contains("would replace timestamps"), "{refused}");
+    with("cleanup.policy", "delete").await;
+    assert_eq!(pair.target.log(TOPIC).configs["retention.ms"], "-1");
 }

@@ -65,6 +65,8 @@ pub(crate) struct Log {
     /// The timestamp of the next records.
     pub(crate) time_ms: i64,
     pub(crate) configs: BTreeMap<String, String>,
+    /// Requests that have changed them.
+    pub(crate) alterations: u32,
     /// By last offset.
     pub(crate) batches: BTreeMap<u64, Bytes>,
     /// The last batch of each producer: sequence, offset count and base offset.
@@ -196,9 +198,13 @@ impl Cluster for Memory {
         Ok(())
     }
 
-    async fn set_config(&self, topic: &str, name: &str, value: Option<&str>) -> Result<()> {
-        let value = value.unwrap().into();
-        self.log(topic).configs.insert(name.into(), value);
+    async fn set_configs(&self, topic: &str, changes: &[(&str, Option<&str>)]) -> Result<()> {
+        let mut log = self.log(topic);
+        let changes = changes
+            .iter()
+            .map(|&(name, it)| (name.into(), it.unwrap().into()));
+        log.configs.extend(changes);
+        log.alterations += 1;
         Ok(())
     }
 

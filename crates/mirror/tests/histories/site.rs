@@ -232,7 +232,7 @@ impl Cluster for Site {
         self.add_partitions(&topic.name, topic.partitions).await
     }
 
-    async fn set_config(&self, _: &str, _: &str, _: Option<&str>) -> Result<()> {
+    async fn set_configs(&self, _: &str, _: &[(&str, Option<&str>)]) -> Result<()> {
         unreachable!("no topic has configs")
     }
 

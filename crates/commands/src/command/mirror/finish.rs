@@ -36,7 +36,10 @@ pub(super) async fn run(
     }
     context.answer(|| table(&endings), || json(&endings))?;
     if !endings.is_empty() && endings.iter().all(|ending| ending.was_finished) {
-        context.note("these copies had been finished before; a copy is finished in its target");
+        context.note(
+            "these copies had been finished before; a copy is finished in its target. Commits that \
+             groups have made since then are copied only with --resume",
+        );
     }
     if endings.iter().any(|ending| ending.missing.is_none()) {
         context.note(
