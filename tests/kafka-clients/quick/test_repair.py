@@ -27,10 +27,10 @@ def repair(folder: Path, *more: str) -> str:
 
 
 def damage(folder: Path, content: bytes, place: Callable[[bytes], slice]) -> str:
-    """Overwrites a part of the segment that holds `content`. Returns the id of its log."""
+    """Overwrites a part of broker 1's segment that holds `content`. Returns the id of its log."""
     # Opening the directory moves the entries out of the journal.
     repair(folder)
-    [segment] = [it for it in folder.rglob("*.segment") if content in it.read_bytes()]
+    [segment] = [it for it in folder.glob("data-1/**/*.segment") if content in it.read_bytes()]
     data = segment.read_bytes()
     part = place(data)
     segment.write_bytes(data[: part.start] + b"!" * len(data[part]) + data[part.stop :])
