@@ -51,7 +51,7 @@ pub(super) struct LogStorage {
     copy_below: RaftIndex,
     /// The same for an applied entry that a repair has given up: only the state has its effects.
     lost_below: RaftIndex,
-    /// Whether that currently also applies to a follower with an empty log.
+    /// Whether a follower with an empty log currently gets a snapshot too.
     newcomer_copies: bool,
     /// Whether it always does, because the copy may leave out records that are offloaded.
     has_offloaded: bool,

@@ -14,7 +14,6 @@ use crate::way_back::partly_finished;
 use crate::{Cluster, Error, ErrorKind, Event, HighwaterCluster, Mirror, Options, Result, Trust};
 
 /// What the failures of an [`AccessCopy`] are about.
-/// What the failures of this copy name.
 pub const SUBJECT: &str = "access rules, quotas and users";
 /// How long a finish may take to reach all of its topics.
 const FINISHING: Duration = Duration::from_secs(10);

@@ -2,7 +2,7 @@
 //!
 //! Left open, such a transaction would run into its producer's next one and share that outcome.
 //! Often the rest of the log shows what happened. Where it does not, the transaction is *in doubt*:
-//! only the operator can commit it, so that no aborted record ever becomes visible by itself.
+//! if a lost offset may have held its abort, it is aborted unless the operator commits it.
 
 use std::collections::BTreeMap;
 
