@@ -15,6 +15,8 @@ pub(crate) const SEGMENT_BYTES: &str = "segment.bytes";
 pub(crate) const CREATE_TIME: &str = "CreateTime";
 const RETENTION_BYTES: &str = "retention.bytes";
 const RETENTION_MS: &str = "retention.ms";
+const LIMITS: [&str; 2] = [RETENTION_BYTES, RETENTION_MS];
+const NO_LIMIT: &str = "-1";
 const TOMBSTONE_RETENTION: &str = "delete.retention.ms";
 
 /// Copied even where the source inherits them: other defaults would delete or refuse records.
@@ -49,11 +51,8 @@ pub(crate) async fn target_configs(
     source: &Topic,
     copy: &NewTopic,
 ) -> Result<BTreeMap<String, String>> {
-    let originals = context.source.configs(&source.name).await?;
+    let originals = source_configs(context, &source.name).await?;
     let mut configs = BTreeMap::from([(TIMESTAMP_TYPE.to_owned(), CREATE_TIME.to_owned())]);
-    let only_compacts = originals
-        .get(CLEANUP_POLICY)
-        .is_some_and(|it| !deletes(&it.value));
     let mut left_out = Vec::new();
     for (name, Config { value, is_override }) in originals {
         let is_essential = ESSENTIAL_CONFIGS.contains(&name.as_str());
@@ -78,17 +77,34 @@ pub(crate) async fn target_configs(
         context.note(format!("topic \"{topic}\": configs not copied: {list}"));
     }
     configs.extend(context.options.configs.clone());
-    if only_compacts && configs.get(CLEANUP_POLICY).is_some_and(|it| deletes(it)) {
-        // The source's limits have no effect there, so they must have none in the copy.
-        for name in [RETENTION_BYTES, RETENTION_MS] {
-            let chosen = context.options.configs.get(name).cloned();
-            configs.insert(name.into(), chosen.unwrap_or_else(|| "-1".into()));
-        }
-    }
     if context.options.dry_run {
         note_size_limit(context, &source.name, |name| configs.get(name));
     }
     Ok(configs)
+}
+
+/// Those of a source topic, without its [unused limits](unused_limits).
+async fn source_configs(context: &Context<'_>, topic: &str) -> Result<BTreeMap<String, Config>> {
+    let mut configs = context.source.configs(topic).await?;
+    for name in unused_limits(context, &configs) {
+        let (value, is_override) = (NO_LIMIT.into(), true);
+        configs.insert(name.to_string(), Config { value, is_override });
+    }
+    Ok(configs)
+}
+
+/// The limits that have no effect in the source, and must get none from a policy that `-c` chooses.
+fn unused_limits(
+    context: &Context<'_>,
+    source: &BTreeMap<String, Config>,
+) -> &'static [&'static str] {
+    match source
+        .get(CLEANUP_POLICY)
+        .zip(context.options.configs.get(CLEANUP_POLICY))
+    {
+        Some((original, chosen)) if !deletes(&original.value) && deletes(chosen) => &LIMITS,
+        _ => &[],
+    }
 }
 
 fn deletes(policy: &str) -> bool {
@@ -117,7 +133,7 @@ fn note_size_limit<'a>(
 /// and they cannot delete its records. Otherwise it names the difference: someone may have set it.
 pub(crate) async fn apply_chosen(
     context: &Context<'_>,
-    target: &Topic,
+    [source, target]: [&Topic; 2],
     begins: bool,
 ) -> Result<()> {
     let (cluster, options) = (context.target, &context.options);
@@ -127,18 +143,21 @@ pub(crate) async fn apply_chosen(
     let copy = &*target.name;
     let present = cluster.configs(copy).await?;
     let is_empty = begins && !has_records(cluster, target).await?;
-    for (name, value) in &options.configs {
+    let mut chosen = BTreeMap::from_iter(options.configs.iter().map(|(k, v)| (&**k, &**v)));
+    if is_empty && chosen.contains_key(CLEANUP_POLICY) {
+        for name in unused_limits(context, &context.source.configs(&source.name).await?) {
+            chosen.entry(name).or_insert(NO_LIMIT);
+        }
+    }
+    let (mut changes, mut notes) = (Vec::new(), Vec::new());
+    for (name, value) in chosen {
         let old = present.get(name).map_or("its default", |it| &it.value);
         if old == value {
             continue;
         }
         let applies = is_empty || begins && keeps_more(name, old, value);
-        if applies && !options.dry_run {
-            let set = cluster.set_configs(copy, &[(name, Some(value))]).await;
-            let remedy = format!("set {name}={value} in the target, or leave it out of -c");
-            set.map_err(|error| error.remedy(remedy))?;
-        }
-        context.note(match applies {
+        changes.extend(applies.then_some((name, Some(value))));
+        notes.push(match applies {
             true => format!("topic \"{copy}\" in the target gets {name}={value} for {old}"),
             false => format!(
                 "topic \"{copy}\" in the target keeps {old} for {name}: it is in use, so set \
@@ -146,7 +165,29 @@ pub(crate) async fn apply_chosen(
             ),
         });
     }
+    let set = match options.dry_run {
+        _ if changes.is_empty() => Ok(()),
+        true => check_chosen(context, copy).await,
+        false => cluster.set_configs(copy, &changes).await,
+    };
+    set.map_err(|error| error.remedy("set that config in the target, or leave it out of -c"))?;
+    notes.into_iter().for_each(|note| context.note(note));
     Ok(())
+}
+
+/// Tries them on a topic like `copy` that is not created. The user may lack the right to that.
+async fn check_chosen(context: &Context<'_>, copy: &str) -> Result<()> {
+    let trial = NewTopic {
+        name: format!("{copy}-trial"),
+        partitions: 1,
+        replicas: context.options.replicas,
+        configs: context.options.configs.clone(),
+        validate_only: true,
+    };
+    match context.target.create_topic(&trial).await {
+        Err(error) if error.kind == ErrorKind::InvalidConfig => Err(error),
+        _ => Ok(()),
+    }
 }
 
 /// Whether a change raises a limit of retention. A negative one is no limit.
@@ -161,10 +202,11 @@ pub(crate) async fn note_missed_tombstones(context: &Context<'_>, route: &Route)
     let Some(origins) = route.origins.as_ref().filter(|_| route.round.is_new) else {
         return Ok(());
     };
-    if !is_compacted(cluster, topic).await? {
+    let configs = cluster.configs(topic).await?;
+    if !compacts(&configs) {
         return Ok(());
     }
-    let kept = cluster.configs(topic).await?.remove(TOMBSTONE_RETENTION);
+    let kept = configs.get(TOMBSTONE_RETENTION);
     let kept_ms = kept.and_then(|it| it.value.parse::<u128>().ok());
     let partition = &origins.partition(0);
     let end = CheckpointLog { cluster, partition }.offsets().await?.end;
@@ -188,7 +230,7 @@ pub(crate) async fn followed_configs(
     context: &Context<'_>,
     source: &str,
 ) -> Result<BTreeMap<String, String>> {
-    let configs = context.source.configs(source).await?.into_iter();
+    let configs = source_configs(context, source).await?.into_iter();
     let followed = configs.filter(|(name, config)| {
         let is_optional = config.is_override && OPTIONAL_CONFIGS.contains(&name.as_str());
         (is_optional || ESSENTIAL_CONFIGS.contains(&name.as_str()))
@@ -231,10 +273,22 @@ pub(crate) async fn copy_changes(
     let copy = format!("{}{topic}", context.options.prefix);
     let now = followed_configs(context, topic).await?;
     let names = ESSENTIAL_CONFIGS.iter().chain(OPTIONAL_CONFIGS).copied();
-    let changed = names.filter(|name| now.get(*name) != known.get(*name));
-    let changes = Vec::from_iter(changed.map(|name| (name, now.get(name).map(String::as_str))));
+    // A policy that begins to delete must not wake a limit which the source raised before this run.
+    let [deleted, will_delete] =
+        [&*known, &now].map(|it| it.get(CLEANUP_POLICY).is_some_and(|it| deletes(it)));
+    let copies = match will_delete && !deleted {
+        true => context.target.configs(&copy).await?,
+        false => BTreeMap::new(),
+    };
+    let changed = names.filter(|name| {
+        let both = copies.get(*name).zip(now.get(*name));
+        now.get(*name) != known.get(*name)
+            || both.is_some_and(|(old, new)| keeps_more(name, &old.value, new))
+    });
+    let changes = changed.map(|name| (name, now.get(name).map(String::as_str)));
     // A new policy under the old limits could delete records. Others may be refused one by one.
-    for step in changes.chunk_by(|a, b| DELETING.contains(&a.0) && DELETING.contains(&b.0)) {
+    let (together, others): (Vec<_>, Vec<_>) = changes.partition(|it| DELETING.contains(&it.0));
+    for step in together.chunks(DELETING.len()).chain(others.chunks(1)) {
         let refusal = match context.target.set_configs(&copy, step).await {
             Err(error) if error.kind == ErrorKind::Transient => return Err(error),
             outcome => outcome.err(),
@@ -262,8 +316,12 @@ pub(crate) async fn batch_limit(cluster: &dyn Cluster, topic: &str) -> Result<us
 }
 
 pub(crate) async fn is_compacted(cluster: &dyn Cluster, topic: &str) -> Result<bool> {
-    let policy = cluster.configs(topic).await?.remove(CLEANUP_POLICY);
-    Ok(policy.is_some_and(|policy| policy.value.contains("compact")))
+    Ok(compacts(&cluster.configs(topic).await?))
+}
+
+fn compacts(configs: &BTreeMap<String, Config>) -> bool {
+    let policy = configs.get(CLEANUP_POLICY);
+    policy.is_some_and(|policy| policy.value.contains("compact"))
 }
 
 async fn accepts(cluster: &dyn Cluster, topic: &NewTopic, name: &str, value: &str) -> Result<bool> {

@@ -1,20 +1,22 @@
 //! Copies the committed offsets of consumer groups.
 
+mod looks;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::future::join_all;
 use highwater_proto::TopicPartition;
 use highwater_streams_plan::progress::Metadata;
 
+use self::looks::Looks;
 use crate::context::Context;
 use crate::offset_map::Anchor;
 use crate::partition::PartitionCopy;
-use crate::{Commit, Commits, Error, ErrorKind, Groups, Result};
+use crate::{Commit, Commits, ErrorKind, Groups, Result};
 
 /// When following, a group that fails for this long is left to the next round, so that it does not
 /// hold up the others.
@@ -40,45 +42,6 @@ struct Group {
     copied: BTreeMap<TopicPartition, u64>,
     /// What was last reported about the group, so that it is not repeated in each round.
     reported: Option<String>,
-}
-
-/// What was found out about partitions. It holds for the commits that were read before.
-#[derive(Default)]
-struct Looks(RefCell<BTreeMap<TopicPartition, bool>>);
-
-impl Looks {
-    /// Looks at these partitions side by side, and leaves half of the permits to the records.
-    async fn at(
-        context: &Context<'_>,
-        partitions: &Partitions<'_>,
-        names: BTreeSet<TopicPartition>,
-    ) -> Self {
-        let looks = Self::default();
-        let all = names.iter().map(async |name| {
-            let look = async || looks.is_same(context, &partitions[name]).await;
-            // A group that needs it tries again, and reports what is wrong.
-            drop(context.retry.run_within(Some(Duration::ZERO), look).await);
-        });
-        let parallel = context.options.parallel.div_ceil(2);
-        let all = futures::stream::iter(all).buffer_unordered(parallel);
-        all.collect::<()>().await;
-        looks
-    }
-
-    /// Whether offsets still mean what the checkpoints say. Commits name a topic without its id, so
-    /// they may belong to its successor, or to records that took the place of lost ones.
-    async fn is_same(&self, context: &Context<'_>, copy: &PartitionCopy<'_>) -> Result<bool> {
-        let (source, name) = (&copy.source, &copy.source.topic);
-        if let Some(is_same) = self.0.borrow().get(&source.name()) {
-            return Ok(*is_same);
-        }
-        // A broker that has just started may not know it yet.
-        let unknown = || Error::transient(format!("the source has no topic \"{name}\""));
-        let topic = context.source.topic(name).await?.ok_or_else(unknown)?;
-        let is_same = topic.id == source.topic_id && copy.is_as_known().await?;
-        self.0.borrow_mut().insert(source.name(), is_same);
-        Ok(is_same)
-    }
 }
 
 impl GroupCopies {
@@ -113,15 +76,21 @@ impl GroupCopies {
             (id, group, wanted.ok())
         });
         let groups = join_all(reads).await;
-        let mut moved = BTreeSet::new();
+        let (mut moved, mut behind) = (BTreeSet::new(), BTreeSet::new());
         for (_, group, wanted) in &groups {
             for (name, commit) in wanted.iter().flatten() {
                 if commit.as_ref().map(|it| &it.offset) != group.copied.get(name) {
                     moved.insert(name.clone());
                 }
+                if commit
+                    .as_ref()
+                    .is_some_and(|it| partitions[name].ends_after(it.offset))
+                {
+                    behind.insert(name.clone());
+                }
             }
         }
-        let looks = Looks::at(context, partitions, moved).await;
+        let looks = Looks::at(context, partitions, moved, behind).await;
         let syncs = groups.into_iter().map(async |(id, mut group, mut known)| {
             let sync = async || {
                 if let Some(wanted) = known.take() {
@@ -159,6 +128,7 @@ impl Group {
             let Some(partition) = partitions.get(&name) else {
                 continue;
             };
+            let original = unraised(original);
             let offset = self.translate(partition, original.offset).await?;
             let metadata = translate_metadata(partition, original.metadata).await?;
             let both = offset.zip(metadata);
@@ -186,10 +156,14 @@ impl Group {
         let current = context.target.commits(id).await?;
         let (mut changes, mut copied, mut remark) = (Commits::new(), BTreeMap::new(), None);
         for (name, wanted) in wanted {
-            let Some(wanted) = wanted else {
+            let Some(mut wanted) = wanted else {
                 continue;
             };
-            let (partition, offset) = (&partitions[&name], wanted.offset);
+            let (partition, mut expiry) = (&partitions[&name], None);
+            if partition.ends_after(wanted.offset) {
+                expiry = raise(&mut wanted, looks.start(context, partition).await?);
+            }
+            let offset = wanted.offset;
             let current = current.get(&partition.target.name());
             // Progress that consumers made in the target is never undone.
             let is_copy = |commit: &Commit| self.copied.get(&name) == Some(&commit.offset);
@@ -205,6 +179,7 @@ impl Group {
                 changes.insert(partition.target.name(), wanted);
             }
             copied.insert(name, offset);
+            remark = remark.or(expiry);
         }
         if !changes.is_empty() && !context.options.dry_run {
             match context.target.commit(id, &changes).await {
@@ -255,6 +230,37 @@ impl Group {
             Err(error) => context.fail(format!("the offsets of group \"{id}\""), error),
         }
     }
+}
+
+/// Moves a commit up to the `start` of its log, because most consumers jump from below it to the
+/// end. One with metadata stays: that describes its offset. Returns a remark for the user.
+fn raise(commit: &mut Commit, start: u64) -> Option<&'static str> {
+    if commit.offset >= start {
+        return None;
+    }
+    if !commit.metadata.is_empty() {
+        return Some(
+            "is at offsets that the target has deleted. Start it with auto.offset.reset=earliest, \
+             or it skips all records",
+        );
+    }
+    (commit.offset, commit.metadata) = (start, format!("{}{}", raised_to(start), commit.offset));
+    Some("is at offsets that the target has deleted, and continues at the oldest record there")
+}
+
+/// The metadata of a raised commit, which its true offset follows. So the way back skips nothing
+/// for a group that has not moved since.
+fn raised_to(offset: u64) -> String {
+    format!("highwater: raised to {offset} from ")
+}
+
+fn unraised(commit: Commit) -> Commit {
+    let from = commit.metadata.strip_prefix(&raised_to(commit.offset));
+    from.and_then(|it| it.parse().ok())
+        .map_or(commit, |offset| Commit {
+            offset,
+            metadata: String::new(),
+        })
 }
 
 /// A streams app that reads a partition once more commits the offset that it has reached beside the

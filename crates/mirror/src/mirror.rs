@@ -11,7 +11,7 @@ use futures::future::LocalBoxFuture;
 use futures::lock::Mutex;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 pub use self::trust::Trust;
 use self::trust::Verdict;
@@ -24,6 +24,8 @@ use crate::way_back::finished;
 use crate::{Cluster, Error, ErrorKind, Event, Options, Result, Topic, TopicStatus, configs};
 
 const PARALLEL_LOOKS: usize = 16;
+/// How long a cluster gets to refuse a login.
+const LOGIN_PATIENCE: Duration = Duration::from_secs(5);
 /// A topic counts as deleted when its cluster has denied it for so many intervals. A broker that
 /// has just started may not know it yet.
 const MISSING_INTERVALS: u32 = 6;
@@ -82,7 +84,7 @@ impl<'a> Mirror<'a> {
     }
 
     /// As [`run`](Self::run). When following, it also takes up each later topic that `is_wanted`,
-    /// and so returns only after a finish.
+    /// and so returns only after a finish, or when a cluster refuses the login.
     pub fn run_matching<'b>(
         &'b self,
         topics: &'b [String],
@@ -107,7 +109,7 @@ impl<'a> Mirror<'a> {
             loop {
                 let copying = async {
                     copies.by_ref().collect::<()>().await;
-                    self.wait_for_any_finish(&known).await;
+                    self.wait_for_end(&known).await;
                 };
                 let new = tokio::select! {
                     new = self.wait_for_new_topics(&known, is_wanted) => new,
@@ -130,9 +132,18 @@ impl<'a> Mirror<'a> {
         self.copy_groups().await;
     }
 
-    /// Returns when one of these topics is finished. None of them is being copied any more.
-    async fn wait_for_any_finish(&self, topics: &BTreeSet<String>) {
+    /// Returns when one of these topics is finished, or a cluster refuses this user, so that no new
+    /// topic can come. None of them is being copied any more.
+    async fn wait_for_end(&self, topics: &BTreeSet<String>) {
         while !self.has_finished.get() {
+            for cluster in [self.context.source, self.context.target] {
+                // The source may be gone for good, and a finish must still be seen.
+                if let Ok(Err(error)) = timeout(LOGIN_PATIENCE, cluster.topic_names()).await
+                    && error.kind == ErrorKind::Permanent
+                {
+                    return self.context.fail("new topics".into(), error);
+                }
+            }
             sleep(self.context.options.interval).await;
             for name in topics {
                 let last = topic::last_checkpoint(&self.context, name).await;

@@ -3,6 +3,7 @@
 mod checks;
 mod freshness;
 mod resuming;
+mod translating;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -126,55 +127,6 @@ impl<'a> PartitionCopy<'a> {
     pub(crate) fn lag(&self) -> Option<u64> {
         let next = self.known_position()?.next;
         (!self.has_failed.get()).then(|| self.source_end.get().saturating_sub(next.source))
-    }
-
-    /// Where a consumer at the offset `source` continues. `None` unless the position is known.
-    pub(crate) async fn translate(&self, source: u64) -> Result<Option<Translation>> {
-        let Some(position) = self.known_position() else {
-            return Ok(None);
-        };
-        let next = position.next;
-        Ok(Some(Translation {
-            target: self.place(&position, source).await?.min(next.target),
-            is_final: source <= next.source && !position.must_skip(),
-        }))
-    }
-
-    /// The target offset behind the last record that both sides have before the offset `source`,
-    /// whichever side wrote it. So a group passes over what only the target has only if it has read
-    /// something that follows there.
-    async fn place(&self, position: &Position, source: u64) -> Result<u64> {
-        let (last, log) = (position.checkpoint.as_ref(), self.log());
-        let last = last.filter(|_| self.has_checkpoints);
-        let mut place = None;
-        if let Some(last) = last
-            && let Some(copy) = log
-                .before_source(last, source, position.next.target)
-                .await?
-        {
-            if copy.checkpoint.round == last.round {
-                return Ok(copy.next.target);
-            }
-            place = Some(copy.next.target);
-        }
-        if let Some(origin) = &position.origin {
-            place = place.max(origin.place(&self.context, source).await?);
-        }
-        if let Some(place) = place {
-            return Ok(place);
-        }
-        // It has read none of them. It begins at the target's start, unless that is past the first.
-        let mut first = match last {
-            Some(last) => log.first(last).await?.target,
-            None => position.next.target,
-        };
-        if let Some(origin) = &position.origin {
-            first = first.min(origin.first(&self.context).await?);
-        }
-        if self.has_target {
-            first = first.min(self.context.target.bounds(&self.target).await?.start);
-        }
-        Ok(first)
     }
 
     /// Whether the copy was finished after this run began.

@@ -94,7 +94,7 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
     let own = own.filter(|own| own.target_topic == target.id);
     let round = Round::find(context, origins.as_ref(), [source, &target], own.as_ref()).await?;
     if !is_new {
-        apply_chosen(context, &target, own.is_none() || round.is_new).await?;
+        apply_chosen(context, [source, &target], own.is_none() || round.is_new).await?;
     }
     let max_message_bytes = match target.partitions {
         0 => LARGEST_MESSAGE_BYTES,
@@ -146,7 +146,7 @@ pub(crate) fn checkpoint_topic(target: &str) -> String {
 pub(crate) fn foreign_records() -> Error {
     Error::permanent("another producer has written to the target").remedy(
         "if clients have switched over to the target, end the copy: import --finish without \
-         --from. Otherwise copy under another name with --prefix",
+         --from, or export --finish --target-only. Otherwise copy under another name with --prefix",
     )
 }
 

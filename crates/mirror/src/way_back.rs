@@ -243,7 +243,8 @@ impl Origin {
         if is_after && !self.last.is_final {
             let problem = "the source is a copy of the target, and that copy is not finished";
             let remedy = "check the direction. If it is right, first finish that copy in the \
-                          source: import --finish, without --from";
+                          source: import --finish, without --from, or export --finish \
+                          --target-only";
             return Err(Error::permanent(problem).remedy(remedy));
         }
         Ok(is_after)
@@ -267,6 +268,11 @@ impl Origin {
         let (cluster, partition) = (context.source, &self.checkpoints);
         let log = CheckpointLog { cluster, partition };
         let likeness = log.compare(&self.last, (context.target, target), source);
+        if end < left_at && context.source.bounds(source).await?.start >= self.start() {
+            let problem = "the copy into the source was finished after its records had expired, or \
+                           the target has lost records: it is unknown where the two have parted";
+            return Err(conflict(&target.topic, problem));
+        }
         if end < left_at || matches!(likeness.await?, Likeness::Differs(_)) {
             let problem = "the target has lost records that the source has from it";
             return Err(conflict(&target.topic, problem));

@@ -192,3 +192,16 @@ def test_a_revocation_is_copied_although_a_quota_is_refused(tmp_path: Path) -> N
             assert len(west.json("rules eve")) == 1
             source.cli("revoke eve read topic orders")
             wait_for("the revocation", lambda: west.json("rules eve") == [])
+
+
+def test_an_export_is_finished_after_a_producer_has_switched_early(tmp_path: Path) -> None:
+    with Site(tmp_path, "east").running() as east, Highwater(tmp_path) as other:
+        east.cli("topic create orders")
+        east.cli("produce orders", stdin="copied\n")
+        export = f"export --to kafka://{other.bootstrap} orders"
+        east.cli(export)
+        other.cli("produce orders", "early\n")
+        assert "--target-only" in attempt(*east.command(f"{export} --finish")).stderr
+        east.cli(f"{export} --finish --target-only")
+        east.cli(f"import --from kafka://{other.bootstrap} orders")
+        assert east.records() == ["copied", "early"]

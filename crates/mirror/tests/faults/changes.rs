@@ -515,3 +515,91 @@ async fn a_policy_and_its_limits_change_in_one_step() {
     select(following, pin!(until(has_limit))).await;
     assert_eq!(pair.target.log(TOPIC).alterations, 1);
 }
+
+#[tokio::test]
+async fn a_refused_login_ends_the_wait_for_new_topics() {
+    let (pair, last) = (Pair::copied().await, RefCell::new(String::new()));
+    let following = Options {
+        follow: true,
+        ..quick()
+    };
+    let report = |event| {
+        if let Event::Failed { subject, error } = event {
+            last.replace(format!("{subject}: {error}"));
+        }
+    };
+    let mirror = Mirror::new(&pair.source, &pair.target, following, &report);
+    pair.source.refuses_login.set(true);
+    mirror.run_matching(&[TOPIC.into()], &|_| true).await;
+    assert_eq!(last.take(), "new topics: wrong password");
+}
+
+#[tokio::test]
+async fn a_limit_without_effect_in_the_source_is_not_followed_under_a_chosen_policy() {
+    let pair = Pair::new();
+    configure(&pair.source, "cleanup.policy", "compact");
+    let following = Options {
+        follow: true,
+        configs: [("cleanup.policy".into(), "delete".into())].into(),
+        ..quick()
+    };
+    let mirror = Mirror::new(&pair.source, &pair.target, following, &drop);
+    let changing = pin!(async {
+        until(|| mirror.status().iter().any(|it| it.lag == Some(0))).await;
+        configure(&pair.source, "retention.ms", "7");
+        configure(&pair.source, "segment.ms", "8");
+        until(|| pair.target.log(TOPIC).configs.contains_key("segment.ms")).await;
+    });
+    select(mirror.run(&[TOPIC.into()]), changing).await;
+    assert_eq!(pair.target.log(TOPIC).configs["retention.ms"], "-1");
+}
+
+#[tokio::test]
+async fn a_followed_policy_wakes_no_limit_that_the_source_has_raised() {
+    let pair = Pair::new();
+    configure(&pair.source, "cleanup.policy", "compact");
+    configure(&pair.source, "retention.ms", "7");
+    pair.run().await;
+    configure(&pair.source, "retention.ms", "-1");
+    let following = pin!(follow(&pair, quick().interval, usize::MAX, || {
+        configure(&pair.source, "cleanup.policy", "delete");
+    }));
+    let deletes = || pair.target.log(TOPIC).configs["cleanup.policy"] == "delete";
+    select(following, pin!(until(deletes))).await;
+    assert_eq!(pair.target.log(TOPIC).configs["retention.ms"], "-1");
+}
+
+#[tokio::test]
+async fn records_that_come_and_go_in_a_partition_that_was_empty_are_missed() {
+    let pair = Pair::default();
+    pair.source.log(TOPIC);
+    assert_eq!(pair.run().await, "");
+    produce(&pair.source, &[0, 1, 2]);
+    pair.source.log(TOPIC).start = 2;
+    assert!(pair.run().await.contains("deleted offsets 0 to 1"));
+}
+
+#[tokio::test]
+async fn a_run_that_was_held_up_between_two_batches_sends_no_stale_one() {
+    let pair = Pair::new();
+    // A batch for each record, all of one fetch.
+    configure(&pair.source, LIMIT, "80");
+    let held_up = Options {
+        interval: Duration::ZERO,
+        ..options()
+    };
+    let overtaking = async {
+        let has_one = || {
+            pair.target
+                .logs
+                .borrow()
+                .get(TOPIC)
+                .is_some_and(|it| it.end > 0)
+        };
+        until(has_one).await;
+        produce(&pair.target, &[99]);
+    };
+    let (said, ()) = tokio::join!(copy(&pair.source, &pair.target, held_up), overtaking);
+    assert!(said.contains("another producer"), "{said}");
+    assert_eq!(pair.target.log(TOPIC).values(), [OFFSETS[0], 99]);
+}

@@ -102,3 +102,30 @@ async fn a_chosen_policy_wakes_no_limit_and_timestamps_stay() {
     with("cleanup.policy", "delete").await;
     assert_eq!(pair.target.log(TOPIC).configs["retention.ms"], "-1");
 }
+
+#[tokio::test]
+async fn a_dry_run_checks_a_chosen_config_of_an_existing_target() {
+    let pair = Pair::new();
+    pair.target.log(TOPIC);
+    pair.target.forbidden_config.set("mistyped");
+    let dry = Options {
+        configs: [("mistyped".into(), "1".into())].into(),
+        dry_run: true,
+        ..options()
+    };
+    let said = copy(&pair.source, &pair.target, dry).await;
+    assert!(said.contains("policy violation"), "{said}");
+}
+
+#[tokio::test]
+async fn a_chosen_policy_wakes_no_limit_of_an_existing_target() {
+    let pair = Pair::new();
+    configure(&pair.source, "cleanup.policy", "compact");
+    configure(&pair.target, "retention.ms", "7");
+    let chosen = Options {
+        configs: [("cleanup.policy".into(), "delete".into())].into(),
+        ..options()
+    };
+    copy(&pair.source, &pair.target, chosen).await;
+    assert_eq!(pair.target.log(TOPIC).configs["retention.ms"], "-1");
+}

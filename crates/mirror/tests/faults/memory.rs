@@ -42,6 +42,7 @@ pub(crate) struct Memory {
     pub(crate) fault: Cell<Option<Fault>>,
     pub(crate) batches_per_fetch: Cell<usize>,
     pub(crate) is_down: Cell<bool>,
+    pub(crate) refuses_login: Cell<bool>,
     /// Looks for a topic that are still answered with "no such topic".
     pub(crate) denials: Cell<u32>,
     /// Looks for a topic so far.
@@ -153,6 +154,13 @@ impl Memory {
         }
     }
 
+    fn log_in(&self) -> Result<()> {
+        match self.refuses_login.get() {
+            true => Err(Error::new(ErrorKind::Permanent, "wrong password")),
+            false => Ok(()),
+        }
+    }
+
     /// Creates the topic if it is missing.
     pub(crate) fn log(&self, topic: &str) -> RefMut<'_, Log> {
         RefMut::map(self.logs.borrow_mut(), |logs| {
@@ -167,10 +175,12 @@ impl Memory {
 #[async_trait(?Send)]
 impl Cluster for Memory {
     async fn topic_names(&self) -> Result<Vec<String>> {
+        self.log_in()?;
         Ok(self.logs.borrow().keys().cloned().collect())
     }
 
     async fn topic(&self, name: &str) -> Result<Option<Topic>> {
+        self.log_in()?;
         self.looks.update(|count| count + 1);
         if let Some(left) = self.denials.get().checked_sub(1) {
             self.denials.set(left);

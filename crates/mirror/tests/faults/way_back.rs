@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_mirror::{Cluster, Ending, ErrorKind, Finish, Options};
+use highwater_mirror::{Cluster, Commit, Ending, ErrorKind, Finish, Options};
 
 use crate::memory::{Fate, Fault, Memory};
 use crate::{END, OFFSETS, Pair, TOPIC, commit, copy, options, partition};
@@ -487,4 +487,42 @@ async fn a_follower_whose_partitions_have_all_failed_stops_at_a_finish() {
     };
     let (topics, is_wanted) = ([TOPIC.into()], |_: &str| false);
     tokio::join!(mirror.run_matching(&topics, &is_wanted), finishing);
+}
+
+#[tokio::test]
+async fn a_group_below_the_targets_start_is_raised_there_and_not_on_the_way_back() {
+    let pair = Pair::copied().await;
+    pair.source.groups.take();
+    pair.target.groups.take();
+    let slow = Commit {
+        offset: OFFSETS[9],
+        metadata: String::new(),
+    };
+    let commits = [(partition(), slow)].into();
+    pair.source.commit("slow", &commits).await.unwrap();
+    commit(&pair.source, "app", OFFSETS[9]);
+    pair.target.log(TOPIC).start = 10;
+    let said = pair.run().await;
+    assert!(
+        said.contains("continues at the oldest") && said.contains("=earliest"),
+        "{said}"
+    );
+    assert_eq!(pair.target.groups.borrow()["slow"][&partition()].offset, 10);
+    assert_eq!(pair.committed("app"), 9);
+    finish(None, &pair.target).await;
+    copy(&pair.target, &pair.source, options()).await;
+    assert_eq!(pair.source.groups.borrow()["slow"], commits);
+}
+
+#[tokio::test]
+async fn a_finish_after_the_last_copy_has_expired_is_not_taken_for_a_loss() {
+    let pair = Pair::copied().await;
+    produce(&pair.target, &[50, 51, 52, 53]);
+    pair.target.log(TOPIC).start = COPIES + 3;
+    finish(None, &pair.target).await;
+    let said = copy(&pair.target, &pair.source, options()).await;
+    assert!(
+        said.contains("finished after its records had expired"),
+        "{said}"
+    );
 }

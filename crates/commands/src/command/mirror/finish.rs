@@ -41,6 +41,15 @@ pub(super) async fn run(
              groups have made since then are copied only with --resume",
         );
     }
+    if endings
+        .iter()
+        .any(|it| it.target_offset > 0 && it.last_timestamp_ms.is_none())
+    {
+        context.note(
+            "without LAST-COPIED, the target has deleted its last copy. Records of other producers \
+             that it has deleted too are counted as copies",
+        );
+    }
     if endings.iter().any(|ending| ending.missing.is_none()) {
         context.note(
             "the source's records from SOURCE-OFFSET on were not copied, if it has any; to count \

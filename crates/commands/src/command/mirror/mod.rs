@@ -68,6 +68,10 @@ pub(crate) struct ExportOptions {
     #[arg(long, value_name = "kafka://HOST:PORT")]
     to: Other,
 
+    /// With --finish: copy nothing more, and do not ask this cluster
+    #[arg(long, requires = "finish", conflicts_with = "resume")]
+    target_only: bool,
+
     #[command(flatten)]
     copy: CopyOptions,
 }
@@ -181,11 +185,18 @@ pub(crate) async fn export(
     context: &CommandContext,
 ) -> Result<(), Failure> {
     const WHAT: &str = "cannot export";
-    let ExportOptions { to, copy } = options;
+    let ExportOptions {
+        to,
+        target_only,
+        copy,
+    } = options;
     let target = to.connect(&copy.kafka, WHAT, context).await?;
-    let highwater = HighwaterCluster::new(&context.connect(WHAT).await?);
+    let highwater = match target_only {
+        true => None,
+        false => Some(HighwaterCluster::new(&context.connect(WHAT).await?)),
+    };
     let sides = Sides {
-        source: Some(&highwater),
+        source: highwater.as_ref().map(|it| it as &dyn Cluster),
         target: &*target,
         access: None,
     };
@@ -253,7 +264,8 @@ impl CopyOptions {
             report.finish(mirror.status())?;
             return Err(
                 Failure::new("cannot finish the copy", "a part of it has failed").remedy(
-                    "mend that, or finish with what is there: import --finish without --from",
+                    "mend that, or finish with what is there: import --finish without --from, or \
+                     export --finish --target-only",
                 ),
             );
         }
