@@ -246,6 +246,39 @@ test("an import keeps ids, reports clashes before it writes, follows, and can be
   );
 });
 
+test("a follower revives versions, unsets levels, names clashes, and doubts an empty source", async (t) => {
+  const [source, target] = [await Cluster.start({ count: 1 }), await Cluster.start({ count: 1 })];
+  t.after(() => Promise.all([source.stop(), target.stop()]));
+  const there = (request, body) => ask(request, body, 1, source);
+  const here = (request) => ask(request, undefined, 1, target);
+  await there("POST /subjects/a/versions", { schema: '"int"' });
+  await there("POST /subjects/b/versions", { schema: '"long"' });
+  await there("PUT /config/a", { compatibility: "NONE" });
+  const line = `schema import --from ${source.url("")}`;
+  await target.cli(line);
+  await here("DELETE /subjects/b");
+  let told = "";
+  target.begin(`${line} --follow`.split(" ")).stderr.on("data", (piece) => {
+    told += piece;
+  });
+  await until("the first round", () => told.includes("1 version copied"));
+  assert.deepEqual(await here("GET /subjects"), ["a", "b"]);
+
+  await there("DELETE /config/a");
+  await until("the default level", async () => (await here("GET /config/a")) === 40408);
+  await there("DELETE /subjects/b");
+  await until("the deletion", () => told.includes("b:1 is deleted"));
+  await there("DELETE /subjects/b?permanent=true");
+  await there("POST /subjects/b/versions", { schema: '"string"' });
+  await until("the clash", () => told.includes("b:1 has the id"));
+
+  await source.kill(1);
+  source.brokers.get(1).settings.data_dir += "-empty";
+  await source.boot(1);
+  await until("the doubt", () => told.includes("may be another registry"));
+  assert.deepEqual(await here("GET /subjects"), ["a"]);
+});
+
 test("without a leader, known ids are served, and nothing is called missing", async () => {
   await ask("GET /subjects", undefined, 1);
   await Promise.all([cluster.kill(2), cluster.kill(3)]);

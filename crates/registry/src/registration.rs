@@ -88,7 +88,11 @@ impl Decider<'_> {
             return Err(Error::InvalidVersion(problem));
         }
         self.check_successor(subject, &model)?;
-        let definition = candidate.definition;
+        let mut definition = candidate.definition;
+        if definition.metadata.is_none() {
+            definition.metadata = self.inherited_metadata(subject, number);
+            check_sizes(&definition)?;
+        }
         let guid = guid_of(&definition);
         let mut same = self.registry.under(guid);
         let schema = match same.find(|it| it.definition == definition) {
@@ -96,6 +100,17 @@ impl Decider<'_> {
             None => Registered::new(self.registry.highest_id + 1, guid, definition),
         };
         self.add(subject, number, schema)
+    }
+
+    /// That of the latest version, for the version `number`. It may mark fields as sensitive.
+    fn inherited_metadata(&self, subject: &str, number: u32) -> Option<String> {
+        let latest = self.registry.version(subject, LATEST, false).ok()?;
+        let text = self.with_schema(latest).ok()?.1.definition.metadata?;
+        let mut metadata: serde_json::Value = serde_json::from_str(&text).ok()?;
+        if let Some(version) = metadata.pointer_mut("/properties/confluent:version") {
+            *version = number.to_string().into();
+        }
+        Some(metadata.to_string())
     }
 
     /// Adds a schema under the id that it has elsewhere.

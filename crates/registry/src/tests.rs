@@ -193,6 +193,23 @@ fn a_schema_has_one_id_in_all_subjects_however_it_is_written() {
 }
 
 #[test]
+fn a_version_without_metadata_inherits_that_of_the_latest() {
+    let of = |number| format!(r#"{{"properties":{{"confluent:version":"{number}","pii":"y"}}}}"#);
+    let mut scene = Scene::default();
+    for (text, given, stored) in [
+        (r#""int""#, Some(of(1)), of(1)),
+        (r#""long""#, None, of(2)),
+        (r#""double""#, Some("{}".to_owned()), "{}".to_owned()),
+    ] {
+        let mut definition = avro(text);
+        definition.metadata = given;
+        scene.register("a", definition).unwrap();
+        let found = scene.broker.decider(LIMITS).find("a", &avro(text), false);
+        assert_eq!(found.unwrap().1.definition.metadata, Some(stored));
+    }
+}
+
+#[test]
 fn a_lookup_ignores_the_order_of_properties_and_missing_metadata() {
     let mut scene = Scene::default();
     let mut stored = avro(r#"{"type":"int","a":1,"b":2}"#);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use highwater_client::schemas::{
-    Mode, Registered, Registration, SchemaId, Schemas, Settings, Version,
+    Mode, Registered, Registration, SchemaId, Schemas, Setting, Settings, Version,
 };
 use highwater_terminal::{Summary, counted};
 use serde::Serialize;
@@ -94,12 +94,18 @@ async fn copy(
         is_importing: false,
         copied: Copied::default(),
     };
+    let mut told = Vec::new();
     loop {
         let began = Instant::now();
         match copy.round(source, target).await {
-            Ok(()) => {}
+            Ok(()) => told.clear(),
             Err(failure) if interrupts.is_some() && copy.seen.is_some() => {
                 context.note(&format!("trying again: {}", failure.message()));
+                if failure.remedies() != told {
+                    told = failure.remedies().to_vec();
+                    told.iter()
+                        .for_each(|line| context.note(&format!("  {line}")));
+                }
             }
             Err(failure) if copy.is_importing => return Err(failure.remedy(STILL_IMPORTING)),
             Err(failure) => return Err(failure),
@@ -176,6 +182,17 @@ impl Copying<'_> {
             let subjects = counted(from.in_contexts, "subject");
             (self.context).note(&format!("left out, for their contexts: {subjects}"));
         }
+        for subject in plan.differing.iter().filter(|_| self.seen.is_none()) {
+            let of = if subject.is_empty() {
+                "the registry"
+            } else {
+                subject
+            };
+            (self.context).note(&format!("{of} keeps a setting that only the target has"));
+        }
+        for it in plan.deleted.iter().filter(|_| self.seen.is_some()) {
+            (self.context).note(&format!("{}:{} is deleted", it.subject, it.version));
+        }
         for it in &plan.added {
             if let Err(why) = from.normalized(&from.schemas[&it.id].definition) {
                 self.context.note(&format!(
@@ -242,6 +259,13 @@ impl Registry for Schemas {
         let subject = Some(subject).filter(|it| !it.is_empty());
         let altered = self.alter_settings(subject, settings, &[], true).await;
         altered.map_err(|error| explain(WHAT, &error))
+    }
+
+    async fn reset(&self, subject: &str) -> Result<(), Failure> {
+        let subject = Some(subject).filter(|it| !it.is_empty());
+        let unset = [Setting::Compatibility, Setting::Normalize];
+        let altered = self.alter_settings(subject, Settings::default(), &unset, false);
+        altered.await.map_err(|error| explain(WHAT, &error))
     }
 
     async fn set_mode(&self, mode: Mode) -> Result<(), Failure> {

@@ -18,6 +18,8 @@ pub(super) trait Registry {
     async fn register(&self, version: &Version, schema: &Registered) -> Result<(), Failure>;
     async fn delete(&self, version: &Version) -> Result<(), Failure>;
     async fn configure(&self, subject: &str, settings: Settings) -> Result<(), Failure>;
+    /// Takes away all settings but the mode.
+    async fn reset(&self, subject: &str) -> Result<(), Failure>;
     async fn set_mode(&self, mode: Mode) -> Result<(), Failure>;
 }
 
@@ -40,6 +42,12 @@ impl Contents {
     pub(super) fn mode(&self) -> Mode {
         let settings = self.settings.get("");
         settings.and_then(|it| it.mode).unwrap_or_default()
+    }
+
+    /// Without the mode, which is not copied.
+    fn settings_of(&self, subject: &str) -> Settings {
+        let all = self.settings.get(subject).copied().unwrap_or_default();
+        Settings { mode: None, ..all }
     }
 
     fn referred(&self, to: &Reference) -> Option<&Version> {
@@ -89,6 +97,10 @@ pub(super) struct Plan<'a> {
     pub(super) added: Vec<&'a Version>,
     pub(super) deleted: Vec<&'a Version>,
     pub(super) settings: Vec<(&'a str, Settings)>,
+    /// Those of `settings` that lose their present ones first.
+    reset: BTreeSet<&'a str>,
+    /// The subjects that keep a setting which the source was never seen to have.
+    pub(super) differing: Vec<&'a str>,
 }
 
 impl<'a> Plan<'a> {
@@ -115,15 +127,8 @@ impl<'a> Plan<'a> {
                 ));
             }
         }
-        for version in seen
-            .map(Contents::in_order)
-            .transpose()?
-            .into_iter()
-            .flatten()
-        {
-            let there = to.versions.get(&key(version)).filter(|it| !it.is_deleted);
-            let is_gone = !from.versions.contains_key(&key(version));
-            plan.deleted.extend(there.filter(|_| is_gone));
+        if let Some(seen) = seen {
+            plan.delete_gone(from, to, seen)?;
         }
         for version in from.in_order()? {
             let there = to.versions.get(&key(version));
@@ -133,20 +138,13 @@ impl<'a> Plan<'a> {
                     "{subject}:{number} has the id {id}, in the target {other}"
                 ));
             }
-            plan.added.extend(there.is_none().then_some(version));
+            let is_missing = there.is_none_or(|there| there.is_deleted && !version.is_deleted);
+            plan.added.extend(is_missing.then_some(version));
             let is_live_there = there.is_none_or(|there| !there.is_deleted);
             plan.deleted
                 .extend((version.is_deleted && is_live_there).then_some(version));
         }
-        for (subject, settings) in &from.settings {
-            let wanted = Settings {
-                mode: None,
-                ..*settings
-            };
-            let there = to.settings.get(subject).copied().unwrap_or_default();
-            plan.settings
-                .extend((wanted.or(there) != there).then_some((&**subject, wanted)));
-        }
+        plan.compare_settings(from, to, seen);
         if clashes.is_empty() {
             return Ok(plan);
         }
@@ -155,7 +153,44 @@ impl<'a> Plan<'a> {
             counted(clashes.len() as u64, "conflict")
         );
         let shown = clashes.into_iter().take(MAX_CLASHES_SHOWN);
-        Err(shown.fold(Failure::new(WHAT, why), Failure::remedy))
+        let failure = shown.fold(Failure::new(WHAT, why), Failure::remedy);
+        Err(failure.remedy("delete them permanently on one side, if no record there needs them"))
+    }
+
+    fn delete_gone(
+        &mut self,
+        from: &Contents,
+        to: &'a Contents,
+        seen: &Contents,
+    ) -> Result<(), Failure> {
+        let mut is_same_source = false;
+        for version in seen.in_order()? {
+            let now = from.versions.get(&key(version));
+            is_same_source |= now.is_some_and(|now| now.id == version.id);
+            let there = to.versions.get(&key(version)).filter(|it| !it.is_deleted);
+            self.deleted.extend(there.filter(|_| now.is_none()));
+        }
+        if is_same_source || self.deleted.is_empty() {
+            return Ok(());
+        }
+        let why = "the source has none of its versions any more, and may be another registry";
+        Err(Failure::new(WHAT, why).remedy("if it is the right one, start the command again"))
+    }
+
+    fn compare_settings(&mut self, from: &'a Contents, to: &Contents, seen: Option<&Contents>) {
+        for subject in from.settings.keys() {
+            let (wanted, there) = (from.settings_of(subject), to.settings_of(subject));
+            let has_more = |other| wanted.or(other) != wanted;
+            let was_unset = seen.is_some_and(|seen| has_more(seen.settings_of(subject)));
+            match has_more(there) {
+                true if was_unset => _ = self.reset.insert(subject),
+                true => self.differing.push(subject),
+                false => {}
+            }
+            if wanted.or(there) != there || self.reset.contains(&**subject) {
+                self.settings.push((subject, wanted));
+            }
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -179,7 +214,12 @@ impl<'a> Plan<'a> {
             target.delete(version).await?;
         }
         for (subject, settings) in &self.settings {
-            target.configure(subject, *settings).await?;
+            if self.reset.contains(subject) {
+                target.reset(subject).await?;
+            }
+            if *settings != Settings::default() {
+                target.configure(subject, *settings).await?;
+            }
         }
         Ok(())
     }

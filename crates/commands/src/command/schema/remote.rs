@@ -174,7 +174,9 @@ impl Remote {
             compatibility: config["compatibilityLevel"]
                 .as_str()
                 .and_then(|it| it.parse().ok()),
-            normalize: config["normalize"].as_bool().filter(|it| *it),
+            normalize: config["normalize"]
+                .as_bool()
+                .filter(|it| *it || !subject.is_empty()),
             mode: None,
         })
     }
@@ -254,6 +256,11 @@ impl Registry for Remote {
         let body =
             json!({"compatibility": settings.compatibility, "normalize": settings.normalize});
         self.change(Method::PUT, &path("config", subject), Some(body))
+            .await
+    }
+
+    async fn reset(&self, subject: &str) -> Result<(), Failure> {
+        self.change(Method::DELETE, &path("config", subject), None)
             .await
     }
 
