@@ -128,6 +128,11 @@ impl Repair {
         &self.findings
     }
 
+    /// All logs of the directory, damaged or not.
+    pub fn logs(&self) -> &[RecoveredLog] {
+        &self.opened.logs
+    }
+
     /// Each finding with its log.
     pub fn damaged_logs(&self) -> impl Iterator<Item = (&Finding, &RecoveredLog)> {
         self.findings.iter().filter_map(|finding| {
@@ -201,7 +206,7 @@ impl Repair {
                 let (index, offset) = (recovered.applied.index, applied_offset(recovered));
                 recovered.log.accept_loss(index, offset)?;
                 recovered.log.drop_unusable(index)?;
-                tracing::warn!(%finding, "the loss was accepted");
+                tracing::warn!(log = %finding.log, "the loss was accepted");
             }
         }
         amend(&mut opened.logs);

@@ -7,6 +7,8 @@
 mod damaged_log;
 mod transactions;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 pub use damaged_log::replicated_logs;
 use highwater_consensus::machine::{CommittedEntry, EntryKind};
@@ -16,7 +18,7 @@ use highwater_controller::{
 };
 use highwater_coordinator::{self as coordinator, CoordinatorMachine};
 use highwater_partition::{self as partition, PartitionMachine};
-use highwater_storage::{Frame, FrameKind, LogId, Offset, RecoveredLog, Repair};
+use highwater_storage::{Frame, FrameKind, LogId, Offset, RaftIndex, RecoveredLog, Repair};
 pub use transactions::Settlement;
 
 /// What the operator has to see to after a repair.
@@ -24,8 +26,10 @@ pub use transactions::Settlement;
 pub struct Aftermath {
     /// Whether the controller's log has lost entries that other brokers may have.
     pub needs_recovery: bool,
-    /// The logs of coordinators whose producers could not be fenced.
-    pub unfenced: Vec<LogId>,
+    /// Whether the controller has gone back, perhaps to a retention that deletes more.
+    pub has_lost_configs: bool,
+    /// Whether transactional producers must be stopped, because they could not be fenced.
+    pub has_unfenced_producers: bool,
 }
 
 /// Accepts the loss of all findings, durably.
@@ -39,27 +43,48 @@ pub fn accept_loss(
     plan.advance(settlement.states)?;
     let shortened = plan.findings().iter().filter(|it| it.unknown_tail);
     let shortened = Vec::from_iter(shortened.map(|it| it.log));
+    let has_doubts = !settlement.in_doubt.is_empty();
     let mut aftermath = Aftermath::default();
     plan.execute_with(applied_offset, |logs| {
-        let Some(found) = logs.iter_mut().rfind(|it| is_controller_log(it)) else {
-            return;
-        };
-        let controller = controller_of(found);
-        let image = controller.as_ref().map(ControllerMachine::image);
-        aftermath.needs_recovery = shortened.contains(&found.log.id())
-            && image.and_then(|image| skip_ids(found, image)).is_none();
-        let coordinators = image
-            .and_then(|it| coordinator_logs(it))
-            .unwrap_or_default();
-        for found in logs {
-            let log = found.log.id();
-            let has_lost_epochs = coordinators.contains(&log) && shortened.contains(&log);
-            if has_lost_epochs && retire_producers(found).is_none() {
-                aftermath.unfenced.push(log);
-            }
+        let image = latest_image(logs);
+        let controller = logs.iter_mut().rfind(|it| is_controller_log(it));
+        if let Some(found) = controller.filter(|it| shortened.contains(&it.log.id())) {
+            aftermath.has_lost_configs = true;
+            aftermath.needs_recovery = skip_ids(found).is_none();
         }
+        // A producer that goes on could commit a transaction in doubt with its next one.
+        let must_fence = |log: &LogId| has_doubts || shortened.contains(log);
+        aftermath.has_unfenced_producers = match image.as_ref().and_then(coordinator_logs) {
+            Some(mut unfenced) => {
+                let mut fence =
+                    |id| retire_producers(logs.iter_mut().find(|it| it.log.id() == id)?);
+                unfenced.retain(|log| must_fence(log) && fence(*log).is_none());
+                !unfenced.is_empty()
+            }
+            // The entry that names them may be lost.
+            None => {
+                has_doubts
+                    || logs
+                        .iter()
+                        .any(|it| must_fence(&it.log.id()) && may_coordinate(it))
+            }
+        };
     })?;
     Ok(aftermath)
+}
+
+/// What the logs hold, in words, as far as the controller's log can be read.
+pub fn log_names(plan: &Repair) -> BTreeMap<LogId, String> {
+    let (image, mut names) = (latest_image(plan.logs()), BTreeMap::new());
+    for topic in image.iter().flat_map(ClusterImage::topics) {
+        for (index, partition) in topic.numbered() {
+            for replica in partition.replicas.iter().chain(partition.adding()) {
+                let name = format!("partition {index} of topic {}", topic.name);
+                names.insert(LogId(replica.id.0), name);
+            }
+        }
+    }
+    names
 }
 
 fn applied_offset(found: &RecoveredLog) -> Option<Offset> {
@@ -70,8 +95,12 @@ fn applied_offset(found: &RecoveredLog) -> Option<Offset> {
 }
 
 /// `None` if the state stays as it is.
-fn skip_ids(found: &mut RecoveredLog, image: &ClusterImage) -> Option<()> {
-    replace_state(found, image.after_lost_entries()?.snapshot())
+fn skip_ids(found: &mut RecoveredLog) -> Option<()> {
+    let mut machine = controller_of(found)?;
+    for entry in events(unapplied(found)?) {
+        machine.apply(&entry).ok()?;
+    }
+    replace_state(found, machine.image().after_lost_entries()?.snapshot())
 }
 
 /// `None` if the state stays as it is.
@@ -88,25 +117,29 @@ fn coordinator_logs(image: &ClusterImage) -> Option<Vec<LogId>> {
     Some(replicas.map(|it| LogId(it.id.0)).collect())
 }
 
-/// The controller after its whole log.
+/// A coordinator's log has no offsets.
+fn may_coordinate(found: &RecoveredLog) -> bool {
+    found.log.next_offset() == Offset(0) && !is_controller_log(found)
+}
+
+/// The metadata after all entries that can be read, up to one that needs a lost one.
+fn latest_image(logs: &[RecoveredLog]) -> Option<ClusterImage> {
+    let found = logs.iter().rfind(|it| is_controller_log(it))?;
+    let indexes = (found.applied.index.next().0..=found.log.last_index().0).map(RaftIndex);
+    let frames = indexes.filter_map(|at| found.log.frames(at..at.next()).next()?.ok());
+    let mut machine = controller_of(found)?;
+    drop(events(frames.collect()).try_for_each(|entry| machine.apply(&entry)));
+    Some(ClusterImage::clone(machine.image()))
+}
+
 fn controller_of(found: &RecoveredLog) -> Option<ControllerMachine> {
-    let limits = controller::Limits::default();
-    let mut machine = ControllerMachine::new(&found.applied.snapshot, limits).ok()?;
-    for entry in events(unapplied(found)?) {
-        machine.apply(&entry).ok()?;
-    }
-    Some(machine)
+    ControllerMachine::new(&found.applied.snapshot, controller::Limits::default()).ok()
 }
 
 /// The frames after the applied state; `None` if they cannot be read.
 fn unapplied(found: &RecoveredLog) -> Option<Vec<Frame>> {
     let indexes = found.applied.index.next()..found.log.last_index().next();
     found.log.frames(indexes).map(Result::ok).collect()
-}
-
-/// As of the applied state.
-fn is_sole_member(found: &RecoveredLog) -> bool {
-    Members::as_of(&found.applied) == Members::of_voters([ReplicaId(found.log.id().0)])
 }
 
 fn events(frames: Vec<Frame>) -> impl Iterator<Item = CommittedEntry> {
@@ -123,13 +156,12 @@ fn events(frames: Vec<Frame>) -> impl Iterator<Item = CommittedEntry> {
 /// Makes `snapshot` the state after the whole log, if the group has no other member.
 fn replace_state(found: &mut RecoveredLog, snapshot: Bytes) -> Option<()> {
     let frames = unapplied(found)?;
-    if !is_sole_member(found) || frames.iter().any(|it| it.kind == FrameKind::ConfChange) {
-        return None;
-    }
-    let applied = &mut found.applied;
+    let mut applied = found.applied.clone();
+    applied.conf_state = Members::conf_state_after(&applied, frames.iter()).ok()?;
     if let Some(last) = frames.last() {
         (applied.index, applied.term) = (last.index, last.term);
     }
     applied.snapshot = snapshot;
-    Some(())
+    let is_alone = Members::as_of(&applied).is_alone(ReplicaId(found.log.id().0));
+    is_alone.then(|| found.applied = applied)
 }

@@ -43,12 +43,13 @@ const NOTES_AT_ONCE: usize = 1_000;
 pub(super) struct Expiry {
     pub(super) clock: Arc<TrustedClock>,
     pub(super) cluster: Arc<ClusterView>,
+    pub(super) is_enabled: bool,
 }
 
 impl Expiry {
-    /// Whether a restore holds all records and offsets: an old backup would be emptied at once.
+    /// Whether all records and offsets stay, as after a restore: an old backup would be emptied.
     pub(super) fn is_held(&self) -> bool {
-        self.cluster.image().backup().stops_expiry()
+        !self.is_enabled || self.cluster.image().backup().stops_expiry()
     }
 }
 

@@ -26,13 +26,13 @@ def repair(folder: Path, *more: str) -> str:
     return run(binary("highwater-broker"), *arguments)
 
 
-def damage(folder: Path, content: bytes, place: Callable[[bytes], slice]) -> str:
+def damage(folder: Path, content: bytes, place: Callable[[bytes], slice] | None = None) -> str:
     """Overwrites a part of broker 1's segment that holds `content`. Returns the id of its log."""
     # Opening the directory moves the entries out of the journal.
     repair(folder)
     [segment] = [it for it in folder.glob("data-1/**/*.segment") if content in it.read_bytes()]
     data = segment.read_bytes()
-    part = place(data)
+    part = place(data) if place else slice(data.index(content), data.index(content) + 1)
     segment.write_bytes(data[: part.start] + b"!" * len(data[part]) + data[part.stop :])
     return segment.parent.name.split("-")[1]
 
@@ -44,7 +44,7 @@ def between(data: bytes, before: bytes, after: bytes) -> slice:
 
 def give_up(folder: Path, content: bytes) -> None:
     """Damages the first entry that holds `content`, and accepts its loss."""
-    damage(folder, content, lambda data: slice(data.index(content), data.index(content) + 1))
+    damage(folder, content)
     assert "are lost" in repair(folder)
 
 
@@ -87,7 +87,7 @@ def test_a_replica_that_no_checkpoint_knows_keeps_a_log_from_being_repaired(tmp_
         cluster.cli("produce t", "first\n")
         cluster.cli("topic alter t -r 2 --wait")
         cluster.kill(1)
-        damage(tmp_path, b"first", lambda it: slice(it.index(b"first"), it.index(b"first") + 1))
+        damage(tmp_path, b"first")
         shown = attempt(binary("highwater-broker"), "repair", "--data-dir", tmp_path / "data-1")
         assert "it has other replicas" in shown.stdout
 
@@ -127,6 +127,39 @@ def test_a_dead_letter_is_not_taken_for_one_whose_steps_are_lost(tmp_path: Path)
         reject("third")
 
 
+def test_a_retention_that_comes_back_can_be_kept_from_deleting(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 1, {"upkeep.retention_check_ms": 10}) as broker:
+        broker.cli("topic create t -c retention.ms=1")
+        broker.cli("grant in-one-entry read topic t")
+        broker.cli("topic alter t -c retention.ms=-1")
+        broker.cli("produce t", "kept\n")
+        broker.kill(1)
+        damage(tmp_path, b"in-one-entry")
+        assert "upkeep.retention=false" in repair(tmp_path)
+        broker.configure(1, {"upkeep.retention": "false"})
+        broker.start(1)
+        broker.cli("cluster health --wait")
+        assert committed(broker) == ["kept"]
+        broker.stop(1)
+        broker.configure(1, {"upkeep.retention": "true"})
+        broker.start(1)
+        wait_for("the earlier retention", lambda: not committed(broker))
+
+
+def test_a_coordinator_is_found_behind_a_hole_in_the_controllers_log(tmp_path: Path) -> None:
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        broker.cli("grant in-one-entry read topic t")
+        broker.cli("group seek lost-group --to start --topics t")
+        broker.kill(1)
+        log = damage(tmp_path, b"lost-group")
+        for file in tmp_path.glob("data-1/**/*.segment"):
+            file.write_bytes(file.read_bytes().replace(b"in-one-entry", b"!" * 12))
+        report = repair(tmp_path, "--log", log)
+        assert "of topic __consumer_groups" in report
+        assert "cannot be fenced" not in report
+
+
 def test_a_coordinator_with_an_unknown_end_fences_its_producers(tmp_path: Path) -> None:
     with Highwater(tmp_path) as broker:
         broker.cli("topic create t")
@@ -141,6 +174,25 @@ def test_a_coordinator_with_an_unknown_end_fences_its_producers(tmp_path: Path) 
         for file in (tmp_path / "data-1" / "journal").iterdir():
             file.write_bytes(file.read_bytes().replace(b"in-one-entry", b"!" * 12))
         assert "the transaction from offset 0" in repair(tmp_path)
+        broker.start(1)
+        with pytest.raises(KafkaException, match=r"FENCED|PRODUCER"):
+            producer.commit_transaction(TIMEOUT_S)
+
+
+def test_a_transaction_in_doubt_cannot_be_committed_in_part(tmp_path: Path) -> None:
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "old"})
+        producer.init_transactions(TIMEOUT_S)
+        producer.begin_transaction()
+        for value in ("first", "second", "third", "fourth"):
+            producer.produce("t", value)
+            assert producer.flush(TIMEOUT_S) == 0
+        broker.kill(1)
+        damage(tmp_path, b"first", lambda data: between(data, b"first", b"fourth"))
+        report = repair(tmp_path)
+        assert "it holds partition 0 of topic t" in report
+        assert "cannot be fenced" not in report
         broker.start(1)
         with pytest.raises(KafkaException, match=r"FENCED|PRODUCER"):
             producer.commit_transaction(TIMEOUT_S)

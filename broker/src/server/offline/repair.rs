@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use highwater_machines::{Aftermath, Settlement};
-use highwater_storage::{LogId, Offset, Repair};
+use highwater_storage::{Finding, LogId, Offset, Repair};
 
 use super::{Stopped, is_confirmed, open_directory};
 
@@ -57,8 +57,14 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     plan.spare(|log, _| !options.logs.is_empty() && !options.logs.contains(&log.0));
     let replicated = highwater_machines::replicated_logs(&plan);
     let spared = plan.spare(|log, _| !options.include_replicated && replicated.contains(&log));
+    let names = highwater_machines::log_names(&plan);
+    let show = |finding: &Finding| match names.get(&finding.log) {
+        Some(name) => println!("{finding}\n  it holds {name}"),
+        None => println!("{finding}"),
+    };
     for finding in &spared {
-        println!("{finding}\n  it has other replicas, so it is not repaired here");
+        show(finding);
+        println!("  it has other replicas, so it is not repaired here");
     }
     for directory in plan.unknown_directories() {
         println!(
@@ -76,9 +82,7 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
         println!("nothing is lost: there is nothing to repair");
         return Ok(());
     }
-    for finding in plan.findings() {
-        println!("{finding}");
-    }
+    plan.findings().iter().for_each(show);
     let settlement = settle(&plan, &options.committed)?;
     if options.include_replicated && options.logs.is_empty() && plan.findings().len() > 1 {
         eprintln!(
@@ -121,10 +125,7 @@ fn settle(plan: &Repair, committed: &[(LogId, Offset)]) -> anyhow::Result<Settle
         }
     }
     if !settlement.in_doubt.is_empty() {
-        println!(
-            "stop the transactional producers before you start the broker, or one could still \
-             commit such a transaction with its next one, or only in part"
-        );
+        println!("transactional producers must be restarted; their open transactions are aborted");
     }
     for log in &settlement.unsettled {
         println!(
@@ -143,10 +144,17 @@ fn settle(plan: &Repair, committed: &[(LogId, Offset)]) -> anyhow::Result<Settle
 }
 
 fn advise(aftermath: &Aftermath) {
-    for log in &aftermath.unfenced {
+    if aftermath.has_lost_configs {
         println!(
-            "log {log}: this coordinator cannot fence its producers. Stop all transactional \
-             producers before you start the broker"
+            "recent changes of topics, users and rules may be undone. An earlier retention would \
+             delete records, so start with --set upkeep.retention=false --set \
+             compaction.enabled=false until you have checked the configs of all topics"
+        );
+    }
+    if aftermath.has_unfenced_producers {
+        println!(
+            "stop all transactional producers before you start the broker. They cannot be fenced \
+             from here, and one could commit records that it had aborted, or only a part"
         );
     }
     match aftermath.needs_recovery {

@@ -21,9 +21,6 @@ use crate::request::{BuildMachine, FoundLog, LogSource};
 use crate::waiters::Waiters;
 use crate::{Config, Error, GroupId, ReplicaId};
 
-/// Bytes of frames read at once to apply what a damaged replica still holds.
-const REPLAY_BYTES: u64 = 1 << 20;
-
 /// What is needed to start a replica.
 pub(crate) struct Start<M: Machine> {
     pub(crate) group: GroupId,
@@ -199,26 +196,24 @@ impl<M: Machine> GroupReplica<M> {
                 end = end.min(hole.from);
             }
         }
-        while next < end {
-            let Ok(frames) = log.read(next, end, REPLAY_BYTES) else {
+        for frame in log.frames(next..end) {
+            let Ok(frame) = frame else {
                 return false;
             };
-            for frame in frames {
-                let index = frame.index;
-                next = index.next();
-                let applied = match entry::frame_to_committed(frame) {
-                    Ok(Committed::ForMachine(entry)) => self.machine.apply(&entry).is_ok(),
-                    Ok(Committed::NoOp) => true,
-                    Ok(Committed::MembersChanged) => end <= commit.next(),
-                    Ok(Committed::Lost {
-                        base_offset,
-                        offset_count,
-                    }) => (self.machine.apply_lost(index, base_offset, offset_count)).is_ok(),
-                    Err(_) => false,
-                };
-                if !applied {
-                    return false;
-                }
+            let index = frame.index;
+            next = index.next();
+            let applied = match entry::frame_to_committed(frame) {
+                Ok(Committed::ForMachine(entry)) => self.machine.apply(&entry).is_ok(),
+                Ok(Committed::NoOp) => true,
+                Ok(Committed::MembersChanged) => end <= commit.next(),
+                Ok(Committed::Lost {
+                    base_offset,
+                    offset_count,
+                }) => (self.machine.apply_lost(index, base_offset, offset_count)).is_ok(),
+                Err(_) => false,
+            };
+            if !applied {
+                return false;
             }
         }
         next > last && log.lost_tail().is_none() && damage.is_none_or(|found| !found.unknown_tail)

@@ -73,6 +73,7 @@ impl Running {
 
     fn expiry(&self) -> upkeep::Expiry {
         upkeep::Expiry {
+            is_enabled: self.config.upkeep.retention,
             clock: Arc::clone(&self.clock),
             cluster: Arc::clone(&self.cluster),
         }

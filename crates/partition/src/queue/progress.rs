@@ -168,7 +168,13 @@ impl Queue {
         if step.version != self.version {
             // A repair has given up steps. What they may have granted is delivered again.
             let unknown = RecordState::fresh(Key::Unknown);
-            self.unfinished.set(self.next..step.next, Some(&unknown));
+            let next = step.next.max(log_start);
+            match next < self.next {
+                // A seek back was among them.
+                true => self.unfinished.set(next..self.next, None),
+                false => self.unfinished.set(self.next..next, Some(&unknown)),
+            }
+            self.next = next;
         }
         if step.forgets_keys {
             self.forget_keys();

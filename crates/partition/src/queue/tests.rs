@@ -148,6 +148,21 @@ fn the_locks_of_a_step_that_commits_after_it_was_given_up_end() {
 }
 
 #[test]
+fn a_seek_back_that_a_repair_gave_up_is_known_by_the_next_step() {
+    let mut bench = Bench::new(|_| {});
+    bench.produce_many(10);
+    bench.take(ann(), 10);
+    bench.settle(ann(), 0..8, ACCEPT);
+    let mut repaired = bench.queue().clone();
+    bench.control(4, Action::Reset(Start::Offset(2)));
+    let step = bench.draft_take(bob(), 3).1.unwrap();
+    repaired.apply(&step, Offset(0));
+    bench.commit(step);
+    assert_eq!(repaired.next(), bench.queue().next());
+    assert!(repaired.unfinished().eq(bench.queue().unfinished()));
+}
+
+#[test]
 fn from_half_the_limit_on_fewer_records_go_together() {
     let mut bench = Bench::new(|_| {});
     bench.produce_many(20);
