@@ -46,6 +46,9 @@ pub mod internal {
 /// HTTP/1 response.
 pub const TLS_ONLY: &str = "connections are taken with TLS only";
 
+/// What the names of Kafka's listeners begin with. No name that an operator chooses has a slash.
+pub const KAFKA_LISTENER_PREFIX: &str = "kafka/";
+
 /// The request header that names a client for quotas and listings. Without it, the user agent does.
 pub const CLIENT_ID_HEADER: &str = "highwater-client-id";
 

@@ -2,13 +2,13 @@
 
 use std::net::SocketAddr;
 
+use highwater_proto::KAFKA_LISTENER_PREFIX;
+
 use super::advertised;
 use super::server::split_host_port;
 
 /// The name of the listener that is always there.
 pub const CLIENT_LISTENER: &str = "client";
-/// What the names of Kafka's listeners begin with. No name that an operator chooses has a slash.
-pub(super) const KAFKA_PREFIX: &str = "kafka/";
 /// Names of listeners that are not for clients, and of the one that is always there.
 const TAKEN_NAMES: &[&str] = &[CLIENT_LISTENER, "peer", "http"];
 /// Listeners beside the one that is always there. Each name stands in the metadata of each broker.
@@ -41,7 +41,7 @@ impl NamedListener {
 
 /// The first listener of the protocol that the listener `name` speaks.
 pub fn default_listener(name: &str) -> &'static str {
-    if name.starts_with(KAFKA_PREFIX) {
+    if name.starts_with(KAFKA_LISTENER_PREFIX) {
         "kafka/client"
     } else {
         CLIENT_LISTENER

@@ -11,7 +11,7 @@ use tracing_subscriber::filter::ParseError;
 use super::advertised;
 use super::check::{Bound, Check};
 use super::log_level::LogLevel;
-use super::named_listener::{self, CLIENT_LISTENER, KAFKA_PREFIX, NAMED_LISTENERS, NamedListener};
+use super::named_listener::{self, CLIENT_LISTENER, NAMED_LISTENERS, NamedListener};
 use super::setting::settings;
 use super::tls::TlsConfig;
 use super::web::WebListenerConfig;
@@ -248,7 +248,7 @@ impl KafkaListenerConfig {
         });
         let named = named_listener::parse_all(&self.named).unwrap_or_default();
         let prefixed = |listener: NamedListener| NamedListener {
-            name: format!("{KAFKA_PREFIX}{}", listener.name),
+            name: [highwater_proto::KAFKA_LISTENER_PREFIX, &listener.name].concat(),
             ..listener
         };
         first.into_iter().chain(named).map(prefixed).collect()

@@ -17,7 +17,7 @@ pub use balancer::Balancer;
 pub use disks::Disks;
 use disks::Usage;
 pub(crate) use disks::{Fit, Room};
-use highwater_proto::{BrokerId, PartitionIndex};
+use highwater_proto::{BrokerId, KAFKA_LISTENER_PREFIX, PartitionIndex};
 use planner::{Load, Placed, Planner, count};
 
 use crate::command::{Command, MoveReplicas, PartitionMove};
@@ -116,7 +116,11 @@ impl ClusterImage {
 
     /// The brokers that Kafka's clients cannot reach, if they can reach any.
     pub fn without_kafka_listener(&self) -> BTreeSet<BrokerId> {
-        let has_one = |it: &Broker| it.listeners.iter().any(|it| it.name.starts_with("kafka/"));
+        let has_one = |it: &Broker| {
+            it.listeners
+                .iter()
+                .any(|it| it.name.starts_with(KAFKA_LISTENER_PREFIX))
+        };
         let lacking = self.brokers().filter(|it| !has_one(it)).map(|it| it.id);
         match self.brokers().any(|it| has_one(it)) {
             true => lacking.collect(),

@@ -33,10 +33,12 @@ pub struct Balancer {
 }
 
 impl Balancer {
-    /// Whether a move needs a dead broker. It would never end, so `ContinueMoves` must undo it.
+    /// Whether a move needs a dead broker, or delays its replacement. `ContinueMoves` undoes it.
     pub fn must_undo(image: &ClusterImage, absence: &Absence) -> bool {
         let mut moving = image.reassigned();
-        moving.any(|(.., partition)| partition.move_depends_on(&absence.dead))
+        moving.any(|(.., partition)| {
+            partition.move_depends_on(&absence.dead) || image.delays_replacement(partition, absence)
+        })
     }
 
     /// Whether it is time for a plan. Call it about once a second. It visits only the moves.

@@ -191,7 +191,10 @@ impl ControllerMachine {
         let mut events = Vec::new();
         let mut planned = Vec::new();
         for (topic, index, partition) in view.reassigned() {
-            if partition.move_depends_on(&gone) || is_to_begin_anew(topic, partition) {
+            if partition.move_depends_on(&gone)
+                || view.delays_replacement(partition, absence)
+                || is_to_begin_anew(topic, partition)
+            {
                 let (event, undone) = cancellation(topic, index, partition);
                 events.push(event);
                 planned.push(undone);

@@ -322,6 +322,29 @@ fn a_damaged_replica_is_replaced_if_its_broker_dies_during_the_rebuild() {
 }
 
 #[test]
+fn a_move_to_a_broker_that_is_stopped_for_maintenance_gives_way_to_a_replacement() {
+    let mut controller = with_racks("abcde", &[&[1, 2, 3]]);
+    let runs = controller.image().brokers().map(|it| it.start.run_id);
+    controller.done(Command::RaiseFeatureLevel {
+        level: 5,
+        capable_runs: runs.collect(),
+    });
+    controller.done(move_to("a", 0, &[5, 2, 3]));
+    let absence = absent(&[5], &[3]);
+    assert!(!Balancer::must_undo(controller.image(), &absence));
+    controller.done(Command::SetMaintenance {
+        broker: BrokerId(5),
+        enabled: true,
+    });
+    assert!(!Balancer::must_undo(controller.image(), &absent(&[5], &[])));
+    assert!(Balancer::must_undo(controller.image(), &absence));
+    controller.go_on(&absence, &[]);
+    controller.undo();
+    let plan = controller.image().plan_balance(&absence, &Disks::default());
+    assert_eq!(plan.moves[0].brokers, [1, 2, 4].map(BrokerId));
+}
+
+#[test]
 fn a_lost_replica_is_rebuilt_elsewhere_while_its_broker_is_dead() {
     for (racks, elsewhere) in [("abcd", 1), ("abc", 0)] {
         let (mut controller, absence) = (with_racks(racks, &[&[1, 2, 3]]), absent(&[], &[3]));
