@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { createHash, generateKeyPairSync, sign, X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { Agent, request as send } from "node:http";
 import { connect } from "node:http2";
 import { get } from "node:https";
 import { join } from "node:path";
@@ -275,18 +276,37 @@ test("a session has the rights of the address that each request comes from", asy
   assert.match(answer.toString(), /User:traveller.*127\.0\.0\.1/s);
 });
 
-test("the token of a session changes no user over gRPC", async (t) => {
+test("the token of a session changes no user over gRPC, and reads no keys", async (t) => {
   const { token } = await cluster.api("POST /session");
   const grpc = connect(`http://127.0.0.1:${cluster.brokers.get(1).client}`);
   t.after(() => grpc.destroy());
-  const call = grpc.request({
-    ":method": "POST",
-    ":path": "/highwater.v1.AccessService/AlterUser",
-    "content-type": "application/grpc",
-    authorization: `Bearer ${token}`,
-  });
-  const [headers] = await once(call.end(Buffer.alloc(5)), "response");
-  assert.match(decodeURIComponent(headers["grpc-message"]), /changes no user/);
+  const withKeys = [0x10, 1];
+  for (const [method, message] of Object.entries({ AlterUser: [], DescribeUsers: withKeys })) {
+    const call = grpc.request({
+      ":method": "POST",
+      ":path": `/highwater.v1.AccessService/${method}`,
+      "content-type": "application/grpc",
+      authorization: `Bearer ${token}`,
+    });
+    call.end(Buffer.from([0, 0, 0, 0, message.length, ...message]));
+    const [headers] = await once(call, "response");
+    assert.match(decodeURIComponent(headers["grpc-message"]), /changes no user/);
+  }
+});
+
+test("a logout spares another token that was made on the same connection", async (t) => {
+  const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  t.after(() => agent.destroy());
+  const open = async () => {
+    const options = { method: "POST", agent, headers: { authorization: basic("admin") } };
+    const [answer] = await once(send(cluster.url("/api/v1/session"), options).end(), "response");
+    const { token } = JSON.parse(Buffer.concat(await answer.toArray()));
+    return { headers: { authorization: `Bearer ${token}` } };
+  };
+  const [first, second] = [await open(), await open()];
+  await cluster.api("DELETE /session", first);
+  assert.equal((await cluster.ask("GET /whoami", first)).status, 401);
+  await cluster.api("GET /whoami", second);
 });
 
 test("a quota binds a user at the brokers that it is relayed to", async () => {

@@ -245,6 +245,8 @@ test("a record that is sent again keeps its partition and the headers that are n
     { key: "none", value: null },
     { key: "trace", value: "failed\r\n at a.b(C.java:7) " },
     { key: "x:retries", value: "3" },
+    { key: "twice", value: { base64: "/w==" } },
+    { key: "twice", value: "old" },
   ];
   const body = { key: "ada", value: "job", partition: 0, headers };
   await cluster.api("POST /topics/replays/records?keep_partitions", { body });
@@ -252,11 +254,13 @@ test("a record that is sent again keeps its partition and the headers that are n
   await press("0");
   await press("Send again");
   const typed = dialog().locator("[name=headers]");
-  await typed.fill((await typed.inputValue()).replace("retries: 3", "retries: 0"));
+  /** The same edits for the text and for the JSON of the headers. */
+  const edit = (text) => text.replace("3", "0").replace("/w==", "/g==").replace("old", "new");
+  await typed.fill(edit(await typed.inputValue()));
   await press("Produce", dialog());
   await dialog().waitFor({ state: "detached" });
   const { records } = await cluster.api("GET /topics/replays/records?partitions=0");
-  assert.deepEqual(records[1].headers, headers.with(3, { key: "x:retries", value: "0" }));
+  assert.deepEqual(records[1].headers, JSON.parse(edit(JSON.stringify(headers))));
 });
 
 test("an abort spares a transaction that began after its dialog was opened", async (t) => {

@@ -5,16 +5,19 @@ import { once } from "node:events";
 import { get } from "node:http";
 import { connect } from "node:net";
 import { after, before, test } from "node:test";
-import { basic, Cluster, until } from "./cluster.js";
+import { basic, Cluster, freePort, until } from "./cluster.js";
 
 const MIB = 1 << 20;
 /** Six bytes as JSON. */
 const CONTROL = "\u0001";
 
 let cluster;
+let metrics;
 before(async () => {
+  metrics = `127.0.0.1:${await freePort()}`;
   // The listener has 20 MiB, and one user 17.5.
-  const settings = () => ({
+  const settings = (id) => ({
+    ...(id === 1 && { "server.http.address": metrics }),
     "requests.memory_bytes": 40 * MIB,
     "requests.max_produce_bytes": 8 * MIB,
     "fetch.max_bytes": 8 * MIB,
@@ -40,6 +43,13 @@ function begin(t, request, rest) {
 const post = async (user, bytes) =>
   (await cluster.ask("POST /topics/t/records?format=text", { user, body: "x".repeat(bytes) }))
     .status;
+
+/** Waits by the broker's metrics. A request would take memory, and get its rival refused. */
+const untilHeld = (what, fits) =>
+  until(what, async () => {
+    const text = await (await fetch(`http://${metrics}/metrics`)).text();
+    return fits(Number(text.match(/^highwater_request_memory_bytes\S* (\S+)/m)[1]) / MIB);
+  });
 
 /** Creates a topic with a record of each of these values. */
 async function fill(topic, values) {
@@ -155,14 +165,18 @@ test("a tail pays for a batch that it has fetched ahead, or fetches it again", a
   const path = `/topics/${topic}/tail?from=start`;
   // With memory for it, this is refused for its size.
   const isFree = async () => (await post("wild", 3.5 * MIB)) !== 429;
-  await until("free memory", isFree);
-  const stalled = begin(t, `GET /api/v1${path}`, "\r\n");
-  await until("the tail's charge", async () => !(await isFree()));
-  stalled.destroy();
-  await until("free memory", isFree);
+  await until("a tail's charge", async () => {
+    await untilHeld("free memory", (mib) => mib < 0.5);
+    const stalled = begin(t, `GET /api/v1${path}`, "\r\n");
+    await untilHeld("the batch", (mib) => mib > 3.5 && mib < 5.9);
+    // If the request comes before the charge, the tail gives way.
+    return !(await isFree().finally(() => stalled.destroy()));
+  });
+  await untilHeld("free memory", (mib) => mib < 0.5);
 
   const body = `content-length: ${16 * MIB}\r\n\r\n${"x".repeat(15 * MIB)}`;
   const filling = begin(t, "POST /api/v1/topics/t/records", body);
+  await untilHeld("the whole body", (mib) => mib >= 15);
   await until("full memory", async () => (await post("wild", 0.7 * MIB)) === 429);
   const tail = await cluster.tail(path, { user: "wild" });
   t.after(tail.close);
@@ -221,4 +235,27 @@ test("one user does not get all logins", async (t) => {
   }
   assert.deepEqual(statuses, [200, 200, 200, 429]);
   await small.api("GET /whoami");
+});
+
+test("records for a partition that is down hold up no others of their login", async (t) => {
+  const own = await Cluster.start();
+  t.after(() => own.stop());
+  await own.create("t", 3, { replicas: 1 });
+  const { partitions } = await own.api("GET /topics/t");
+  const produce = (leader, count) => {
+    const { partition } = partitions.find((it) => it.leader === leader);
+    return Array(count).fill({ partition, value: "x".repeat(MIB / 2) });
+  };
+  const send = (body) => own.ask("POST /topics/t/records?keep_partitions", { body });
+  await own.kill(3);
+  let isAnswered = false;
+  const answered = () => {
+    isAnswered = true;
+  };
+  send([...produce(3, 20), ...produce(1, 1)]).then(answered, answered);
+  const [{ partition }] = produce(1, 1);
+  const read = () => own.ask(`GET /topics/t/records?partitions=${partition}`);
+  await until("the last record", async () => (await read()).json.records?.length);
+  assert.equal((await send(produce(1, 1))).status, 200);
+  assert.ok(!isAnswered);
 });

@@ -1,7 +1,11 @@
 //! Users, access rules and quotas.
 
+use std::sync::Arc;
+
 use highwater_access::wire::Wire;
 use highwater_access::{Change, Login, ResourceType};
+use highwater_net::ConnectionInfo;
+use highwater_net::login::Session;
 use highwater_operations::{AccessControl, within};
 use highwater_proto::{ApiError, v1};
 use tonic::{Request, Response, Status};
@@ -19,6 +23,12 @@ impl Access {
         &self,
         request: Request<v1::DescribeUsersRequest>,
     ) -> Answer<v1::DescribeUsersResponse> {
+        let extensions = request.extensions();
+        if request.get_ref().with_keys
+            && let Some(session) = extensions.get::<Arc<Session>>()
+        {
+            session.check_access_to_passwords(&ConnectionInfo::of(extensions)?.origin)?;
+        }
         let (caller, request) = (caller(&request)?, request.into_inner());
         let name = request.name.as_deref();
         let users = match request.with_keys {

@@ -90,7 +90,12 @@ impl Api {
         let admit = || self.sessions.admit(sources, connection, request);
         let document = match &route.action {
             Action::DescribeLogins => Sessions::describe(sources),
-            Action::OpenSession => self.sessions.open(sources, &admit().await?)?,
+            Action::OpenSession => {
+                let visitor = admit().await?;
+                // Behind a proxy, the next token of this connection may be another browser's.
+                connection.origin.forget_login().await;
+                self.sessions.open(sources, &visitor)?
+            }
             Action::CloseSession => {
                 self.sessions.close(&admit().await?);
                 return Ok(answer::empty(StatusCode::NO_CONTENT));

@@ -24,7 +24,8 @@ const IDLE: Duration = Duration::from_secs(60);
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a record is tried: through an election, and within the patience of common proxies.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(25);
-const PRODUCER_BUFFER_BYTES: usize = 8 << 20;
+/// Requests pay for their records. A partition that is down would fill a buffer for all others.
+const PRODUCER_BUFFER_BYTES: usize = usize::MAX / 2;
 
 /// What the requests of one login share.
 pub(crate) struct User {

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use highwater_client::Reason;
-use highwater_config::Config;
+use highwater_config::{AuthMethod, Config};
 use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderValue, Method, StatusCode, header};
@@ -52,9 +52,13 @@ pub(crate) fn check(config: &Config, request: &Parts) -> Result<(), Error> {
              server.web.hosts",
         ));
     }
+    // A browser shows its certificate for any page, also for one that came without TLS.
+    let needs_tls = config.server.web.tls && config.auth.has(AuthMethod::Certificate);
     let is_own = text(request, "origin").is_none_or(|origin| {
         let both = origin.split_once("://").zip(host);
-        both.is_some_and(|((_, authority), host)| authority.eq_ignore_ascii_case(host))
+        both.is_some_and(|((scheme, authority), host)| {
+            authority.eq_ignore_ascii_case(host) && (scheme == "https" || !needs_tls)
+        })
     });
     let site = text(request, "sec-fetch-site");
     let is_link = request.method == Method::GET
@@ -167,6 +171,17 @@ mod tests {
             let host = ("host", "localhost:8081");
             let headers = [host, ("origin", origin), ("sec-fetch-site", site)];
             assert_eq!(passes("/api/v1/topics", &headers), may, "{origin} {site}");
+        }
+    }
+
+    #[test]
+    fn a_page_without_tls_cannot_use_a_certificate() {
+        let mut config = Config::default();
+        (config.server.web.tls, config.auth.methods) = (true, "certificate".to_owned());
+        for (origin, may) in [("https://broker", true), ("http://broker", false)] {
+            let request = http::Request::post("/api/v1/topics").header("host", "broker");
+            let request = request.header("origin", origin).body(()).unwrap();
+            assert_eq!(check(&config, &request.into_parts().0).is_ok(), may);
         }
     }
 

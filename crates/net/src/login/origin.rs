@@ -43,4 +43,9 @@ impl Origin {
             anonymous: Arc::new(Login::anonymous(address)),
         }
     }
+
+    /// Gives the next call a session of its own, also if it has the same credential.
+    pub async fn forget_login(&self) {
+        self.last_login.lock().await.take();
+    }
 }

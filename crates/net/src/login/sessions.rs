@@ -105,14 +105,17 @@ impl Session {
         self.certificate.is_some() && self.certificate != origin.certificate
     }
 
-    /// Refuses a change of users with a token of another listener. The console keeps its token in
-    /// a browser, and whoever takes it from there must not trade it for a password.
-    pub(crate) fn check_change_of_users(&self, origin: &Origin) -> Result<(), ApiError> {
+    /// Guards changes of users, and their keys. The console keeps its token in a browser, and
+    /// whoever takes it from there must not trade it for a password.
+    ///
+    /// # Errors
+    /// `POLICY_VIOLATION` if the session began at another listener.
+    pub fn check_access_to_passwords(&self, origin: &Origin) -> Result<(), ApiError> {
         if self.listener == origin.listener {
             return Ok(());
         }
         let message = format!(
-            "a token of the listener `{}` changes no user: log in at this port",
+            "a token of the listener `{}` changes no user and reads no keys: log in at this port",
             self.listener
         );
         Err(ApiError::new(Reason::PolicyViolation, message))

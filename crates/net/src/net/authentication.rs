@@ -123,7 +123,7 @@ async fn authenticate(
     match &session {
         None => authenticator.admit_anonymous(origin)?,
         Some(session) if request.uri().path() == ALTER_USER => {
-            session.check_change_of_users(origin)?;
+            session.check_access_to_passwords(origin)?;
         }
         Some(_) => {}
     }

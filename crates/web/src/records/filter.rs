@@ -62,10 +62,14 @@ impl Filter {
                 || headers.any(|(key, value)| is_in(Some(&key)) || is_in(value.as_deref()))
         };
         let has_field = |(path, wanted): &(Vec<String>, String)| {
-            // A double that was produced as 42 is decoded as 42.0.
-            let whole = || raw_json_field(value?, path)?.strip_suffix(".0");
-            (value.and_then(|value| json_field(value, path))).is_some_and(|found| found == *wanted)
-                || is_value_decoded && whole() == Some(wanted)
+            let found = value.and_then(|value| raw_json_field(value, path));
+            found.is_some_and(|found| match found.starts_with('"') {
+                true => json_field(found.as_bytes(), &[]).is_some_and(|text| text == *wanted),
+                // A double that was produced as 42 is decoded as 42.0.
+                false => {
+                    found == wanted || is_value_decoded && found.strip_suffix(".0") == Some(wanted)
+                }
+            })
         };
         let has_key = |wanted: &String| {
             let text = key

@@ -1,6 +1,7 @@
 //! Produces the records of a body, and answers when they are durable.
 
 use std::io::Write as _;
+use std::rc::Rc;
 
 use futures::FutureExt as _;
 use highwater_client::{Reason, RecordMetadata};
@@ -10,6 +11,7 @@ use highwater_formats::schemas::{Encoding, SchemaOptions};
 use highwater_formats::{Format, InputRecord};
 use http::StatusCode;
 use serde_json::json;
+use tokio::task::spawn_local;
 
 use crate::answer::Document;
 use crate::api::Call;
@@ -42,7 +44,13 @@ pub(crate) async fn produce(call: &Call<'_>, body: Vec<u8>) -> Result<Document, 
         positions::locate(&admin, &what, &topic, &[missing], "write").await?;
     }
     call.user.note_topic(&topic, id, all.len());
-    let outcomes = send(&call.user, &topic, records).await?;
+    // The producer keeps the records of a request that has ended, so they must stay paid for.
+    let user = Rc::clone(&call.user);
+    let sending = spawn_local(async move { (send(&user, &topic, records).await, paid) });
+    let (outcomes, _paid) = sending.await.map_err(|why| {
+        Error::new(Reason::UnknownServerError, format!("{what}: {why}")).perhaps_done(true)
+    })?;
+    let outcomes = outcomes?;
     let mut json = b"{\"records\":[".to_vec();
     for (number, outcome) in outcomes.iter().enumerate() {
         json.extend_from_slice(if number == 0 { b"" } else { b"," });

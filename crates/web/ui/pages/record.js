@@ -82,14 +82,16 @@ const edited = (text, old) => (old && typeof old === "object" ? { base64: text }
 function typedHeaders(text, originals) {
   const unused = [...originals];
   const lines = text.split(/\r?\n/).filter((line) => line.trim());
-  return lines.flatMap((line) => {
-    const at = unused.findIndex((it) => headerLine(it) === line);
-    if (at >= 0) return unused.splice(at, 1);
-    const old = unused.find((it) => line.startsWith(`${it.key}: `));
+  /** @param {number} at */
+  const take = (at) => (at < 0 ? undefined : unused.splice(at, 1)[0]);
+  const kept = lines.map((line) => take(unused.findIndex((it) => headerLine(it) === line)));
+  return lines.map((line, number) => {
+    if (kept[number]) return kept[number];
+    const old = take(unused.findIndex((it) => line.startsWith(`${it.key}: `)));
     const name = old?.key ?? line.split(":")[0] ?? "";
     const value = line.slice(name.length + 1).trim();
     const key = old?.key ?? name.trim();
-    return [{ key, value: edited(old ? value.replaceAll("\u21b5", "\n") : value, old?.value) }];
+    return { key, value: edited(old ? value.replaceAll("\u21b5", "\n") : value, old?.value) };
   });
 }
 
