@@ -42,6 +42,7 @@ mod testing;
 mod time;
 mod topic;
 mod topology;
+mod warning;
 
 pub use aggregate::{Aggregate, Retract};
 pub use calls::{Calls, Failed};

@@ -126,10 +126,19 @@ impl Disk {
     }
 
     pub(crate) fn open(&self, log: TopicId, partition: u32) -> Result<Store> {
-        let (saved, offset, last) = self.checkpoint(&format!("{log}-{partition}"))?;
+        let (saved, offset, last) = self.checkpoint(&name_of(log, partition))?;
         Ok(match last {
             Some(last) => Store::ending_in(Box::new(saved), last),
             None => Store::new(Some(Box::new(saved)), offset),
+        })
+    }
+
+    /// Whether [`open`](Self::open) would find a checkpoint.
+    pub(super) fn has(&self, log: TopicId, partition: u32) -> Result<bool> {
+        let name = name_of(log, partition);
+        self.with_database(|database| {
+            Ok(database.keyspace_exists(&name)
+                && usable_header(&database.keyspace(&name, options)?)?.is_some())
         })
     }
 
@@ -145,11 +154,7 @@ impl Disk {
         }
         self.with_database(|database| {
             let mut keyspace = database.keyspace(name, options)?;
-            let header = keyspace.get(HEADER_KEY)?.and_then(|bytes| {
-                let (header, rest) = postcard::take_from_bytes::<Header>(&bytes).ok()?;
-                (age(header.complete_at) < MAX_AGE)
-                    .then(|| (header, postcard::from_bytes(rest).ok()))
-            });
+            let header = usable_header(&keyspace)?;
             if header.is_none() && !keyspace.is_empty()? {
                 database.delete_keyspace(keyspace)?;
                 keyspace = database.keyspace(name, options)?;
@@ -250,6 +255,17 @@ impl Disk {
             _ => Ok(()),
         }
     }
+}
+
+fn name_of(log: TopicId, partition: u32) -> String {
+    format!("{log}-{partition}")
+}
+
+fn usable_header(keyspace: &Keyspace) -> fjall::Result<Option<(Header, Option<Landmark>)>> {
+    Ok(keyspace.get(HEADER_KEY)?.and_then(|bytes| {
+        let (header, rest) = postcard::take_from_bytes::<Header>(&bytes).ok()?;
+        (age(header.complete_at) < MAX_AGE).then(|| (header, postcard::from_bytes(rest).ok()))
+    }))
 }
 
 /// A read needs a table's filter and index. In one piece they have megabytes and soon do not fit

@@ -9,23 +9,37 @@ use highwater_streams_plan::TaskReport;
 use super::plan_topic::PlanWriter;
 use super::session::Session;
 use crate::error::{Error, Result};
+use crate::task;
 
 const TICK: Duration = Duration::from_millis(500);
 const ROUND_INTERVAL: Duration = Duration::from_secs(10);
+/// The lag that is reported for a checkpoint until it is opened: too much to take a task over at
+/// once, and less than an empty store lacks of a large state.
+const ASSUMED_LAG: u64 = 100_000;
+/// How long that is assumed.
+const ASSUMED_FOR: Duration = Duration::from_mins(10);
 
 pub(super) struct Housekeeping<'a> {
     session: &'a Session,
     writer: PlanWriter,
     published: Vec<TaskReport>,
+    /// The tasks with a checkpoint that no worker has reported on.
+    unopened: Vec<task::TaskId>,
+    began: Instant,
 }
 
 impl<'a> Housekeeping<'a> {
-    pub(super) fn new(session: &'a Session) -> Result<Self> {
-        Ok(Self {
+    /// Tells the group at once which tasks have a checkpoint here, so that it prefers those.
+    pub(super) fn new(session: &'a Session, kept: Vec<task::TaskId>) -> Result<Self> {
+        let mut housekeeping = Self {
             session,
             writer: PlanWriter::new(&session.instance)?,
             published: Vec::new(),
-        })
+            unopened: kept,
+            began: Instant::now(),
+        };
+        housekeeping.report_to_group();
+        Ok(housekeeping)
     }
 
     pub(super) async fn run_until_topics_change(&mut self) -> Result<()> {
@@ -114,8 +128,11 @@ impl<'a> Housekeeping<'a> {
         board.reports().map(phase).ne(published.map(phase))
     }
 
-    fn report_to_group(&self) {
-        let behind = self.session.instance.board().behind.clone();
+    fn report_to_group(&mut self) {
+        let mut behind = self.session.instance.board().behind.clone();
+        let is_recent = self.began.elapsed() < ASSUMED_FOR;
+        (self.unopened).retain(|task| is_recent && !behind.contains_key(task));
+        behind.extend(self.unopened.iter().map(|task| (*task, ASSUMED_LAG)));
         self.session
             .member
             .report(behind.into_iter().map(|(task, records)| {
@@ -128,5 +145,56 @@ impl<'a> Housekeeping<'a> {
                     records,
                 )
             }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use highwater_broker::Broker;
+    use highwater_client::{Client, MemberEvent, NewTopic};
+    use highwater_kit::in_time;
+
+    use super::*;
+    use crate::runtime::deployment::Deployment;
+    use crate::runtime::stores::Stores;
+    use crate::runtime::{Backend, Instance, Settings, Until, session};
+    use crate::{App, Topic};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_copy_that_returns_prepares_the_task_of_which_it_has_a_checkpoint() {
+        let broker = Broker::builder().in_memory().start().await.unwrap();
+        let client = Client::connect(broker.address()).await.unwrap();
+        let input = NewTopic::new("in").partitions(2);
+        client.admin().create_topic(input).await.unwrap();
+        let (app, folder) = (App::new("app"), tempfile::tempdir().unwrap());
+        let counts = app.stream(&Topic::<String, _>::text("in")).count();
+        counts.to(&Topic::json("out"));
+        let settings = Settings {
+            backend: Some(Backend::Disk(folder.path().into())),
+            standbys: 0,
+            ..Settings::new("app")
+        };
+        let instance = Instance::new(&client, settings, app.take_graph(), Until::Stopped);
+        let deployment = Arc::new(Deployment::new(&instance, None).await.unwrap());
+        let stores = Stores::open(&instance).await.unwrap();
+        let mut store = stores
+            .store(deployment.topics["app-count-state"].0, 1)
+            .unwrap();
+        store.apply(([b'k'].into(), Some([1].into())));
+        store.write_checkpoint().unwrap();
+        let mut owner = session::join(&instance, &deployment).unwrap();
+        in_time(owner.next()).await.unwrap();
+
+        let kept = stores.kept_tasks(&deployment).await.unwrap();
+        let mut member = session::join(&instance, &deployment).unwrap();
+        let session = Session::new(&instance, &deployment, &member);
+        let _reports = Housekeeping::new(&session, kept).unwrap();
+        let is_its_own = |event| match event {
+            MemberEvent::Standbys(tasks) => tasks.iter().map(|it| it.partition).eq([1]),
+            _ => false,
+        };
+        while !is_its_own(in_time(member.next()).await.unwrap()) {}
     }
 }

@@ -96,15 +96,8 @@ impl Instance {
 
     /// Logs a warning, at most once a minute for each subject.
     fn warn(&self, subject: &str, message: impl std::fmt::Display) {
-        if !self.board().may_warn(subject, self.started.elapsed()) {
-            return;
-        }
-        let app = &self.settings.name;
-        if tracing::dispatcher::has_been_set() {
-            tracing::warn!(app, "{message}");
-        } else {
-            // A simple program has no logger, but late and dead records must still be reported.
-            eprintln!("warning: app {app}: {message}");
+        if self.board().may_warn(subject, self.started.elapsed()) {
+            crate::warning::warn(Some(&self.settings.name), message);
         }
     }
 }

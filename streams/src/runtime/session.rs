@@ -101,11 +101,14 @@ pub(super) async fn run(
     };
     let (mut everywhere, mut deletes) = loaded?;
     stores.remove_unused(deployment).await?;
+    let kept = stores.kept_tasks(deployment).await?;
     let mut member = join(instance, deployment)?;
     let session = Session::new(instance, deployment, &member);
     let abort = session.abort.drop_guard_ref();
-    let (mut housekeeping, mut publisher) =
-        (Housekeeping::new(&session)?, Publisher::new(&session)?);
+    let (mut housekeeping, mut publisher) = (
+        Housekeeping::new(&session, kept)?,
+        Publisher::new(&session)?,
+    );
     let runtime = tokio::runtime::Handle::current();
     let hosts = Vec::from_iter((0..session.workers).map(|_| Host::new(Some(runtime.clone()))));
     let (commands, mut workers): (Vec<_>, FuturesUnordered<_>) = (0..)

@@ -13,6 +13,7 @@ use super::disk::Disk;
 use super::{Backend, Instance, joined};
 use crate::error::Result;
 use crate::state::Store;
+use crate::task::TaskId;
 
 /// The checkpoint of a task that has moved away stays for one to two of these, in case it returns.
 const IDLE_INTERVAL: Duration = Duration::from_mins(30);
@@ -46,6 +47,23 @@ impl Stores {
     pub(super) async fn remove_unused(&self, deployment: &Deployment) -> Result<()> {
         let logs: Vec<_> = deployment.topics.values().map(|(id, _)| *id).collect();
         self.blocking(move |disk| disk.retain(&logs)).await
+    }
+
+    /// The tasks that have a checkpoint here.
+    pub(super) async fn kept_tasks(&self, deployment: &Arc<Deployment>) -> Result<Vec<TaskId>> {
+        let deployment = Arc::clone(deployment);
+        let look = move |disk: &Disk| {
+            let mut kept = Vec::new();
+            for task in deployment.plan.tasks() {
+                if let Some(topic) = deployment.plan.state_topic(task.stage)
+                    && disk.has(deployment.topics[&*topic].0, task.partition)?
+                {
+                    kept.push(task);
+                }
+            }
+            Ok(kept)
+        };
+        self.blocking(look).await
     }
 
     /// Keeps deleting the checkpoints of tasks that other copies have taken.
@@ -93,12 +111,12 @@ impl Stores {
         self.blocking(discard).await
     }
 
-    async fn blocking(
+    async fn blocking<T: Default + Send + 'static>(
         &self,
-        call: impl FnOnce(&Disk) -> Result<()> + Send + 'static,
-    ) -> Result<()> {
+        call: impl FnOnce(&Disk) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let Some(disk) = self.0.clone() else {
-            return Ok(());
+            return Ok(T::default());
         };
         joined(spawn_blocking(move || call(&disk)).await)
     }

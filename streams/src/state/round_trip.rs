@@ -62,13 +62,8 @@ fn warn_once(name: &'static str, path: String) {
          ways, or map the events to a plain type first",
         path.escape_debug()
     );
-    match (
-        changing.insert(name, path),
-        tracing::dispatcher::has_been_set(),
-    ) {
-        (Some(_), _) => {}
-        (None, true) => tracing::warn!("{message}"),
-        (None, false) => eprintln!("warning: {message}"),
+    if changing.insert(name, path).is_none() {
+        crate::warning::warn(None, message);
     }
 }
 
