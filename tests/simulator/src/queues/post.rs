@@ -31,9 +31,13 @@ const LETTERS_AT_ONCE: usize = 8;
 /// How long it waits for an answer before it sends a batch again, in microseconds.
 const PATIENCE: u64 = 500 * MS;
 
-/// The dead letters of one feeder.
+/// The dead letters of one feeder, in one term.
 #[derive(Default)]
-pub(super) struct Post(Option<Errand>);
+pub(super) struct Post {
+    errand: Option<Errand>,
+    /// The id that it has drawn. A courier of an earlier term gets no new batch.
+    producer: Option<ProducerId>,
+}
 
 /// A batch that is on its way.
 struct Errand {
@@ -55,7 +59,7 @@ pub(super) enum Report {
 impl Post {
     /// Takes the answer to the batch that is on its way, or begins the next errand.
     pub(super) fn turn(&mut self, queue: &Queue, work: &Work) -> Checked<Option<Report>> {
-        let Some(errand) = self.0.take() else {
+        let Some(errand) = self.errand.take() else {
             return Ok(self.begin(queue, work));
         };
         match work.link.answered(errand.call) {
@@ -67,7 +71,7 @@ impl Post {
                 return Ok(Some(Report::Posted(errand.courier)));
             }
             Some(Err(error)) => drop(refusal(error)?),
-            None => self.0 = Some(errand).filter(|it| work.link.now() < it.by),
+            None => self.errand = Some(errand).filter(|it| work.link.now() < it.by),
         }
         Ok(None)
     }
@@ -82,7 +86,7 @@ impl Post {
             let era = era_of(queue.version());
             let step = Step::Partition(DEAD_LETTER_GROUP, append(&courier, era, work));
             let (call, by) = (work.link.post(step), work.link.now().plus(PATIENCE));
-            self.0 = Some(Errand {
+            self.errand = Some(Errand {
                 call,
                 era,
                 courier,
@@ -91,9 +95,10 @@ impl Post {
             return None;
         }
         let (producer, sequence) = match &before {
-            Some(before) => (before.producer, before.sequence),
-            None => (ProducerId(work.link.new_id().cast_signed()), Sequence(0)),
+            Some(own) if self.producer == Some(own.producer) => (own.producer, own.sequence),
+            _ => (ProducerId(work.link.new_id().cast_signed()), Sequence(0)),
         };
+        self.producer = Some(producer);
         let courier = Courier {
             producer,
             target: TopicIdPartition {
