@@ -136,6 +136,12 @@ async fn a_mistyped_block_or_rule_is_not_called_in_force() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_super_user_is_not_demoted_silently() {
+    let guarded = Guarded::start_with(|it| it.auth.super_users = "User:ada".into()).await;
+    guarded.assert_doubted("user demote ada", "auth.super_users");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rule_for_a_group_is_in_force_only_where_logins_have_groups() {
     let keys = NamedTempFile::new().unwrap();
     std::fs::write(&keys, KEY_SET).unwrap();

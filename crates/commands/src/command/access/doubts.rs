@@ -92,6 +92,14 @@ async fn probe(admin: &Admin, who: &Principal) -> Option<Explanation> {
     answer.await.ok()
 }
 
+/// A note if a user who was demoted is still an administrator.
+pub(super) async fn of_demotion(admin: &Admin, name: &str) -> Option<String> {
+    let who = Principal::user(name).ok()?;
+    let answer = probe(admin, &who).await?;
+    (answer.is_enforced && answer.verdict == Verdict::Administrator)
+        .then(|| format!("{who} stays an administrator until it is taken out of auth.super_users"))
+}
+
 /// A note for a user's name that may be mistyped.
 pub(super) async fn of_user(admin: &Admin, name: &str) -> Vec<String> {
     let principal = Principal::user(name).ok();

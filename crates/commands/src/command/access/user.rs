@@ -109,13 +109,20 @@ pub(super) async fn run(command: Command, context: &CommandContext) -> Result<()
     };
     let what = format!("cannot {} user \"{name}\"", action.name());
     let (outcome, doubts) = ask(context, &what, async |admin| {
-        let doubts = match action {
+        let demotes = matches!(action, UserAction::SetAdmin(false));
+        let mut doubts = match action {
             UserAction::SetBlocked(true) => {
                 Doubts::with(&admin, doubts::of_user(&admin, &name).await).await
             }
             _ => Doubts::default(),
         };
-        Ok((admin.alter_user(&name, action).await?, doubts))
+        let outcome = admin.alter_user(&name, action).await?;
+        if demotes && outcome.pending_on.is_empty() {
+            doubts
+                .notes
+                .extend(doubts::of_demotion(&admin, &name).await);
+        }
+        Ok((outcome, doubts))
     })
     .await?;
     let summary = format!("user {name} {done}");

@@ -95,16 +95,16 @@ fn text(app: &Described, now_ms: i64) -> String {
             let note = format!("{}/{}: {note}", task.stage, task.partition);
             notes.extend([&*visible(note.as_bytes()), "\n"]);
         }
-        let owner = if app.copies.contains(&task.owner) {
-            &task.owner
-        } else {
-            "-"
+        // A task that nobody runs reports nothing, while its input grows.
+        let (owner, lag) = match app.copies.contains(&task.owner) {
+            true => (task.owner.as_str(), task.lag.to_string()),
+            false => ("-", "-".to_owned()),
         };
         tasks.row([
             &format!("{}/{}", task.stage, task.partition),
             &owner,
             &format!("{} ago", span(since(task.reported_at_ms, now_ms))),
-            &task.lag,
+            &lag,
             &human_bytes(task.state_bytes),
             &watermark(task),
             &held_by(task),
@@ -141,6 +141,29 @@ mod tests {
     use highwater_streams_plan::{Hold, HoldReason};
 
     use super::*;
+
+    #[test]
+    fn a_task_that_nobody_runs_shows_no_lag() {
+        let stage = r#"{"name":"s","tasks":1,"format":1,"inputs":[],"steps":[],"outputs":[]}"#;
+        let status = TaskStatus {
+            owner: "copy".to_owned(),
+            lag: 4711,
+            ..TaskStatus::default()
+        };
+        let mut app = Described {
+            app: "app".to_owned(),
+            copies: vec![status.owner.clone()],
+            stages: vec![serde_json::from_str(stage).unwrap()],
+            tasks: vec![TaskReport {
+                status,
+                notes: vec![],
+            }],
+            unused_state: vec![],
+        };
+        assert!(text(&app, 0).contains("4711"));
+        app.copies.clear();
+        assert!(!text(&app, 0).contains("4711"));
+    }
 
     #[test]
     fn the_partition_that_holds_time_back_is_named_with_duration_and_cause() {
