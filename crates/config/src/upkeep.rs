@@ -177,8 +177,8 @@ impl StorageConfig {
 settings! {
     /// What happens by the clock.
     pub struct UpkeepConfig {
-        /// Whether this broker deletes records and committed offsets that are beyond their
-        /// retention. Turn it off to check the configs of topics after a repair.
+        /// Whether this broker deletes records and committed offsets by retention or compaction.
+        /// Turn it off on all brokers to check the configs of topics after a repair or a recovery.
         pub retention: bool = true;
         /// Interval between checks of retention and `segment.ms` on all partitions. Records may
         /// stay up to three intervals longer, plus a twentieth of `retention.ms`. Data beyond

@@ -7,7 +7,7 @@
 mod damaged_log;
 mod transactions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 pub use damaged_log::replicated_logs;
@@ -18,7 +18,9 @@ use highwater_controller::{
 };
 use highwater_coordinator::{self as coordinator, CoordinatorMachine};
 use highwater_partition::{self as partition, PartitionMachine};
-use highwater_storage::{Frame, FrameKind, LogId, Offset, RaftIndex, RecoveredLog, Repair};
+use highwater_storage::{
+    AppliedState, Frame, FrameKind, LogId, Offset, RaftIndex, RecoveredLog, Repair,
+};
 pub use transactions::Settlement;
 
 /// What the operator has to see to after a repair.
@@ -40,36 +42,49 @@ pub fn accept_loss(
     mut plan: Repair,
     settlement: Settlement,
 ) -> highwater_storage::Result<Aftermath> {
-    plan.advance(settlement.states)?;
+    let Settlement {
+        mut states,
+        in_doubt,
+        fences_producers,
+        ..
+    } = settlement;
     let shortened = plan.findings().iter().filter(|it| it.unknown_tail);
     let shortened = Vec::from_iter(shortened.map(|it| it.log));
-    let has_doubts = !settlement.in_doubt.is_empty();
+    let must_fence = |log: &LogId| fences_producers || shortened.contains(log);
+    let coordinators = latest_image(plan.logs())
+        .as_ref()
+        .and_then(coordinator_logs);
+    // The entry that names them may be lost.
+    let may_be_one = |it: &RecoveredLog| shortened.contains(&it.log.id()) && may_coordinate(it);
+    let has_unknown_ones =
+        coordinators.is_none() && (!in_doubt.is_empty() || plan.logs().iter().any(may_be_one));
+    let mut unfenced = BTreeSet::from_iter(coordinators.into_iter().flatten().filter(must_fence));
+    let mut fence = |found: &RecoveredLog| {
+        unfenced.get(&found.log.id())?;
+        retire_producers(found).inspect(|_| _ = unfenced.remove(&found.log.id()))
+    };
+    // Whole logs come first: a repair that is killed may find no loss the next time.
+    let is_whole = |it: &&RecoveredLog| plan.findings().iter().all(|one| one.log != it.log.id());
+    let whole = plan.logs().iter().filter(is_whole);
+    states.extend(whole.filter_map(|found| Some((found.log.id(), fence(found)?))));
+    plan.advance(states)?;
     let mut aftermath = Aftermath::default();
     plan.execute_with(applied_offset, |logs| {
-        let image = latest_image(logs);
         let controller = logs.iter_mut().rfind(|it| is_controller_log(it));
         if let Some(found) = controller.filter(|it| shortened.contains(&it.log.id())) {
             aftermath.has_lost_configs = true;
-            aftermath.needs_recovery = skip_ids(found).is_none();
+            match skip_ids(found) {
+                Some(applied) => found.applied = applied,
+                None => aftermath.needs_recovery = true,
+            }
         }
-        // A producer that goes on could commit a transaction in doubt with its next one.
-        let must_fence = |log: &LogId| has_doubts || shortened.contains(log);
-        aftermath.has_unfenced_producers = match image.as_ref().and_then(coordinator_logs) {
-            Some(mut unfenced) => {
-                let mut fence =
-                    |id| retire_producers(logs.iter_mut().find(|it| it.log.id() == id)?);
-                unfenced.retain(|log| must_fence(log) && fence(*log).is_none());
-                !unfenced.is_empty()
+        for found in logs {
+            if let Some(applied) = fence(found) {
+                found.applied = applied;
             }
-            // The entry that names them may be lost.
-            None => {
-                has_doubts
-                    || logs
-                        .iter()
-                        .any(|it| must_fence(&it.log.id()) && may_coordinate(it))
-            }
-        };
+        }
     })?;
+    aftermath.has_unfenced_producers = has_unknown_ones || !unfenced.is_empty();
     Ok(aftermath)
 }
 
@@ -95,20 +110,20 @@ fn applied_offset(found: &RecoveredLog) -> Option<Offset> {
 }
 
 /// `None` if the state stays as it is.
-fn skip_ids(found: &mut RecoveredLog) -> Option<()> {
+fn skip_ids(found: &RecoveredLog) -> Option<AppliedState> {
     let mut machine = controller_of(found)?;
     for entry in events(unapplied(found)?) {
         machine.apply(&entry).ok()?;
     }
-    replace_state(found, machine.image().after_lost_entries()?.snapshot())
+    state_at_end(found, machine.image().after_lost_entries()?.snapshot())
 }
 
 /// `None` if the state stays as it is.
-fn retire_producers(found: &mut RecoveredLog) -> Option<()> {
+fn retire_producers(found: &RecoveredLog) -> Option<AppliedState> {
     let limits = coordinator::Limits::default();
     let machine = CoordinatorMachine::new(&found.applied.snapshot, limits).ok()?;
     let snapshot = machine.snapshot_after_lost_entries(events(unapplied(found)?));
-    replace_state(found, snapshot.ok()?)
+    state_at_end(found, snapshot.ok()?)
 }
 
 fn coordinator_logs(image: &ClusterImage) -> Option<Vec<LogId>> {
@@ -153,8 +168,8 @@ fn events(frames: Vec<Frame>) -> impl Iterator<Item = CommittedEntry> {
     })
 }
 
-/// Makes `snapshot` the state after the whole log, if the group has no other member.
-fn replace_state(found: &mut RecoveredLog, snapshot: Bytes) -> Option<()> {
+/// The applied state after the whole log with this `snapshot`, if the group has no other member.
+fn state_at_end(found: &RecoveredLog, snapshot: Bytes) -> Option<AppliedState> {
     let frames = unapplied(found)?;
     let mut applied = found.applied.clone();
     applied.conf_state = Members::conf_state_after(&applied, frames.iter()).ok()?;
@@ -163,5 +178,5 @@ fn replace_state(found: &mut RecoveredLog, snapshot: Bytes) -> Option<()> {
     }
     applied.snapshot = snapshot;
     let is_alone = Members::as_of(&applied).is_alone(ReplicaId(found.log.id().0));
-    is_alone.then(|| found.applied = applied)
+    is_alone.then_some(applied)
 }

@@ -224,7 +224,8 @@ impl Cleaner {
     /// Makes sure that all brokers can read a compacted log, and that the topic's configuration is
     /// current: a broker that was cut off must not delete by a policy that has been revoked.
     async fn permit(&self, partition: &HostedPartition, survey: &Survey) -> Result<(), Activity> {
-        if !self.controller.config().compaction.enabled {
+        let config = self.controller.config();
+        if !config.compaction.enabled || !config.upkeep.retention {
             return Err(Activity::Disabled);
         }
         let blocked = |error: ApiError| Activity::Blocked(error.message.clone());

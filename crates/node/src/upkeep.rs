@@ -20,7 +20,7 @@ use highwater_partition::{Command, PartitionRole, Response, TrimTo};
 use highwater_topic::TopicConfig;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::tasks::every;
 
@@ -61,6 +61,9 @@ pub(super) async fn run(
     shards: Shards<GroupMachine>,
     expiry: Expiry,
 ) {
+    if !expiry.is_enabled {
+        warn!("upkeep.retention is false: nothing expires or is compacted, so the disk can fill");
+    }
     let store = health.store();
     let timer = |period_ms: u32| every(Duration::from_millis(u64::from(period_ms)));
     let mut retention = timer(config.upkeep.retention_check_ms);

@@ -260,6 +260,14 @@ fn only_the_end_of_an_active_segment_is_taken_to_be_in_memory() {
 }
 
 #[test]
+fn an_unreadable_block_past_the_end_holds_no_frame() {
+    let fs = SimFs::new(1);
+    let active = written(&files(&fs), 65536, 2, 100);
+    fs.inject(Fault::new(FsOperation::Read, "segment").lasting());
+    assert!(!active.segment().has_frame_past_end().unwrap());
+}
+
+#[test]
 fn appends_to_a_recycled_file_write_whole_pages() {
     let fs = SimFs::new(1);
     let files = files(&fs);

@@ -179,17 +179,17 @@ def test_a_coordinator_with_an_unknown_end_fences_its_producers(tmp_path: Path) 
             producer.commit_transaction(TIMEOUT_S)
 
 
-def test_a_transaction_in_doubt_cannot_be_committed_in_part(tmp_path: Path) -> None:
+def test_a_transaction_that_has_lost_a_batch_cannot_be_committed_in_part(tmp_path: Path) -> None:
     with Highwater(tmp_path) as broker:
         broker.cli("topic create t")
         producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "old"})
         producer.init_transactions(TIMEOUT_S)
         producer.begin_transaction()
-        for value in ("first", "second", "third", "fourth"):
+        for value in ("first", "second", "third"):
             producer.produce("t", value)
             assert producer.flush(TIMEOUT_S) == 0
         broker.kill(1)
-        damage(tmp_path, b"first", lambda data: between(data, b"first", b"fourth"))
+        damage(tmp_path, b"second")
         report = repair(tmp_path)
         assert "it holds partition 0 of topic t" in report
         assert "cannot be fenced" not in report

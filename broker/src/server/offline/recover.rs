@@ -156,7 +156,8 @@ fn summary(own: Uuid, logs: &ControllerLogs) -> anyhow::Result<String> {
          after that entry is lost: topics that were created, changed or deleted since, replicas \
          that were moved, brokers that came or went, and changes of users, passwords, access \
          rules and quotas. A topic whose retention was raised since then deletes records by the \
-         old one. If several brokers remain, use the one whose entry has the highest \
+         old one: start every broker with --set upkeep.retention=false until you have checked the \
+         configs. If several brokers remain, use the one whose entry has the highest \
          term, and then the highest number. Stop all others first, and never restart one without \
          --follow: together they could still form the old cluster.",
         numbers(voters),

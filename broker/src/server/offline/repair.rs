@@ -124,7 +124,7 @@ fn settle(plan: &Repair, committed: &[(LogId, Offset)]) -> anyhow::Result<Settle
             ),
         }
     }
-    if !settlement.in_doubt.is_empty() {
+    if settlement.fences_producers {
         println!("transactional producers must be restarted; their open transactions are aborted");
     }
     for log in &settlement.unsettled {
@@ -147,8 +147,8 @@ fn advise(aftermath: &Aftermath) {
     if aftermath.has_lost_configs {
         println!(
             "recent changes of topics, users and rules may be undone. An earlier retention would \
-             delete records, so start with --set upkeep.retention=false --set \
-             compaction.enabled=false until you have checked the configs of all topics"
+             delete records, so start every broker with --set upkeep.retention=false until you \
+             have checked the configs of all topics"
         );
     }
     if aftermath.has_unfenced_producers {

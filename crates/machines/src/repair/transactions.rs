@@ -15,6 +15,9 @@ pub struct Settlement {
     pub in_doubt: Vec<(LogId, Range<Offset>)>,
     /// The logs in which no transaction can be ended, because other replicas have a say.
     pub unsettled: BTreeSet<LogId>,
+    /// Whether a partition loses entries. A producer that went on could then commit a part of a
+    /// transaction, or an aborted one with its next.
+    pub fences_producers: bool,
     pub(super) states: BTreeMap<LogId, AppliedState>,
 }
 
@@ -25,6 +28,7 @@ impl Settlement {
         for (finding, found) in repair.damaged_logs() {
             // The controller and the coordinators have no offsets.
             if found.log.next_offset() > Offset(0) {
+                settlement.fences_producers = true;
                 settlement.add(&DamagedLog::read(finding, found), committed);
             }
         }
