@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { createServer } from "node:http";
 import { after, before, test } from "node:test";
 import { Cluster, until } from "./cluster.js";
 
@@ -277,6 +278,22 @@ test("a follower revives versions, unsets levels, names clashes, and doubts an e
   await source.boot(1);
   await until("the doubt", () => told.includes("may be another registry"));
   assert.deepEqual(await here("GET /subjects"), ["a"]);
+
+  await source.kill(1);
+  await target.cli("schema import --finish");
+  await until("the follower's end", () => told.includes("so the copy ends"));
+  const { id } = await ask("POST /subjects/c/versions", { schema: '"bytes"' }, 1, target);
+  assert.deepEqual([id, await here("GET /subjects?deleted=true")], [10_003, ["a", "b", "c"]]);
+});
+
+test("an import names the settings that it cannot copy", async (t) => {
+  const answers = { "/config": { defaultMetadata: {}, alias: null } };
+  const other = createServer(({ url }, answer) => answer.end(JSON.stringify(answers[url] ?? [])));
+  t.after(() => other.close());
+  await once(other.listen(0, "127.0.0.1"), "listening");
+  const line = `schema import --dry-run --from http://127.0.0.1:${other.address().port}`;
+  const told = Buffer.concat(await cluster.begin(line.split(" ")).stderr.toArray()).toString();
+  assert.deepEqual(told.match(/\w+(?= of the registry is not copied)/g), ["defaultMetadata"]);
 });
 
 test("without a leader, known ids are served, and nothing is called missing", async () => {

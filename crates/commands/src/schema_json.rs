@@ -6,6 +6,16 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+/// Settings of other registries that must not be dropped in silence.
+pub const UNSUPPORTED_SETTINGS: [&str; 6] = [
+    "alias",
+    "compatibilityGroup",
+    "defaultMetadata",
+    "defaultRuleSet",
+    "overrideMetadata",
+    "overrideRuleSet",
+];
+
 /// A schema in a request or an answer. Fields that mean nothing here are ignored.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -37,6 +37,8 @@ pub struct Ending {
     /// Source offsets from the first record that was not copied on. `None` if the source was not
     /// asked.
     pub missing: Option<u64>,
+    /// Whether the target has deleted all records before `target_offset`.
+    pub has_expired: bool,
     /// Whether an earlier call had finished the copy.
     pub was_finished: bool,
 }
@@ -136,6 +138,7 @@ impl<'a> Finish<'a> {
                     source_offset: rest.start,
                     target_offset: 0,
                     last_timestamp_ms: None,
+                    has_expired: false,
                     missing: Some(rest.end - rest.start),
                     was_finished: copied.was_finished,
                 });
@@ -253,11 +256,12 @@ impl<'a> Finish<'a> {
             let holder = format!("the copy is ended, but {target} in the target");
             return Err(lost_copies(&holder, at.target));
         }
-        let before = at.target.checked_sub(1);
+        let (before, start) = (
+            at.target.checked_sub(1),
+            cluster.bounds(target).await?.start,
+        );
         let last = match before {
-            Some(offset) if offset >= self.target.bounds(target).await?.start => {
-                self.target.header_from(target, offset).await?
-            }
+            Some(offset) if offset >= start => self.target.header_from(target, offset).await?,
             _ => None,
         };
         let last = last.filter(|last| last.base_offset.0 < at.target);
@@ -278,6 +282,7 @@ impl<'a> Finish<'a> {
             target_offset: at.target,
             last_timestamp_ms: last.map(|last| last.max_timestamp_ms),
             missing,
+            has_expired: (1..=start).contains(&at.target),
             was_finished: copied.was_finished,
         })
     }

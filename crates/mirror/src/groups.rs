@@ -28,6 +28,9 @@ pub(crate) type Partitions<'a> = BTreeMap<TopicPartition, Rc<PartitionCopy<'a>>>
 /// What a group is to have in the target, by source partition. `None` where that is unknown.
 type Wanted = BTreeMap<TopicPartition, Option<Commit>>;
 
+/// What the user is told of a group.
+type Remarks = BTreeSet<&'static str>;
+
 #[derive(Default)]
 pub(crate) struct GroupCopies {
     groups: RefCell<BTreeMap<String, Group>>,
@@ -41,7 +44,7 @@ struct Group {
     /// Offsets in the target that are known to be copies, by source partition.
     copied: BTreeMap<TopicPartition, u64>,
     /// What was last reported about the group, so that it is not repeated in each round.
-    reported: Option<String>,
+    reported: Vec<String>,
 }
 
 impl GroupCopies {
@@ -140,7 +143,7 @@ impl Group {
         Ok(wanted)
     }
 
-    /// Commits what has changed in the target. Returns a remark for the user, if there is one.
+    /// Commits what has changed in the target.
     async fn set(
         &mut self,
         id: &str,
@@ -148,52 +151,56 @@ impl Group {
         context: &Context<'_>,
         partitions: &Partitions<'_>,
         looks: &Looks,
-    ) -> Result<Option<&'static str>> {
+    ) -> Result<Remarks> {
         if wanted.is_empty() {
             let is_named = matches!(context.options.groups, Groups::Named(_));
-            return Ok(is_named.then_some("has no offsets in these topics"));
+            return Ok(Remarks::from_iter(
+                is_named.then_some("has no offsets in these topics"),
+            ));
         }
         let current = context.target.commits(id).await?;
-        let (mut changes, mut copied, mut remark) = (Commits::new(), BTreeMap::new(), None);
+        let (mut changes, mut copied, mut remarks) =
+            (Commits::new(), BTreeMap::new(), Remarks::new());
         for (name, wanted) in wanted {
             let Some(mut wanted) = wanted else {
                 continue;
             };
-            let (partition, mut expiry) = (&partitions[&name], None);
-            if partition.ends_after(wanted.offset) {
-                expiry = raise(&mut wanted, looks.start(context, partition).await?);
-            }
-            let offset = wanted.offset;
+            let partition = &partitions[&name];
             let current = current.get(&partition.target.name());
+            let start = match partition.ends_after(wanted.offset) {
+                true => looks.start(context, partition).await?,
+                false => 0,
+            };
+            let expiry = raise(&mut wanted, start);
+            let offset = wanted.offset;
             // Progress that consumers made in the target is never undone.
             let is_copy = |commit: &Commit| self.copied.get(&name) == Some(&commit.offset);
-            if current.is_some_and(|current| current.offset > offset && !is_copy(current)) {
-                remark = Some("keeps the offsets that are further ahead in the target");
+            if let Some(ahead) = current.filter(|it| it.offset > offset && !is_copy(it)) {
+                remarks.insert("keeps the offsets that are further ahead in the target");
+                remarks.extend(expiry.filter(|_| ahead.offset < start));
                 continue;
             }
             if current != Some(&wanted) {
                 if !looks.is_same(context, partition).await? {
-                    remark = Some("is not moved in partitions that have changed under the copy");
+                    remarks.insert("is not moved in partitions that have changed under the copy");
                     continue;
                 }
                 changes.insert(partition.target.name(), wanted);
             }
             copied.insert(name, offset);
-            remark = remark.or(expiry);
+            remarks.extend(expiry);
         }
         if !changes.is_empty() && !context.options.dry_run {
             match context.target.commit(id, &changes).await {
                 Err(error) if error.kind == ErrorKind::GroupActive => {
                     self.copied.clear();
-                    return Ok(Some(
-                        "has members in the target and keeps its offsets there",
-                    ));
+                    return Ok(["has members in the target and keeps its offsets there"].into());
                 }
                 committed => committed?,
             }
         }
         self.copied = copied;
-        Ok(remark)
+        Ok(remarks)
     }
 
     async fn translate(&mut self, copy: &PartitionCopy<'_>, source: u64) -> Result<Option<u64>> {
@@ -215,19 +222,22 @@ impl Group {
         Ok(Some(target))
     }
 
-    fn report(&mut self, id: &str, context: &Context<'_>, outcome: Result<Option<&str>>) {
-        let text = match &outcome {
-            Ok(remark) => remark.map(str::to_owned),
-            Err(error) => Some(error.to_string()),
+    fn report(&mut self, id: &str, context: &Context<'_>, outcome: Result<Remarks>) {
+        let before = std::mem::take(&mut self.reported);
+        let mut is_new = |text: String| {
+            self.reported.push(text.clone());
+            !before.contains(&text)
         };
-        if text == self.reported {
-            return;
-        }
-        self.reported = text;
         match outcome {
-            Ok(None) => {}
-            Ok(Some(remark)) => context.note(format!("group \"{id}\" {remark}")),
-            Err(error) => context.fail(format!("the offsets of group \"{id}\""), error),
+            Ok(remarks) => {
+                for remark in remarks.into_iter().filter(|it| is_new(it.to_string())) {
+                    context.note(format!("group \"{id}\" {remark}"));
+                }
+            }
+            Err(error) if is_new(error.to_string()) => {
+                context.fail(format!("the offsets of group \"{id}\""), error);
+            }
+            Err(_) => {}
         }
     }
 }

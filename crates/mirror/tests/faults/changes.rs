@@ -55,6 +55,7 @@ async fn kept_offsets_stay_when_retention_overtakes_the_copy() {
         ..options()
     };
     let pair = Pair::new();
+    pair.source.groups.take();
     assert_eq!(copy(&pair.source, &pair.target, keeping).await, "");
     assert_eq!(pair.target.log(TOPIC).start, 3);
     produce(&pair.source, &[40, 41]);
@@ -85,6 +86,7 @@ async fn a_gap_at_the_end_of_kept_offsets_hides_no_difference() {
             ..options()
         };
         let pair = Pair::new();
+        pair.source.groups.take();
         pair.source.log(TOPIC).end = END + 100;
         assert_eq!(copy(&pair.source, &pair.target, keeping).await, "");
         change(&pair.source, &pair.target);
@@ -107,6 +109,7 @@ async fn a_gap_at_the_end_of_kept_offsets_hides_no_difference() {
 #[tokio::test]
 async fn a_target_whose_last_offsets_were_compacted_away_is_continued() {
     let pair = Pair::new();
+    pair.source.groups.take();
     configure(&pair.source, "cleanup.policy", "compact");
     let keeping = Options {
         keep_offsets: true,
@@ -599,7 +602,7 @@ async fn a_run_that_was_held_up_between_two_batches_sends_no_stale_one() {
         until(has_one).await;
         produce(&pair.target, &[99]);
     };
-    let (said, ()) = tokio::join!(copy(&pair.source, &pair.target, held_up), overtaking);
+    let (said, ()) = futures::join!(copy(&pair.source, &pair.target, held_up), overtaking);
     assert!(said.contains("another producer"), "{said}");
     assert_eq!(pair.target.log(TOPIC).values(), [OFFSETS[0], 99]);
 }

@@ -501,10 +501,12 @@ async fn a_group_below_the_targets_start_is_raised_there_and_not_on_the_way_back
     let commits = [(partition(), slow)].into();
     pair.source.commit("slow", &commits).await.unwrap();
     commit(&pair.source, "app", OFFSETS[9]);
+    commit(&pair.source, "ahead", OFFSETS[0]);
+    commit(&pair.target, "ahead", 9);
     pair.target.log(TOPIC).start = 10;
     let said = pair.run().await;
     assert!(
-        said.contains("continues at the oldest") && said.contains("=earliest"),
+        said.contains("continues at the oldest") && said.matches("=earliest").count() == 2,
         "{said}"
     );
     assert_eq!(pair.target.groups.borrow()["slow"][&partition()].offset, 10);
@@ -519,7 +521,7 @@ async fn a_finish_after_the_last_copy_has_expired_is_not_taken_for_a_loss() {
     let pair = Pair::copied().await;
     produce(&pair.target, &[50, 51, 52, 53]);
     pair.target.log(TOPIC).start = COPIES + 3;
-    finish(None, &pair.target).await;
+    assert!(finish(None, &pair.target).await.has_expired);
     let said = copy(&pair.target, &pair.source, options()).await;
     assert!(
         said.contains("finished after its records had expired"),

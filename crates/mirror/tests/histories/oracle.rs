@@ -101,7 +101,9 @@ impl Oracle {
                 };
                 let before = |log: &Log, offset| log.records().partition_point(|it| it.0 < offset);
                 let (from, to) = (&originals[index], &copies[index]);
+                // A group that was raised to the start has not read what lies before it.
                 if values(Some(from)) == values(Some(to))
+                    && !commit.metadata.contains("raised")
                     && commit.offset >= from.start
                     && before(to, copy.offset.max(to.start)) < before(from, commit.offset)
                 {

@@ -1,6 +1,7 @@
 //! `/config` and `/mode`, of the registry or of a subject.
 
 use highwater_client::schemas::{Schemas, Setting, Settings};
+use highwater_commands::schema_json::UNSUPPORTED_SETTINGS;
 use serde_json::{Map, Value, json};
 
 use super::{Request, coded, no_such_request};
@@ -8,15 +9,6 @@ use crate::error::Error;
 
 /// Bytes of a body with settings.
 const MAX_BODY_BYTES: usize = 64 << 10;
-/// Settings of other registries that must not be dropped in silence.
-const UNSUPPORTED: [&str; 6] = [
-    "alias",
-    "compatibilityGroup",
-    "defaultMetadata",
-    "defaultRuleSet",
-    "overrideMetadata",
-    "overrideRuleSet",
-];
 
 pub(super) async fn act(
     schemas: &Schemas,
@@ -87,7 +79,10 @@ fn read(body: &[u8], is_mode: bool) -> Result<Settings, Error> {
     let body = body.get(..MAX_BODY_BYTES).unwrap_or(body);
     let body: Map<String, Value> = serde_json::from_slice(body).map_err(|why| invalid(&why))?;
     let given = |name: &str| body.get(name).filter(|value| !value.is_null());
-    if let Some(name) = UNSUPPORTED.iter().find(|name| given(name).is_some()) {
+    if let Some(name) = UNSUPPORTED_SETTINGS
+        .iter()
+        .find(|name| given(name).is_some())
+    {
         return Err(coded(
             42205,
             format!("this registry has no setting `{name}`"),

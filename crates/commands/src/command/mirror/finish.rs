@@ -43,10 +43,10 @@ pub(super) async fn run(
     }
     if endings
         .iter()
-        .any(|it| it.target_offset > 0 && it.last_timestamp_ms.is_none())
+        .any(|it| it.has_expired && it.missing.is_none() && !it.was_finished)
     {
         context.note(
-            "without LAST-COPIED, the target has deleted its last copy. Records of other producers \
+            "the target has deleted all copies of a partition. Records of other producers \
              that it has deleted too are counted as copies",
         );
     }

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use highwater_client::schemas::{
-    Mode, Registered, Registration, SchemaId, Schemas, Setting, Settings, Version,
+    Definition, Format, Mode, Registered, Registration, SchemaId, Schemas, Setting, Settings,
+    Version,
 };
 use highwater_terminal::{Summary, counted};
 use serde::Serialize;
@@ -23,13 +24,21 @@ const STILL_IMPORTING: &str = "the target is in the mode IMPORT, and takes no ne
     again, or set READWRITE (here: highwater schema config --mode readwrite)";
 /// The least time between two rounds of `--follow`.
 const PAUSE: Duration = Duration::from_secs(2);
+/// The ids that a finish leaves to a lost source, and the subject with which it skips them.
+const SKIPPED_IDS: u32 = 10_000;
+const PLACEHOLDER: &str = "__highwater_skipped_ids";
 
 /// Options of `highwater schema import`.
 #[derive(Debug, Args)]
 pub(crate) struct ImportOptions {
     /// The other registry, such as http://localhost:8081
     #[arg(long, value_name = "URL", value_parser = parse_url)]
-    from: String,
+    #[arg(required_unless_present = "finish")]
+    from: Option<String>,
+
+    /// After the loss of the source: end the import, and skip the ids that it may have given out
+    #[arg(long, conflicts_with_all = ["from", "follow", "dry_run"])]
+    finish: bool,
 
     #[command(flatten)]
     options: Options,
@@ -69,9 +78,39 @@ struct Copied {
 }
 
 pub(super) async fn import(asked: ImportOptions, context: &CommandContext) -> Result<(), Failure> {
-    let remote = asked.options.remote.reach(asked.from, context)?;
+    let Some(from) = asked.from else {
+        return finish(
+            &context.connect(WHAT).await?.schemas().include_deleted(true),
+            context,
+        )
+        .await;
+    };
+    let remote = asked.options.remote.reach(from, context)?;
     let own = context.connect(WHAT).await?.schemas().include_deleted(true);
     copy(&remote, &own, &asked.options, context).await
+}
+
+/// Copied records may name ids that were not copied. Given out again, those would decode wrongly.
+async fn finish(own: &Schemas, context: &CommandContext) -> Result<(), Failure> {
+    let failed = |error| explain("cannot finish the import", &error);
+    let versions = own.versions(None).await.map_err(failed)?;
+    let id = versions.iter().map(|it| it.id).max().unwrap_or(0) + SKIPPED_IDS;
+    let options = Registration {
+        id: Some(id),
+        ..Registration::default()
+    };
+    own.set_mode(Mode::Import).await?;
+    // New ids lie above those of deleted schemas.
+    let skipping = async {
+        let schema = Definition::new(Format::Avro, r#""null""#);
+        own.register_with(PLACEHOLDER, &schema, options).await?;
+        own.delete(PLACEHOLDER, None).await?;
+        own.delete_permanently(PLACEHOLDER, None).await
+    };
+    skipping.await.map_err(failed)?;
+    own.set_mode(Mode::ReadWrite).await?;
+    let text = || format!("the import is finished: new schemas get ids above {id}\n");
+    context.answer(text, Copied::default)
 }
 
 pub(super) async fn export(asked: ExportOptions, context: &CommandContext) -> Result<(), Failure> {
@@ -110,6 +149,10 @@ async fn copy(
             Err(failure) if copy.is_importing => return Err(failure.remedy(STILL_IMPORTING)),
             Err(failure) => return Err(failure),
         }
+        if copy.was_finished() {
+            context.note("the target has left the mode IMPORT, so the copy ends");
+            break;
+        }
         let Some(listening) = &mut interrupts else {
             break;
         };
@@ -141,13 +184,23 @@ struct Copying<'a> {
 }
 
 impl Copying<'_> {
+    /// Whether someone has taken the target out of the mode `IMPORT` while this follows.
+    fn was_finished(&self) -> bool {
+        self.options.follow && self.seen.is_some() && !self.is_importing
+    }
+
     async fn round(
         &mut self,
         source: &impl Registry,
         target: &impl Registry,
     ) -> Result<(), Failure> {
-        let (from, to) = (source.read().await?, target.read().await?);
-        self.is_importing = to.mode() == Mode::Import && !self.options.dry_run;
+        let (from, to) = (source.read().await, target.read().await?);
+        let is_importing = to.mode().map_or(self.is_importing, |it| it == Mode::Import);
+        self.is_importing = is_importing && !self.options.dry_run;
+        if self.was_finished() {
+            return Ok(());
+        }
+        let from = from?;
         let plan = Plan::of(&from, &to, self.seen.as_ref())?;
         self.note_what_is_odd(&from, &plan);
         if self.options.dry_run {
@@ -156,16 +209,16 @@ impl Copying<'_> {
             return Ok(());
         }
         if !self.is_importing && (self.options.follow || !plan.is_empty()) {
-            if to.mode() != Mode::ReadWrite {
-                return Err(Failure::new(
-                    WHAT,
-                    format!("the target's mode is {}", to.mode()),
-                ));
+            if let Some(mode) = to.mode().filter(|it| *it != Mode::ReadWrite) {
+                return Err(Failure::new(WHAT, format!("the target's mode is {mode}")));
             }
             target.set_mode(Mode::Import).await?;
             self.is_importing = true;
         }
         plan.carry_out(&from, target).await?;
+        for it in plan.deleted.iter().filter(|_| self.seen.is_some()) {
+            (self.context).note(&format!("{}:{} is deleted", it.subject, it.version));
+        }
         self.copied.add(&plan);
         if self.options.follow && (self.seen.is_none() || !plan.is_empty()) {
             let versions = counted(self.copied.versions as u64, "version");
@@ -183,15 +236,21 @@ impl Copying<'_> {
             (self.context).note(&format!("left out, for their contexts: {subjects}"));
         }
         for subject in plan.differing.iter().filter(|_| self.seen.is_none()) {
-            let of = if subject.is_empty() {
-                "the registry"
-            } else {
-                subject
-            };
-            (self.context).note(&format!("{of} keeps a setting that only the target has"));
+            (self.context).note(&format!(
+                "{} keeps a setting that only the target has",
+                scope(subject)
+            ));
         }
-        for it in plan.deleted.iter().filter(|_| self.seen.is_some()) {
-            (self.context).note(&format!("{}:{} is deleted", it.subject, it.version));
+        let is_new = |it: &&_| {
+            self.seen
+                .as_ref()
+                .is_none_or(|seen| !seen.unsupported.contains(it))
+        };
+        for (subject, name) in from.unsupported.iter().filter(is_new) {
+            (self.context).note(&format!(
+                "{name} of {} is not copied: this registry has no such setting",
+                scope(subject)
+            ));
         }
         for it in &plan.added {
             if let Err(why) = from.normalized(&from.schemas[&it.id].definition) {
@@ -201,6 +260,13 @@ impl Copying<'_> {
                 ));
             }
         }
+    }
+}
+
+fn scope(subject: &str) -> &str {
+    match subject {
+        "" => "the registry",
+        _ => subject,
     }
 }
 

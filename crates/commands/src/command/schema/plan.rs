@@ -31,6 +31,8 @@ pub(super) struct Contents {
     pub(super) settings: BTreeMap<String, Settings>,
     /// Subjects that are left out.
     pub(super) in_contexts: u64,
+    /// Settings that are left out, each behind its subject.
+    pub(super) unsupported: Vec<(String, &'static str)>,
 }
 
 impl Contents {
@@ -39,9 +41,9 @@ impl Contents {
         self.versions.insert(key(&version), version);
     }
 
-    pub(super) fn mode(&self) -> Mode {
-        let settings = self.settings.get("");
-        settings.and_then(|it| it.mode).unwrap_or_default()
+    /// `None` if the registry has not told it.
+    pub(super) fn mode(&self) -> Option<Mode> {
+        self.settings.get("")?.mode
     }
 
     /// Without the mode, which is not copied.
@@ -58,6 +60,14 @@ impl Contents {
     pub(super) fn normalized(&self, schema: &Definition) -> Result<String, InvalidSchema> {
         let imports = schema.imports(&|it| Some(&self.schemas[&self.referred(it)?.id].definition));
         Ok(Schema::parse(schema.format, &schema.text, &imports?)?.normalized_text())
+    }
+
+    fn is_same(&self, ours: &Definition, other: &Self, theirs: &Definition) -> bool {
+        let [own, others] =
+            [ours, theirs].map(|it| (it.format, BTreeSet::from_iter(&it.references)));
+        ours == theirs
+            || own == others
+                && (self.normalized(ours)).is_ok_and(|it| Ok(it) == other.normalized(theirs))
     }
 
     /// Its versions, each behind those that it refers to.
@@ -116,9 +126,7 @@ impl<'a> Plan<'a> {
                 &schema.definition,
                 to.schemas.get(id).map(|it| &it.definition),
             );
-            if let Some(theirs) = theirs.filter(|theirs| *theirs != ours)
-                && !(from.normalized(ours)).is_ok_and(|it| Ok(it) == to.normalized(theirs))
-            {
+            if theirs.is_some_and(|theirs| !from.is_same(ours, to, theirs)) {
                 clashes.push(format!("the id {id} names another schema in the target"));
             }
             if ours.text.len() > MAX_SCHEMA_BYTES {
@@ -126,9 +134,6 @@ impl<'a> Plan<'a> {
                     "the schema {id} has more than {MAX_SCHEMA_BYTES} bytes"
                 ));
             }
-        }
-        if let Some(seen) = seen {
-            plan.delete_gone(from, to, seen)?;
         }
         for version in from.in_order()? {
             let there = to.versions.get(&key(version));
@@ -144,6 +149,10 @@ impl<'a> Plan<'a> {
             plan.deleted
                 .extend((version.is_deleted && is_live_there).then_some(version));
         }
+        // These may refer to the others, and so are deleted first.
+        if let Some(seen) = seen {
+            plan.deleted.extend(Self::gone(from, to, seen)?);
+        }
         plan.compare_settings(from, to, seen);
         if clashes.is_empty() {
             return Ok(plan);
@@ -157,21 +166,20 @@ impl<'a> Plan<'a> {
         Err(failure.remedy("delete them permanently on one side, if no record there needs them"))
     }
 
-    fn delete_gone(
-        &mut self,
+    fn gone(
         from: &Contents,
         to: &'a Contents,
         seen: &Contents,
-    ) -> Result<(), Failure> {
-        let mut is_same_source = false;
+    ) -> Result<Vec<&'a Version>, Failure> {
+        let (mut gone, mut is_same_source) = (Vec::new(), false);
         for version in seen.in_order()? {
             let now = from.versions.get(&key(version));
             is_same_source |= now.is_some_and(|now| now.id == version.id);
             let there = to.versions.get(&key(version)).filter(|it| !it.is_deleted);
-            self.deleted.extend(there.filter(|_| now.is_none()));
+            gone.extend(there.filter(|_| now.is_none()));
         }
-        if is_same_source || self.deleted.is_empty() {
-            return Ok(());
+        if is_same_source || gone.is_empty() {
+            return Ok(gone);
         }
         let why = "the source has none of its versions any more, and may be another registry";
         Err(Failure::new(WHAT, why).remedy("if it is the right one, start the command again"))
@@ -222,5 +230,56 @@ impl<'a> Plan<'a> {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_client::schemas::Format;
+
+    use super::*;
+
+    /// Subjects of one version, with the ids from 1 on: each with the one that it refers to.
+    fn contents(subjects: &[(&str, Option<&str>)], deleted: &str) -> Contents {
+        let mut contents = Contents::default();
+        for (id, (subject, referred)) in (1..).zip(subjects) {
+            let mut definition = Definition::new(Format::Json, "{}");
+            definition.references.extend(referred.map(|it| Reference {
+                name: "other.json".into(),
+                subject: it.into(),
+                version: 1,
+            }));
+            let version = Version {
+                subject: subject.to_string(),
+                version: 1,
+                id,
+                format: Format::Json,
+                is_deleted: *subject == deleted,
+            };
+            contents.add(version, Registered::new(id, Default::default(), definition));
+        }
+        contents
+    }
+
+    #[test]
+    fn a_version_that_is_gone_is_deleted_before_the_one_that_it_refers_to() {
+        let both = contents(&[("base", None), ("user", Some("base"))], "");
+        let now = contents(&[("base", None)], "base");
+        let plan = Plan::of(&now, &both, Some(&both)).unwrap();
+        assert!(
+            plan.deleted
+                .iter()
+                .rev()
+                .map(|it| &it.subject)
+                .eq(["user", "base"])
+        );
+    }
+
+    #[test]
+    fn the_same_text_with_another_reference_is_a_conflict() {
+        let [from, to] =
+            ["a", "b"].map(|it| contents(&[("a", None), ("b", None), ("c", Some(it))], ""));
+        let refusal = Plan::of(&from, &to, None).unwrap_err();
+        assert!(refusal.to_string().contains("the id 3 names another"));
     }
 }

@@ -17,7 +17,7 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use super::plan::{Contents, Registry};
 use crate::context::CommandContext;
 use crate::failure::Failure;
-use crate::schema_json::{SchemaBody, with_definition};
+use crate::schema_json::{SchemaBody, UNSUPPORTED_SETTINGS, with_definition};
 use crate::text_file;
 
 const PASSWORD_VARIABLE: &str = "HIGHWATER_REGISTRY_PASSWORD";
@@ -167,9 +167,19 @@ impl Remote {
         (answer.map(drop)).ok_or_else(|| Failure::new(what, "it answered 404 Not Found"))
     }
 
-    async fn read_settings(&self, subject: &str) -> Result<Settings, Failure> {
+    async fn read_settings(
+        &self,
+        subject: &str,
+        contents: &mut Contents,
+    ) -> Result<Settings, Failure> {
         let config = self.get::<Value>(&path("config", subject)).await?;
         let config = config.unwrap_or_default();
+        let set = UNSUPPORTED_SETTINGS
+            .into_iter()
+            .filter(|it| !config[it].is_null());
+        contents
+            .unsupported
+            .extend(set.map(|name| (subject.to_owned(), name)));
         Ok(Settings {
             compatibility: config["compatibilityLevel"]
                 .as_str()
@@ -223,14 +233,14 @@ impl Registry for Remote {
                 continue;
             }
             self.read_subject(&subject, &mut contents).await?;
-            let settings = self.read_settings(&subject).await?;
+            let settings = self.read_settings(&subject, &mut contents).await?;
             contents.settings.insert(subject, settings);
         }
         let mode = self.get::<Value>("mode").await.ok().flatten();
         let mode = mode.and_then(|it| it["mode"].as_str()?.parse().ok());
         let settings = Settings {
             mode,
-            ..self.read_settings("").await?
+            ..self.read_settings("", &mut contents).await?
         };
         contents.settings.insert(String::new(), settings);
         Ok(contents)
