@@ -100,16 +100,13 @@ impl ClusterImage {
     }
 
     /// Whether a move keeps a replica on a dead broker from being replaced: it waits for a broker
-    /// that is stopped for maintenance, and so never counts as dead. Rebuilds and drains are left
-    /// out, because they would begin again at once.
+    /// that is stopped for maintenance, and so never counts as dead. Rebuilds are left out, because
+    /// they would begin again at once.
     pub(crate) fn delays_replacement(&self, partition: &Partition, absence: &Absence) -> bool {
-        let is_on =
-            |ids: &BTreeSet<_>| partition.replicas.iter().any(|at| ids.contains(&at.broker));
-        is_on(&absence.dead)
+        (partition.replicas.iter()).any(|at| absence.dead.contains(&at.broker))
             && (partition.leads_to(&absence.down)).any(|new| self.is_in_maintenance(new.broker))
             && partition.lost.is_empty()
             && !partition.is_rebuilding()
-            && !is_on(&self.draining())
     }
 
     /// Whether draining brokers, lost replicas or partitions that are due to grow require a

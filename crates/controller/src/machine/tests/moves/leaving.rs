@@ -338,10 +338,10 @@ fn a_move_to_a_broker_that_is_stopped_for_maintenance_gives_way_to_a_replacement
     });
     assert!(!Balancer::must_undo(controller.image(), &absent(&[5], &[])));
     assert!(Balancer::must_undo(controller.image(), &absence));
+    controller.done(decommission(3));
     controller.go_on(&absence, &[]);
     controller.undo();
-    let plan = controller.image().plan_balance(&absence, &Disks::default());
-    assert_eq!(plan.moves[0].brokers, [1, 2, 4].map(BrokerId));
+    assert_eq!(taken_by(&controller.go_on(&absence, &[]), 4), 1);
 }
 
 #[test]
