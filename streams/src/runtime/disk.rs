@@ -133,12 +133,14 @@ impl Disk {
         })
     }
 
-    /// Whether [`open`](Self::open) would find a checkpoint.
-    pub(super) fn has(&self, log: TopicId, partition: u32) -> Result<bool> {
+    /// When the checkpoint that [`open`](Self::open) would find was last complete.
+    pub(super) fn complete_at(&self, log: TopicId, partition: u32) -> Result<Option<Time>> {
         let name = name_of(log, partition);
         self.with_database(|database| {
-            Ok(database.keyspace_exists(&name)
-                && usable_header(&database.keyspace(&name, options)?)?.is_some())
+            if !database.keyspace_exists(&name) {
+                return Ok(None);
+            }
+            Ok(usable_header(&database.keyspace(&name, options)?)?.map(|it| it.0.complete_at))
         })
     }
 

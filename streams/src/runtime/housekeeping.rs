@@ -9,33 +9,35 @@ use highwater_streams_plan::TaskReport;
 use super::plan_topic::PlanWriter;
 use super::session::Session;
 use crate::error::{Error, Result};
-use crate::task;
+use crate::{Time, task};
 
 const TICK: Duration = Duration::from_millis(500);
 const ROUND_INTERVAL: Duration = Duration::from_secs(10);
 /// The lag that is reported for a checkpoint until it is opened: too much to take a task over at
 /// once, and less than an empty store lacks of a large state.
 const ASSUMED_LAG: u64 = 100_000;
-/// How long that is assumed.
+/// A checkpoint that is so much older than the newest is of a task that had moved away.
+const OUTDATED_MS: i64 = 60_000;
+/// How long lags are assumed.
 const ASSUMED_FOR: Duration = Duration::from_mins(10);
 
 pub(super) struct Housekeeping<'a> {
     session: &'a Session,
     writer: PlanWriter,
     published: Vec<TaskReport>,
-    /// The tasks with a checkpoint that no worker has reported on.
-    unopened: Vec<task::TaskId>,
+    /// The tasks with a checkpoint that no worker has reported on, with their assumed lags.
+    unopened: Vec<(task::TaskId, u64)>,
     began: Instant,
 }
 
 impl<'a> Housekeeping<'a> {
     /// Tells the group at once which tasks have a checkpoint here, so that it prefers those.
-    pub(super) fn new(session: &'a Session, kept: Vec<task::TaskId>) -> Result<Self> {
+    pub(super) fn new(session: &'a Session, kept: &[(task::TaskId, Time)]) -> Result<Self> {
         let mut housekeeping = Self {
             session,
             writer: PlanWriter::new(&session.instance)?,
             published: Vec::new(),
-            unopened: kept,
+            unopened: assumed_lags(kept),
             began: Instant::now(),
         };
         housekeeping.report_to_group();
@@ -131,8 +133,8 @@ impl<'a> Housekeeping<'a> {
     fn report_to_group(&mut self) {
         let mut behind = self.session.instance.board().behind.clone();
         let is_recent = self.began.elapsed() < ASSUMED_FOR;
-        (self.unopened).retain(|task| is_recent && !behind.contains_key(task));
-        behind.extend(self.unopened.iter().map(|task| (*task, ASSUMED_LAG)));
+        (self.unopened).retain(|(task, _)| is_recent && !behind.contains_key(task));
+        behind.extend(self.unopened.iter().copied());
         self.session
             .member
             .report(behind.into_iter().map(|(task, records)| {
@@ -148,6 +150,15 @@ impl<'a> Housekeeping<'a> {
     }
 }
 
+fn assumed_lags<T: Copy>(kept: &[(T, Time)]) -> Vec<(T, u64)> {
+    let newest = kept.iter().map(|(_, at)| at.as_millis()).max().unwrap_or(0);
+    let lag = |at: &Time| match newest.saturating_sub(at.as_millis()) < OUTDATED_MS {
+        true => ASSUMED_LAG,
+        false => 10 * ASSUMED_LAG,
+    };
+    kept.iter().map(|(task, at)| (*task, lag(at))).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -161,6 +172,12 @@ mod tests {
     use crate::runtime::stores::Stores;
     use crate::runtime::{Backend, Instance, Settings, Until, session};
     use crate::{App, Topic};
+
+    #[test]
+    fn an_outdated_checkpoint_draws_its_task_less() {
+        let lags = assumed_lags(&[0, 90_000, 99_000].map(|ms| ((), Time::from_millis(ms))));
+        assert!(lags[0] > lags[1] && lags[1] == lags[2]);
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_copy_that_returns_prepares_the_task_of_which_it_has_a_checkpoint() {
@@ -190,7 +207,7 @@ mod tests {
         let kept = stores.kept_tasks(&deployment).await.unwrap();
         let mut member = session::join(&instance, &deployment).unwrap();
         let session = Session::new(&instance, &deployment, &member);
-        let _reports = Housekeeping::new(&session, kept).unwrap();
+        let _reports = Housekeeping::new(&session, &kept).unwrap();
         let is_its_own = |event| match event {
             MemberEvent::Standbys(tasks) => tasks.iter().map(|it| it.partition).eq([1]),
             _ => false,

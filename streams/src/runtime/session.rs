@@ -106,7 +106,7 @@ pub(super) async fn run(
     let session = Session::new(instance, deployment, &member);
     let abort = session.abort.drop_guard_ref();
     let (mut housekeeping, mut publisher) = (
-        Housekeeping::new(&session, kept)?,
+        Housekeeping::new(&session, &kept)?,
         Publisher::new(&session)?,
     );
     let runtime = tokio::runtime::Handle::current();

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::deployment::Deployment;
 use super::disk::Disk;
 use super::{Backend, Instance, joined};
+use crate::Time;
 use crate::error::Result;
 use crate::state::Store;
 use crate::task::TaskId;
@@ -49,16 +50,20 @@ impl Stores {
         self.blocking(move |disk| disk.retain(&logs)).await
     }
 
-    /// The tasks that have a checkpoint here.
-    pub(super) async fn kept_tasks(&self, deployment: &Arc<Deployment>) -> Result<Vec<TaskId>> {
+    /// The tasks that have a checkpoint here, and when that was last complete.
+    pub(super) async fn kept_tasks(
+        &self,
+        deployment: &Arc<Deployment>,
+    ) -> Result<Vec<(TaskId, Time)>> {
         let deployment = Arc::clone(deployment);
         let look = move |disk: &Disk| {
             let mut kept = Vec::new();
             for task in deployment.plan.tasks() {
                 if let Some(topic) = deployment.plan.state_topic(task.stage)
-                    && disk.has(deployment.topics[&*topic].0, task.partition)?
+                    && let Some(at) =
+                        disk.complete_at(deployment.topics[&*topic].0, task.partition)?
                 {
-                    kept.push(task);
+                    kept.push((task, at));
                 }
             }
             Ok(kept)
