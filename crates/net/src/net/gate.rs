@@ -199,7 +199,7 @@ impl Rules {
         };
         let charges = MessageCharges::default();
         let (mut parts, body) = request.into_parts();
-        let session = parts.extensions.remove::<Arc<login::Session>>();
+        let session = parts.extensions.get::<Arc<login::Session>>().cloned();
         let agent = parts
             .headers
             .get(highwater_proto::CLIENT_ID_HEADER)
