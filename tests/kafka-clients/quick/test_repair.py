@@ -34,12 +34,18 @@ def damage(folder: Path, content: bytes, place: Callable[[bytes], slice] | None 
     data = segment.read_bytes()
     part = place(data) if place else slice(data.index(content), data.index(content) + 1)
     segment.write_bytes(data[: part.start] + b"!" * len(data[part]) + data[part.stop :])
-    return segment.parent.name.split("-")[1]
+    return segment.parent.name.split("-")[-1]
 
 
 def between(data: bytes, before: bytes, after: bytes) -> slice:
     """The frames between those that hold these contents."""
     return slice(data.find(FRAME, data.index(before)), data.rfind(FRAME, 0, data.index(after)))
+
+
+def grant_in_a_segment(broker: Highwater, user: str) -> None:
+    """A log gets its first segment only when it has 4 KiB."""
+    for name in [*(f"{number:0>200}" for number in range(20)), user]:
+        broker.cli(f"grant {name} read topic t")
 
 
 def give_up(folder: Path, content: bytes) -> None:
@@ -130,7 +136,7 @@ def test_a_dead_letter_is_not_taken_for_one_whose_steps_are_lost(tmp_path: Path)
 def test_a_retention_that_comes_back_can_be_kept_from_deleting(tmp_path: Path) -> None:
     with Highwater(tmp_path, 1, {"upkeep.retention_check_ms": 10}) as broker:
         broker.cli("topic create t -c retention.ms=1")
-        broker.cli("grant in-one-entry read topic t")
+        grant_in_a_segment(broker, "in-one-entry")
         broker.cli("topic alter t -c retention.ms=-1")
         broker.cli("produce t", "kept\n")
         broker.kill(1)
@@ -149,8 +155,10 @@ def test_a_retention_that_comes_back_can_be_kept_from_deleting(tmp_path: Path) -
 def test_a_coordinator_is_found_behind_a_hole_in_the_controllers_log(tmp_path: Path) -> None:
     with Highwater(tmp_path) as broker:
         broker.cli("topic create t")
-        broker.cli("grant in-one-entry read topic t")
-        broker.cli("group seek lost-group --to start --topics t")
+        grant_in_a_segment(broker, "in-one-entry")
+        broker.cli("topic create wide -p 20")
+        for _ in range(30):
+            broker.cli("group seek lost-group --to start --topics wide")
         broker.kill(1)
         log = damage(tmp_path, b"lost-group")
         for file in tmp_path.glob("data-1/**/*.segment"):
