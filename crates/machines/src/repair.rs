@@ -51,9 +51,7 @@ pub fn accept_loss(
     let shortened = plan.findings().iter().filter(|it| it.unknown_tail);
     let shortened = Vec::from_iter(shortened.map(|it| it.log));
     let must_fence = |log: &LogId| fences_producers || shortened.contains(log);
-    let coordinators = latest_image(plan.logs())
-        .as_ref()
-        .and_then(coordinator_logs);
+    let coordinators = latest_image(&plan).as_ref().and_then(coordinator_logs);
     // The entry that names them may be lost.
     let may_be_one = |it: &RecoveredLog| shortened.contains(&it.log.id()) && may_coordinate(it);
     let has_unknown_ones =
@@ -90,7 +88,7 @@ pub fn accept_loss(
 
 /// What the logs hold, in words, as far as the controller's log can be read.
 pub fn log_names(plan: &Repair) -> BTreeMap<LogId, String> {
-    let (image, mut names) = (latest_image(plan.logs()), BTreeMap::new());
+    let (image, mut names) = (latest_image(plan), BTreeMap::new());
     for topic in image.iter().flat_map(ClusterImage::topics) {
         for (index, partition) in topic.numbered() {
             for replica in partition.replicas.iter().chain(partition.adding()) {
@@ -138,9 +136,12 @@ fn may_coordinate(found: &RecoveredLog) -> bool {
 }
 
 /// The metadata after all entries that can be read, up to one that needs a lost one.
-fn latest_image(logs: &[RecoveredLog]) -> Option<ClusterImage> {
-    let found = logs.iter().rfind(|it| is_controller_log(it))?;
-    let indexes = (found.applied.index.next().0..=found.log.last_index().0).map(RaftIndex);
+fn latest_image(plan: &Repair) -> Option<ClusterImage> {
+    let found = plan.logs().iter().rfind(|it| is_controller_log(it))?;
+    // A log that is repaired ends before its hole. A read of that would fail the repair.
+    let finding = plan.findings().iter().find(|it| it.log == found.log.id());
+    let last = finding.map_or(found.log.last_index(), |it| it.last_index);
+    let indexes = (found.applied.index.next().0..=last.0).map(RaftIndex);
     let frames = indexes.filter_map(|at| found.log.frames(at..at.next()).next()?.ok());
     let mut machine = controller_of(found)?;
     drop(events(frames.collect()).try_for_each(|entry| machine.apply(&entry)));

@@ -393,7 +393,8 @@ fn inspect_fails_for_the_damage_that_repair_finds() {
     assert_eq!(run("inspect").stdout, inspected.stdout, "nothing changes");
     let (_, verdict) = inspected.stdout.split_once("verdict: damaged\n").unwrap();
     assert!(verdict.contains("are lost, with offsets"), "{verdict}");
-    assert_eq!(verdict, run("repair").stdout);
+    let shown = run("repair").stdout;
+    assert!(shown.starts_with(verdict), "{shown}");
 }
 
 #[test]
