@@ -34,12 +34,13 @@ pub struct Aftermath {
     pub has_unfenced_producers: bool,
 }
 
-/// Accepts the loss of all findings, durably.
+/// Accepts the loss of all findings, durably. `image` is the [`latest_image`] of `plan`.
 ///
 /// # Errors
 /// As [`Repair::execute`].
 pub fn accept_loss(
     mut plan: Repair,
+    image: Option<&ClusterImage>,
     settlement: Settlement,
 ) -> highwater_storage::Result<Aftermath> {
     let Settlement {
@@ -51,7 +52,7 @@ pub fn accept_loss(
     let shortened = plan.findings().iter().filter(|it| it.unknown_tail);
     let shortened = Vec::from_iter(shortened.map(|it| it.log));
     let must_fence = |log: &LogId| fences_producers || shortened.contains(log);
-    let coordinators = latest_image(&plan).as_ref().and_then(coordinator_logs);
+    let coordinators = image.and_then(coordinator_logs);
     // The entry that names them may be lost.
     let may_be_one = |it: &RecoveredLog| shortened.contains(&it.log.id()) && may_coordinate(it);
     let has_unknown_ones =
@@ -86,10 +87,10 @@ pub fn accept_loss(
     Ok(aftermath)
 }
 
-/// What the logs hold, in words, as far as the controller's log can be read.
-pub fn log_names(plan: &Repair) -> BTreeMap<LogId, String> {
-    let (image, mut names) = (latest_image(plan), BTreeMap::new());
-    for topic in image.iter().flat_map(ClusterImage::topics) {
+/// What the logs hold, in words.
+pub fn log_names(image: &ClusterImage) -> BTreeMap<LogId, String> {
+    let mut names = BTreeMap::new();
+    for topic in image.topics() {
         for (index, partition) in topic.numbered() {
             for replica in partition.replicas.iter().chain(partition.adding()) {
                 let name = format!("partition {index} of topic {}", topic.name);
@@ -136,12 +137,9 @@ fn may_coordinate(found: &RecoveredLog) -> bool {
 }
 
 /// The metadata after all entries that can be read, up to one that needs a lost one.
-fn latest_image(plan: &Repair) -> Option<ClusterImage> {
+pub fn latest_image(plan: &Repair) -> Option<ClusterImage> {
     let found = plan.logs().iter().rfind(|it| is_controller_log(it))?;
-    // A log that is repaired ends before its hole. A read of that would fail the repair.
-    let finding = plan.findings().iter().find(|it| it.log == found.log.id());
-    let last = finding.map_or(found.log.last_index(), |it| it.last_index);
-    let indexes = (found.applied.index.next().0..=last.0).map(RaftIndex);
+    let indexes = (found.applied.index.next().0..=found.log.last_index().0).map(RaftIndex);
     let frames = indexes.filter_map(|at| found.log.frames(at..at.next()).next()?.ok());
     let mut machine = controller_of(found)?;
     drop(events(frames.collect()).try_for_each(|entry| machine.apply(&entry)));

@@ -92,6 +92,7 @@ impl Log {
             };
         }
         self.damage = None;
+        self.shared.forget_damage(|_| true);
         self.shared.note_change();
         self.show();
         Ok(())

@@ -393,8 +393,9 @@ fn inspect_fails_for_the_damage_that_repair_finds() {
     assert_eq!(run("inspect").stdout, inspected.stdout, "nothing changes");
     let (_, verdict) = inspected.stdout.split_once("verdict: damaged\n").unwrap();
     assert!(verdict.contains("are lost, with offsets"), "{verdict}");
-    let shown = run("repair").stdout;
-    assert!(shown.starts_with(verdict), "{shown}");
+    let consequences = "  it holds partition 0 of topic victim\n\
+        transactional producers must be restarted, and give up their open transactions\n";
+    assert_eq!(run("repair").stdout, format!("{verdict}{consequences}"));
 }
 
 #[test]

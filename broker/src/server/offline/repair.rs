@@ -57,8 +57,9 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     plan.spare(|log, _| !options.logs.is_empty() && !options.logs.contains(&log.0));
     let replicated = highwater_machines::replicated_logs(&plan);
     let spared = plan.spare(|log, _| !options.include_replicated && replicated.contains(&log));
-    let names = highwater_machines::log_names(&plan);
-    let show = |finding: &Finding| match names.get(&finding.log) {
+    let image = highwater_machines::latest_image(&plan);
+    let names = image.as_ref().map(highwater_machines::log_names);
+    let show = |finding: &Finding| match names.as_ref().and_then(|it| it.get(&finding.log)) {
         Some(name) => println!("{finding}\n  it holds {name}"),
         None => println!("{finding}"),
     };
@@ -99,7 +100,8 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     if !options.yes && !is_confirmed("discard these records permanently")? {
         anyhow::bail!("no loss was accepted");
     }
-    advise(&highwater_machines::accept_loss(plan, settlement)?);
+    let aftermath = highwater_machines::accept_loss(plan, image.as_ref(), settlement)?;
+    advise(&aftermath);
     Ok(())
 }
 
@@ -125,7 +127,7 @@ fn settle(plan: &Repair, committed: &[(LogId, Offset)]) -> anyhow::Result<Settle
         }
     }
     if settlement.fences_producers {
-        println!("transactional producers must be restarted; their open transactions are aborted");
+        println!("transactional producers must be restarted, and give up their open transactions");
     }
     for log in &settlement.unsettled {
         println!(

@@ -193,6 +193,26 @@ fn unreadable_frames_of_a_segment_are_replaced_where_they_stand() {
 }
 
 #[test]
+fn damage_that_a_read_has_met_ends_with_the_repair() {
+    let fs = SimFs::new(1);
+    let opened = open(&fs);
+    let mut log = create(&opened.store, 7);
+    for index in 1..10 {
+        append_synced(&opened.store, &mut log, &[batch(index, 1, 1000)]);
+    }
+    checkpoint(&opened.store, &mut [&mut log], 9);
+    let fs = crash(&fs, CrashMode::PowerDropped);
+    fs.corrupt("topics/t/7/0000000001.segment", |bytes| {
+        bytes[4096 + 500] ^= 1;
+    });
+    let repair = plan(&fs);
+    let read = repair.logs()[0].log.read(RaftIndex(1), RaftIndex(2), 1);
+    assert!(matches!(read, Err(Error::Damaged { .. })), "{read:?}");
+    repair.execute().unwrap();
+    assert_eq!(plan(&fs).findings(), []);
+}
+
+#[test]
 fn missing_segment_is_replaced_by_lost_frames() {
     let fs = SimFs::new(1);
     let opened = open(&fs);
