@@ -34,6 +34,7 @@ finding_reasons! {
     NotEnoughReplicas "NOT_ENOUGH_REPLICAS"
     NoCoordinator "NO_COORDINATOR"
     CompactionStuck "COMPACTION_STUCK"
+    RetentionOff "RETENTION_OFF"
     TooManyProducers "TOO_MANY_PRODUCERS"
     UnderReplicated "UNDER_REPLICATED"
     DiskFull "DISK_FULL"

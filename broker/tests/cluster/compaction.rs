@@ -1,6 +1,7 @@
 //! Compacted topics on several brokers. Records are written as `key=value`; an empty side is null.
 
 use bytes::Bytes;
+use highwater_broker::Config;
 use highwater_kit::embedded::Cluster;
 use highwater_kit::{eventually, until};
 use highwater_proto::batch::{BatchBuilder, Compression, NewRecord, ProducerStamp, Records};
@@ -120,10 +121,15 @@ async fn a_batch_with_a_record_without_a_key_is_refused_whatever_its_size() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cleaner_that_is_turned_off_removes_nothing_and_health_says_so() {
+    stays_uncleaned(|config| config.compaction.enabled = false).await;
+    stays_uncleaned(|config| config.upkeep.retention = false).await;
+}
+
+async fn stays_uncleaned(turn_off: fn(&mut Config)) {
     let mut cluster = with_table(1).await;
     cluster.stop_all(&[1]).await;
     cluster
-        .start_all_with(&[1], |_, config| config.compaction.enabled = false)
+        .start_all_with(&[1], |_, config| turn_off(config))
         .await
         .unwrap();
     write(&cluster, "a=1 a=2").await.unwrap();

@@ -51,7 +51,7 @@ use super::remote::PointSteps;
 use super::tasks::Tasks;
 use super::{
     Error, Node, auth_comparison, controller_service, due_moves, live_config, note_displacement,
-    removal,
+    removal, upkeep,
 };
 
 /// Bytes of one step of a transaction, which may carry all offsets of a commit.
@@ -284,7 +284,8 @@ impl Running {
     }
 
     /// Starts the replicas assigned to this broker, and their background tasks.
-    pub(super) async fn serve(self, recovered: Recovered) -> Node {
+    pub(super) async fn serve(self, mut recovered: Recovered) -> Node {
+        recovered.findings.extend(upkeep::warn_if_off(&self.config));
         let health = Arc::new(Health::new(
             Arc::clone(&self.store),
             self.config.data_dir.display().to_string(),

@@ -12,11 +12,12 @@ use highwater_consensus::machine::Timestamp;
 use highwater_consensus::{Acks, GroupId, Reply, ShardOperation, Shards};
 use highwater_controller::ClusterView;
 use highwater_machines::{self as replica, GroupMachine, Hosted, HostedPartition};
-use highwater_net::health::Health;
+use highwater_net::health::{Health, HealthFinding, HealthState, finding};
 use highwater_partition::retention::{
     Appended, SegmentAges, expired_below, new_log_start, should_roll, wants_note,
 };
 use highwater_partition::{Command, PartitionRole, Response, TrimTo};
+use highwater_proto::FindingReason;
 use highwater_topic::TopicConfig;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -53,6 +54,17 @@ impl Expiry {
     }
 }
 
+/// Warns of a setting that is meant for a short while, so that it is not forgotten.
+pub(super) fn warn_if_off(config: &Config) -> Option<HealthFinding> {
+    (!config.upkeep.retention).then(|| {
+        let message = "upkeep.retention is false: nothing expires or is compacted, so the disk \
+                       can fill. Check the configs of the topics, and restart without that setting";
+        warn!("{message}");
+        let reason = FindingReason::RetentionOff;
+        finding(HealthState::Warning, reason, message.to_owned())
+    })
+}
+
 /// Runs until it is dropped.
 pub(super) async fn run(
     config: Arc<Config>,
@@ -61,9 +73,6 @@ pub(super) async fn run(
     shards: Shards<GroupMachine>,
     expiry: Expiry,
 ) {
-    if !expiry.is_enabled {
-        warn!("upkeep.retention is false: nothing expires or is compacted, so the disk can fill");
-    }
     let store = health.store();
     let timer = |period_ms: u32| every(Duration::from_millis(u64::from(period_ms)));
     let mut retention = timer(config.upkeep.retention_check_ms);

@@ -144,7 +144,7 @@ def test_a_retention_that_comes_back_can_be_kept_from_deleting(tmp_path: Path) -
         assert "upkeep.retention=false" in repair(tmp_path)
         broker.configure(1, {"upkeep.retention": "false"})
         broker.start(1)
-        broker.cli("cluster health --wait")
+        wait_for("the warning", lambda: "RETENTION_OFF" in broker.attempt("cluster health").stdout)
         assert committed(broker) == ["kept"]
         broker.stop(1)
         broker.configure(1, {"upkeep.retention": "true"})

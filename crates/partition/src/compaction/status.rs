@@ -90,7 +90,9 @@ impl fmt::Display for Activity {
                 "waits for the transaction that is open at offset {offset}"
             ),
             Self::Replication => f.write_str("waits for a replica to catch up"),
-            Self::Disabled => f.write_str("is turned off: set compaction.enabled on the broker"),
+            Self::Disabled => f.write_str(
+                "is turned off: it needs compaction.enabled and upkeep.retention on the broker",
+            ),
             Self::Blocked(reason) => write!(f, "waits for the cluster: {reason}"),
             Self::Failed(reason) => write!(f, "failed and will be tried again: {reason}"),
         }
