@@ -284,6 +284,21 @@ test("a follower revives versions, unsets levels, names clashes, and doubts an e
   await until("the follower's end", () => told.includes("so the copy ends"));
   const { id } = await ask("POST /subjects/c/versions", { schema: '"bytes"' }, 1, target);
   assert.deepEqual([id, await here("GET /subjects?deleted=true")], [10_003, ["a", "b", "c"]]);
+
+  await source.boot(1);
+  await assert.rejects(target.cli(`${line} --follow`), /was finished/);
+  await target.cli(line);
+  told = "";
+  const again = target.begin(`${line} --follow`.split(" "));
+  again.stderr.on("data", (piece) => {
+    told += piece;
+  });
+  await until("the next follower", () => told.includes("0 versions copied"));
+  again.kill("SIGINT");
+  await once(again, "exit");
+
+  await target.cli("schema config --mode readonly");
+  await assert.rejects(target.cli("schema import --finish"), /mode is READONLY/);
 });
 
 test("an import names the settings that it cannot copy", async (t) => {

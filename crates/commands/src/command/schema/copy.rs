@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use highwater_client::schemas::{
-    Definition, Format, Mode, Registered, Registration, SchemaId, Schemas, Setting, Settings,
-    Version,
+    Compatibility, Definition, Format, Mode, Registered, Registration, SchemaId, Schemas, Setting,
+    Settings, Version,
 };
 use highwater_terminal::{Summary, counted};
 use serde::Serialize;
@@ -24,8 +24,10 @@ const STILL_IMPORTING: &str = "the target is in the mode IMPORT, and takes no ne
     again, or set READWRITE (here: highwater schema config --mode readwrite)";
 /// The least time between two rounds of `--follow`.
 const PAUSE: Duration = Duration::from_secs(2);
-/// The ids that a finish leaves to a lost source, and the subject with which it skips them.
+/// The ids that a finish leaves to a lost source.
 const SKIPPED_IDS: u32 = 10_000;
+/// The subject with which a finish skips them. It keeps no version, so that it is neither listed
+/// nor copied, but a level, which tells a follower that is started again of the finish.
 const PLACEHOLDER: &str = "__highwater_skipped_ids";
 
 /// Options of `highwater schema import`.
@@ -78,21 +80,40 @@ struct Copied {
 }
 
 pub(super) async fn import(asked: ImportOptions, context: &CommandContext) -> Result<(), Failure> {
-    let Some(from) = asked.from else {
-        return finish(
-            &context.connect(WHAT).await?.schemas().include_deleted(true),
-            context,
-        )
-        .await;
-    };
-    let remote = asked.options.remote.reach(from, context)?;
+    let options = &asked.options;
+    let remote = asked.from.map(|from| options.remote.reach(from, context));
+    let remote = remote.transpose()?;
     let own = context.connect(WHAT).await?.schemas().include_deleted(true);
-    copy(&remote, &own, &asked.options, context).await
+    let Some(remote) = remote else {
+        return finish(&own, context).await;
+    };
+    let mark = own.settings(Some(PLACEHOLDER)).await;
+    let (mark, _) = mark.map_err(|error| explain(WHAT, &error))?;
+    let was_finished = mark.compatibility.is_some();
+    if was_finished && options.follow {
+        let why = "an import into this registry was finished, and a follower would close it again";
+        let remedy = "to make it a standby again, import once without --follow";
+        return Err(Failure::new(WHAT, why).remedy(remedy));
+    }
+    copy(&remote, &own, options, context).await?;
+    if was_finished && !options.dry_run {
+        own.reset(PLACEHOLDER).await?;
+    }
+    Ok(())
 }
 
 /// Copied records may name ids that were not copied. Given out again, those would decode wrongly.
 async fn finish(own: &Schemas, context: &CommandContext) -> Result<(), Failure> {
-    let failed = |error| explain("cannot finish the import", &error);
+    const WHAT: &str = "cannot finish the import";
+    let failed = |error| explain(WHAT, &error);
+    match own.settings(None).await.map_err(failed)?.1.mode {
+        Some(Mode::Import) | None => {}
+        Some(Mode::ReadWrite) => context.note("no import is under way; ids are skipped anyway"),
+        Some(mode) => {
+            let remedy = "if it is to take schemas: highwater schema config --mode readwrite";
+            return Err(Failure::new(WHAT, format!("the registry's mode is {mode}")).remedy(remedy));
+        }
+    }
     let versions = own.versions(None).await.map_err(failed)?;
     let id = versions.iter().map(|it| it.id).max().unwrap_or(0) + SKIPPED_IDS;
     let options = Registration {
@@ -108,6 +129,11 @@ async fn finish(own: &Schemas, context: &CommandContext) -> Result<(), Failure> 
         own.delete_permanently(PLACEHOLDER, None).await
     };
     skipping.await.map_err(failed)?;
+    let mark = Settings {
+        compatibility: Some(Compatibility::None),
+        ..Settings::default()
+    };
+    own.configure(PLACEHOLDER, mark).await?;
     own.set_mode(Mode::ReadWrite).await?;
     let text = || format!("the import is finished: new schemas get ids above {id}\n");
     context.answer(text, Copied::default)
