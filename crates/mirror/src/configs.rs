@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use crate::checkpoint_log::CheckpointLog;
 use crate::context::Context;
 use crate::topic::{Route, has_records};
-use crate::{Cluster, Config, ErrorKind, NewTopic, Result, Topic};
+use crate::{Cluster, Config, Error, ErrorKind, NewTopic, Result, Topic};
 
 pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
 pub(crate) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
@@ -49,7 +49,7 @@ pub(crate) const LARGEST_MESSAGE_BYTES: usize = 16 << 20;
 pub(crate) async fn target_configs(
     context: &Context<'_>,
     source: &Topic,
-    copy: &NewTopic,
+    copy: &str,
 ) -> Result<BTreeMap<String, String>> {
     let originals = source_configs(context, &source.name).await?;
     let mut configs = BTreeMap::from([(TIMESTAMP_TYPE.to_owned(), CREATE_TIME.to_owned())]);
@@ -62,7 +62,11 @@ pub(crate) async fn target_configs(
             Some(fixed) => *fixed == value,
             None if is_essential => true,
             None if !is_override => continue,
-            None => is_optional && accepts(context.target, copy, &name, &value).await?,
+            None if !is_optional => false,
+            None => {
+                let alone = [(name.clone(), value.clone())].into();
+                refusal(context, copy, alone).await?.is_none()
+            }
         };
         if is_copied {
             configs.insert(name, value);
@@ -167,7 +171,11 @@ pub(crate) async fn apply_chosen(
     }
     let set = match options.dry_run {
         _ if changes.is_empty() => Ok(()),
-        true => check_chosen(context, copy).await,
+        // The user may lack the right to try them.
+        true => match refusal(context, &format!("{copy}-trial"), options.configs.clone()).await {
+            Ok(Some(error)) => Err(error),
+            _ => Ok(()),
+        },
         false => cluster.set_configs(copy, &changes).await,
     };
     set.map_err(|error| error.remedy("set that config in the target, or leave it out of -c"))?;
@@ -175,18 +183,22 @@ pub(crate) async fn apply_chosen(
     Ok(())
 }
 
-/// Tries them on a topic like `copy` that is not created. The user may lack the right to that.
-async fn check_chosen(context: &Context<'_>, copy: &str) -> Result<()> {
+/// Why the target would refuse these configs for a new topic. It creates none.
+async fn refusal(
+    context: &Context<'_>,
+    name: &str,
+    configs: BTreeMap<String, String>,
+) -> Result<Option<Error>> {
     let trial = NewTopic {
-        name: format!("{copy}-trial"),
+        name: name.to_owned(),
         partitions: 1,
         replicas: context.options.replicas,
-        configs: context.options.configs.clone(),
+        configs,
         validate_only: true,
     };
     match context.target.create_topic(&trial).await {
-        Err(error) if error.kind == ErrorKind::InvalidConfig => Err(error),
-        _ => Ok(()),
+        Err(error) if error.kind == ErrorKind::InvalidConfig => Ok(Some(error)),
+        outcome => outcome.map(|()| None),
     }
 }
 
@@ -256,8 +268,13 @@ pub(crate) async fn note_differences(
             && *original != copy.value
         {
             let (topic, copy) = (&route.source.name, &copy.value);
+            // That may stand for a limit which the source's policy does not use.
+            let has = match original == NO_LIMIT {
+                true => format!("is not limited by {name}"),
+                false => format!("has {name}={original}"),
+            };
             context.note(format!(
-                "topic \"{topic}\" has {name}={original}, and its copy keeps {copy}"
+                "topic \"{topic}\" {has}, and its copy keeps {copy}"
             ));
         }
     }
@@ -322,16 +339,4 @@ pub(crate) async fn is_compacted(cluster: &dyn Cluster, topic: &str) -> Result<b
 fn compacts(configs: &BTreeMap<String, Config>) -> bool {
     let policy = configs.get(CLEANUP_POLICY);
     policy.is_some_and(|policy| policy.value.contains("compact"))
-}
-
-async fn accepts(cluster: &dyn Cluster, topic: &NewTopic, name: &str, value: &str) -> Result<bool> {
-    let trial = NewTopic {
-        configs: [(name.to_owned(), value.to_owned())].into(),
-        validate_only: true,
-        ..topic.clone()
-    };
-    match cluster.create_topic(&trial).await {
-        Err(error) if error.kind == ErrorKind::InvalidConfig => Ok(false),
-        result => result.map(|()| true),
-    }
 }

@@ -42,9 +42,17 @@ struct Group {
     /// the partition has had another number of resumptions.
     translated: BTreeMap<TopicPartition, (Anchor, u64)>,
     /// Offsets in the target that are known to be copies, by source partition.
-    copied: BTreeMap<TopicPartition, u64>,
+    copied: BTreeMap<TopicPartition, Copied>,
     /// What was last reported about the group, so that it is not repeated in each round.
     reported: Vec<String>,
+}
+
+#[derive(Clone)]
+struct Copied {
+    /// The translation of the source's offset.
+    wanted: u64,
+    /// What is committed for it, which may be [raised](raise).
+    offset: u64,
 }
 
 impl GroupCopies {
@@ -82,7 +90,8 @@ impl GroupCopies {
         let (mut moved, mut behind) = (BTreeSet::new(), BTreeSet::new());
         for (_, group, wanted) in &groups {
             for (name, commit) in wanted.iter().flatten() {
-                if commit.as_ref().map(|it| &it.offset) != group.copied.get(name) {
+                let copied = group.copied.get(name).map(|it| it.wanted);
+                if commit.as_ref().map(|it| it.offset) != copied {
                     moved.insert(name.clone());
                 }
                 if commit
@@ -162,32 +171,35 @@ impl Group {
         let (mut changes, mut copied, mut remarks) =
             (Commits::new(), BTreeMap::new(), Remarks::new());
         for (name, wanted) in wanted {
-            let Some(mut wanted) = wanted else {
+            let Some(mut commit) = wanted else {
                 continue;
             };
+            let wanted = commit.offset;
             let partition = &partitions[&name];
             let current = current.get(&partition.target.name());
-            let start = match partition.ends_after(wanted.offset) {
+            let start = match partition.ends_after(wanted) {
                 true => looks.start(context, partition).await?,
                 false => 0,
             };
-            let expiry = raise(&mut wanted, start);
-            let offset = wanted.offset;
+            let expiry = raise(&mut commit, start);
+            let offset = commit.offset;
             // Progress that consumers made in the target is never undone.
-            let is_copy = |commit: &Commit| self.copied.get(&name) == Some(&commit.offset);
-            if let Some(ahead) = current.filter(|it| it.offset > offset && !is_copy(it)) {
+            let last_copy = self.copied.get(&name).map(|it| it.offset);
+            if let Some(ahead) =
+                current.filter(|it| it.offset > offset && Some(it.offset) != last_copy)
+            {
                 remarks.insert("keeps the offsets that are further ahead in the target");
                 remarks.extend(expiry.filter(|_| ahead.offset < start));
                 continue;
             }
-            if current != Some(&wanted) {
+            if current != Some(&commit) {
                 if !looks.is_same(context, partition).await? {
                     remarks.insert("is not moved in partitions that have changed under the copy");
                     continue;
                 }
-                changes.insert(partition.target.name(), wanted);
+                changes.insert(partition.target.name(), commit);
             }
-            copied.insert(name, offset);
+            copied.insert(name, Copied { wanted, offset });
             remarks.extend(expiry);
         }
         if !changes.is_empty() && !context.options.dry_run {

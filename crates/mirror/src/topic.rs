@@ -79,7 +79,7 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
     let origins = origins_of(context, source).await?;
     let is_new = standing(context, source).await? == Standing::Missing;
     if is_new {
-        copy.configs = target_configs(context, source, &copy).await?;
+        copy.configs = target_configs(context, source, &copy.name).await?;
     }
     let target = ensure(cluster, &copy).await?;
     let checkpoints = match ensure(cluster, &companion).await {

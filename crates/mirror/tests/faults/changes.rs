@@ -48,6 +48,15 @@ async fn follow(pair: &Pair, interval: Duration, count: usize, change: impl Fn()
     errors.take()
 }
 
+/// What a copy with kept offsets says of the groups that lie before the source's start.
+fn expired_groups() -> String {
+    let remark = "is at offsets that the target has deleted. Start it with \
+                  auto.offset.reset=earliest, or it skips all records";
+    ["0", "1", "2"]
+        .map(|id| format!("group \"{id}\" {remark}"))
+        .concat()
+}
+
 #[tokio::test]
 async fn kept_offsets_stay_when_retention_overtakes_the_copy() {
     let keeping = Options {
@@ -55,8 +64,10 @@ async fn kept_offsets_stay_when_retention_overtakes_the_copy() {
         ..options()
     };
     let pair = Pair::new();
-    pair.source.groups.take();
-    assert_eq!(copy(&pair.source, &pair.target, keeping).await, "");
+    assert_eq!(
+        copy(&pair.source, &pair.target, keeping).await,
+        expired_groups()
+    );
     assert_eq!(pair.target.log(TOPIC).start, 3);
     produce(&pair.source, &[40, 41]);
     pair.source.log(TOPIC).start = END + 1;
@@ -86,13 +97,18 @@ async fn a_gap_at_the_end_of_kept_offsets_hides_no_difference() {
             ..options()
         };
         let pair = Pair::new();
-        pair.source.groups.take();
         pair.source.log(TOPIC).end = END + 100;
-        assert_eq!(copy(&pair.source, &pair.target, keeping).await, "");
+        assert_eq!(
+            copy(&pair.source, &pair.target, keeping).await,
+            expired_groups()
+        );
         change(&pair.source, &pair.target);
         pair.run().await
     }
-    assert_eq!(said_after(|from, _| produce(from, &[40])).await, "");
+    assert_eq!(
+        said_after(|from, _| produce(from, &[40])).await,
+        expired_groups()
+    );
     let aborted = said_after(|from, to| {
         produce(from, &[40]);
         from.log(TOPIC).end += 1;
@@ -109,16 +125,18 @@ async fn a_gap_at_the_end_of_kept_offsets_hides_no_difference() {
 #[tokio::test]
 async fn a_target_whose_last_offsets_were_compacted_away_is_continued() {
     let pair = Pair::new();
-    pair.source.groups.take();
     configure(&pair.source, "cleanup.policy", "compact");
     let keeping = Options {
         keep_offsets: true,
         ..options()
     };
-    assert_eq!(copy(&pair.source, &pair.target, keeping).await, "");
+    assert_eq!(
+        copy(&pair.source, &pair.target, keeping).await,
+        expired_groups()
+    );
     pair.target.log(TOPIC).batches.remove(&(END - 1)).unwrap();
     produce(&pair.source, &[40]);
-    assert_eq!(pair.run().await, "");
+    assert_eq!(pair.run().await, expired_groups());
     assert_eq!(pair.target.log(TOPIC).values().last(), Some(&40));
 }
 

@@ -43,6 +43,24 @@ async fn chosen_configs_are_set_when_the_way_back_begins_and_not_later() {
 }
 
 #[tokio::test]
+async fn a_limit_that_the_source_does_not_use_is_not_named_as_its_value() {
+    let pair = Pair::new();
+    configure(&pair.source, "cleanup.policy", "compact");
+    configure(&pair.source, "retention.ms", "7");
+    configure(&pair.target, "retention.ms", "9");
+    pair.run().await;
+    let deleting = Options {
+        configs: [("cleanup.policy".into(), "delete".into())].into(),
+        ..options()
+    };
+    let said = copy(&pair.source, &pair.target, deleting).await;
+    assert!(
+        said.contains("is not limited by retention.ms, and its copy keeps 9"),
+        "{said}"
+    );
+}
+
+#[tokio::test]
 async fn another_policy_of_an_existing_target_is_named() {
     let pair = Pair::new();
     configure(&pair.source, "cleanup.policy", "compact");

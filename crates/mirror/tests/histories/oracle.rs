@@ -101,11 +101,12 @@ impl Oracle {
                 };
                 let before = |log: &Log, offset| log.records().partition_point(|it| it.0 < offset);
                 let (from, to) = (&originals[index], &copies[index]);
-                // A group that was raised to the start has not read what lies before it.
+                // A group that was raised to the start has read only up to where it was before.
+                let raised_from = commit.metadata.rsplit_once(" from ");
+                let read = raised_from.map_or(commit.offset, |(_, it)| it.parse().unwrap());
                 if values(Some(from)) == values(Some(to))
-                    && !commit.metadata.contains("raised")
                     && commit.offset >= from.start
-                    && before(to, copy.offset.max(to.start)) < before(from, commit.offset)
+                    && before(to, copy.offset.max(to.start)) < before(from, read)
                 {
                     return Err(format!("rewound: group {group} in partition {index}"));
                 }
