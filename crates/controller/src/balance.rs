@@ -138,14 +138,15 @@ impl ClusterImage {
             racks: self.racks(),
             usage: Usage::within(disks.limits.clone()),
         };
-        let dead = &absence.dead - &self.draining();
+        let draining = self.draining();
+        let dead = &absence.dead - &draining;
         let (coordinators, others) = self.topics().partition(|topic| topic.is_internal());
         let mut pools = [coordinators, others].map(|topics: Vec<_>| {
             let topics = Vec::from_iter(topics.into_iter().map(AsRef::as_ref));
-            Pool::of(&topics, &mut planner, &dead, disks)
+            Pool::of(&topics, &mut planner, &draining, disks)
         });
         for pool in pools.iter_mut().filter(|_| !dead.is_empty()) {
-            planner.replace_dead(&mut pool.after, |id| self.is_in_maintenance(id));
+            planner.replace_dead(&mut pool.after, &dead, |id| self.is_in_maintenance(id));
         }
         let mut cause = Some(Cause::DeadBroker);
         if pools.iter().all(|pool| pool.before == pool.after) {
@@ -176,7 +177,7 @@ impl<'a> Pool<'a> {
     fn of(
         topics: &[&'a Topic],
         planner: &mut Planner,
-        dead: &BTreeSet<BrokerId>,
+        draining: &BTreeSet<BrokerId>,
         disks: &Disks,
     ) -> Self {
         let mut partitions = Vec::new();
@@ -199,7 +200,7 @@ impl<'a> Pool<'a> {
             let is_movable = !partition.is_changing()
                 && partition.lost.is_empty()
                 && !is_regrowing
-                && live + among(dead) == on.len()
+                && among(draining) == 0
                 && 2 * live > on.len();
             let bytes = disks.size_of(partition.group);
             planner.usage.count(partition, bytes);

@@ -50,25 +50,26 @@ pub(super) struct Planner {
 }
 
 impl Planner {
-    /// Gives each replica that is on none of the brokers a place on one, if there is any. Those
-    /// in maintenance come last: a move to one that stops would wait, as it never counts as dead.
+    /// Gives each replica on a `dead` broker a place on another, if there is any. Those in
+    /// maintenance come last: a move to one that stops would wait, as it never counts as dead.
     pub(super) fn replace_dead(
         &mut self,
         partitions: &mut [Placed],
+        dead: &BTreeSet<BrokerId>,
         is_in_maintenance: impl Fn(BrokerId) -> bool,
     ) {
         let mut loads = count(partitions, &self.brokers, Load::Replicas);
         for partition in partitions.iter_mut().filter(|it| !it.is_fixed) {
             for rank in 0..partition.brokers.len() {
-                let mut live = partition.brokers.clone();
-                live.retain(|id| self.brokers.contains(id));
-                if live.contains(&partition.brokers[rank]) {
+                if !dead.contains(&partition.brokers[rank]) {
                     continue;
                 }
+                let mut staying = partition.brokers.clone();
+                staying.retain(|id| !dead.contains(id));
                 let weight = |id: &BrokerId| {
                     (
                         is_in_maintenance(*id),
-                        self.racks.neighbours(*id, &live),
+                        self.racks.neighbours(*id, &staying),
                         loads[id],
                     )
                 };

@@ -199,8 +199,11 @@ fn a_dead_broker_is_replaced_in_its_own_rack_if_a_disk_there_has_room() {
             bytes: 10,
             ..placed([1, 2, 3])
         }];
-        planner(&live, &racks, &[10, 10, 10, room, 10], &partitions)
-            .replace_dead(&mut partitions, |_| false);
+        planner(&live, &racks, &[10, 10, 10, room, 10], &partitions).replace_dead(
+            &mut partitions,
+            &brokers(1),
+            |_| false,
+        );
         assert_eq!(partitions[0].brokers, [heir, 2, 3].map(BrokerId));
     }
 }
@@ -210,7 +213,8 @@ fn a_broker_in_maintenance_replaces_a_dead_one_only_if_no_other_can() {
     for (count, heir) in [(5, 5), (4, 4)] {
         let (live, racks) = (&brokers(count) - &brokers(1), Racks::lettered("abcab"));
         let mut partitions = [placed([1, 2, 3])];
-        planner(&live, &racks, &[], &partitions).replace_dead(&mut partitions, |id| id.0 == 4);
+        planner(&live, &racks, &[], &partitions)
+            .replace_dead(&mut partitions, &brokers(1), |id| id.0 == 4);
         assert_eq!(partitions[0].brokers, [heir, 2, 3].map(BrokerId));
     }
 }

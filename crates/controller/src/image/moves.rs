@@ -99,14 +99,24 @@ impl ClusterImage {
             .collect()
     }
 
-    /// Whether a move keeps a replica on a dead broker from being replaced: it waits for a broker
-    /// that is stopped for maintenance, and so never counts as dead. Rebuilds are left out, because
-    /// they would begin again at once.
+    /// The brokers whose replicas are not expected back.
+    pub(crate) fn gone(&self, absence: &Absence) -> BTreeSet<BrokerId> {
+        &(&self.draining() & &absence.down) | &absence.dead
+    }
+
+    /// Whether a move keeps a replica that is lost or [gone](Self::gone) from being replaced: it
+    /// waits for a broker that is stopped for maintenance, and so never counts as dead. A rebuild
+    /// on that broker is left out, because it would begin again at once.
     pub(crate) fn delays_replacement(&self, partition: &Partition, absence: &Absence) -> bool {
-        (partition.replicas.iter()).any(|at| absence.dead.contains(&at.broker))
-            && (partition.leads_to(&absence.down)).any(|new| self.is_in_maintenance(new.broker))
-            && partition.lost.is_empty()
-            && !partition.is_rebuilding()
+        let held = || partition.replicas.iter();
+        let is_awaited = |new: &ReplicaAssignment| {
+            self.is_in_maintenance(new.broker) && held().all(|at| at.broker != new.broker)
+        };
+        if !partition.leads_to(&absence.down).any(is_awaited) {
+            return false;
+        }
+        let gone = self.gone(absence);
+        held().any(|at| gone.contains(&at.broker) || partition.lost.contains(&at.id))
     }
 
     /// Whether draining brokers, lost replicas or partitions that are due to grow require a

@@ -185,7 +185,7 @@ impl ControllerMachine {
 
     pub(super) fn continue_moves(&self, absence: &Absence, disks: &Disks) -> Decision<Response> {
         let (view, avoid) = (self.view(), &absence.down);
-        let gone = &(&view.draining() & avoid) | &absence.dead;
+        let gone = view.gone(absence);
         let room = MOVES_UNDER_WAY.saturating_sub(view.due_moves_in_progress(avoid));
         let mut ids = NewIds::of(view);
         let mut events = Vec::new();

@@ -321,21 +321,66 @@ fn a_damaged_replica_is_replaced_if_its_broker_dies_during_the_rebuild() {
     assert_eq!(plan.moves[0].brokers, [1, 2, 4].map(BrokerId));
 }
 
-#[test]
-fn a_move_to_a_broker_that_is_stopped_for_maintenance_gives_way_to_a_replacement() {
-    let mut controller = with_racks("abcde", &[&[1, 2, 3]]);
+fn begin_maintenance(controller: &mut Controller, id: u32) {
     let runs = controller.image().brokers().map(|it| it.start.run_id);
     controller.done(Command::RaiseFeatureLevel {
         level: 5,
         capable_runs: runs.collect(),
     });
+    controller.done(Command::SetMaintenance {
+        broker: BrokerId(id),
+        enabled: true,
+    });
+}
+
+#[test]
+fn a_dead_broker_is_replaced_while_another_of_the_partition_is_stopped() {
+    let controller = with_racks("abcdeec", &[&[1, 2, 3, 4, 5]]);
+    let plan = |down| (controller.image()).plan_balance(&absent(down, &[3]), &Disks::default());
+    assert_eq!(plan(&[5]).moves[0].brokers, [1, 2, 7, 4, 5].map(BrokerId));
+    assert_eq!(plan(&[4, 5]).moves, [], "it has no majority");
+}
+
+#[test]
+fn a_waiting_move_gives_way_to_a_rebuild_and_to_the_drain_of_a_broker_that_is_down() {
+    for (is_lost, down, expected) in [(true, &[5][..], [1, 2, 3]), (false, &[3, 5], [1, 2, 4])] {
+        let (mut controller, absence) = (with_racks("abcde", &[&[1, 2, 3]]), absent(down, &[]));
+        controller.done(move_to("a", 0, &[1, 2, 5]));
+        begin_maintenance(&mut controller, 5);
+        assert!(!Balancer::must_undo(controller.image(), &absence));
+        match is_lost {
+            true => controller.wipe(3),
+            false => _ = controller.done(decommission(3)),
+        }
+        assert!(Balancer::must_undo(controller.image(), &absence));
+        controller.go_on(&absence, &[]);
+        controller.undo();
+        assert_eq!(
+            controller.go_on(&absence, &[])[0].to,
+            expected.map(BrokerId)
+        );
+        assert!(!Balancer::must_undo(controller.image(), &absence));
+    }
+}
+
+#[test]
+fn a_rebuild_on_a_broker_that_is_stopped_for_maintenance_is_not_undone() {
+    let mut controller = with_racks("abcdef", &[&[1, 2, 3, 4, 5]]);
+    let absence = absent(&[5], &[3]);
+    controller.wipe(5);
+    begin_maintenance(&mut controller, 5);
+    controller.done(decommission(3));
+    assert_eq!(taken_by(&controller.go_on(&absence, &[]), 6), 1);
+    assert!(!Balancer::must_undo(controller.image(), &absence));
+}
+
+#[test]
+fn a_move_to_a_broker_that_is_stopped_for_maintenance_gives_way_to_a_replacement() {
+    let mut controller = with_racks("abcde", &[&[1, 2, 3]]);
     controller.done(move_to("a", 0, &[5, 2, 3]));
     let absence = absent(&[5], &[3]);
     assert!(!Balancer::must_undo(controller.image(), &absence));
-    controller.done(Command::SetMaintenance {
-        broker: BrokerId(5),
-        enabled: true,
-    });
+    begin_maintenance(&mut controller, 5);
     assert!(!Balancer::must_undo(controller.image(), &absent(&[5], &[])));
     assert!(Balancer::must_undo(controller.image(), &absence));
     controller.done(decommission(3));
