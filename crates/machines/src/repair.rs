@@ -28,8 +28,6 @@ pub use transactions::Settlement;
 pub struct Aftermath {
     /// Whether the controller's log has lost entries that other brokers may have.
     pub needs_recovery: bool,
-    /// Whether the controller has gone back, perhaps to a retention that deletes more.
-    pub has_lost_configs: bool,
     /// Whether transactional producers must be stopped, because they could not be fenced.
     pub has_unfenced_producers: bool,
 }
@@ -62,16 +60,17 @@ pub fn accept_loss(
         unfenced.get(&found.log.id())?;
         retire_producers(found).inspect(|_| _ = unfenced.remove(&found.log.id()))
     };
-    // Whole logs come first: a repair that is killed may find no loss the next time.
-    let is_whole = |it: &&RecoveredLog| plan.findings().iter().all(|one| one.log != it.log.id());
-    let whole = plan.logs().iter().filter(is_whole);
-    states.extend(whole.filter_map(|found| Some((found.log.id(), fence(found)?))));
+    // Logs that keep their end come first: a repair that is killed may find no loss the next time.
+    let early = plan
+        .logs()
+        .iter()
+        .filter(|it| !shortened.contains(&it.log.id()));
+    states.extend(early.filter_map(|found| Some((found.log.id(), fence(found)?))));
     plan.advance(states)?;
     let mut aftermath = Aftermath::default();
     plan.execute_with(applied_offset, |logs| {
         let controller = logs.iter_mut().rfind(|it| is_controller_log(it));
         if let Some(found) = controller.filter(|it| shortened.contains(&it.log.id())) {
-            aftermath.has_lost_configs = true;
             match skip_ids(found) {
                 Some(applied) => found.applied = applied,
                 None => aftermath.needs_recovery = true,
@@ -85,6 +84,12 @@ pub fn accept_loss(
     })?;
     aftermath.has_unfenced_producers = has_unknown_ones || !unfenced.is_empty();
     Ok(aftermath)
+}
+
+/// Whether the controller goes back, perhaps to a retention that deletes more.
+pub fn loses_configs(plan: &Repair) -> bool {
+    let mut damaged = plan.damaged_logs();
+    damaged.any(|(finding, found)| finding.unknown_tail && is_controller_log(found))
 }
 
 /// What the logs hold, in words.

@@ -1,6 +1,8 @@
 """What clients find after `highwater-broker repair` has given up entries."""
 
+import itertools
 import re
+import shutil
 from collections.abc import Callable
 from pathlib import Path
 
@@ -30,6 +32,10 @@ def damage(folder: Path, content: bytes, place: Callable[[bytes], slice] | None 
     """Overwrites a part of broker 1's segment that holds `content`. Returns the id of its log."""
     # Opening the directory moves the entries out of the journal.
     repair(folder)
+    return overwrite(folder, content, place)
+
+
+def overwrite(folder: Path, content: bytes, place: Callable[[bytes], slice] | None = None) -> str:
     [segment] = [it for it in folder.glob("data-1/**/*.segment") if content in it.read_bytes()]
     data = segment.read_bytes()
     part = place(data) if place else slice(data.index(content), data.index(content) + 1)
@@ -201,6 +207,47 @@ def test_a_transaction_that_has_lost_a_batch_cannot_be_committed_in_part(tmp_pat
         report = repair(tmp_path)
         assert "it holds partition 0 of topic t" in report
         assert "cannot be fenced" not in report
+        broker.start(1)
+        with pytest.raises(KafkaException, match=r"FENCED|PRODUCER"):
+            producer.commit_transaction(TIMEOUT_S)
+
+
+def kill_repair_once_no_loss_is_left(folder: Path) -> None:
+    """Kills it at the first renaming of a file from which on the next repair finds nothing."""
+    require("strace")
+    data = folder / "data-1"
+    damaged = shutil.copytree(data, folder / "damaged")
+    command = [binary("highwater-broker"), "repair", "--data-dir", data]
+    for count in itertools.count(1):
+        kill = f"--inject=/^rename:signal=KILL:when={count}"
+        killed = attempt("strace", "-f", "-e/^rename", kill, *command, "--accept-loss", "--yes")
+        assert killed.returncode != 0, "it ran to its end"
+        if "nothing is lost" in attempt(*command).stdout:
+            return
+        shutil.rmtree(data)
+        shutil.copytree(damaged, data)
+
+
+def test_a_repair_that_is_killed_has_fenced_at_a_damaged_coordinator(tmp_path: Path) -> None:
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        name = "a-long-name" * 20
+        producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": name})
+        producer.init_transactions(TIMEOUT_S)
+        # So many give the coordinator's log a segment.
+        for _ in range(20):
+            producer.begin_transaction()
+            producer.produce("t", "earlier")
+            producer.commit_transaction(TIMEOUT_S)
+        producer.begin_transaction()
+        for value in ("first", "second", "third"):
+            producer.produce("t", value)
+            assert producer.flush(TIMEOUT_S) == 0
+        broker.stop(1)
+        repair(tmp_path)
+        for content in (b"second", name.encode()):
+            overwrite(tmp_path, content)
+        kill_repair_once_no_loss_is_left(tmp_path)
         broker.start(1)
         with pytest.raises(KafkaException, match=r"FENCED|PRODUCER"):
             producer.commit_transaction(TIMEOUT_S)

@@ -85,12 +85,7 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     }
     plan.findings().iter().for_each(show);
     let settlement = settle(&plan, &options.committed)?;
-    if options.include_replicated && options.logs.is_empty() && plan.findings().len() > 1 {
-        eprintln!(
-            "warning: this gives up the records of all these logs, also of those that another \
-             replica could restore; choose with --log ID"
-        );
-    }
+    warn(&plan, options);
     if !options.accept_loss {
         anyhow::bail!(
             "nothing was changed; to continue without the lost records, run this again with \
@@ -145,14 +140,24 @@ fn settle(plan: &Repair, committed: &[(LogId, Offset)]) -> anyhow::Result<Settle
     Ok(settlement)
 }
 
-fn advise(aftermath: &Aftermath) {
-    if aftermath.has_lost_configs {
+/// What is said before the question: after a repair that is killed, the next may find nothing.
+fn warn(plan: &Repair, options: &AcceptLoss) {
+    if highwater_machines::loses_configs(plan) {
         println!(
             "recent changes of topics, users and rules may be undone. An earlier retention would \
              delete records, so start every broker with --set upkeep.retention=false until you \
              have checked the configs of all topics"
         );
     }
+    if options.include_replicated && options.logs.is_empty() && plan.findings().len() > 1 {
+        eprintln!(
+            "warning: this gives up the records of all these logs, also of those that another \
+             replica could restore; choose with --log ID"
+        );
+    }
+}
+
+fn advise(aftermath: &Aftermath) {
     if aftermath.has_unfenced_producers {
         println!(
             "stop all transactional producers before you start the broker. They cannot be fenced \
