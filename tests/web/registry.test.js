@@ -6,6 +6,8 @@ import { createServer } from "node:http";
 import { after, before, test } from "node:test";
 import { Cluster, until } from "./cluster.js";
 
+const SKIPS = "__highwater_skipped_ids";
+
 const record = (name, ...fields) => JSON.stringify({ type: "record", name, fields });
 const [ID, NOTE] = [
   { name: "id", type: "long" },
@@ -283,7 +285,7 @@ test("a follower revives versions, unsets levels, names clashes, and doubts an e
   await target.cli("schema import --finish");
   await until("the follower's end", () => told.includes("so the copy ends"));
   const { id } = await ask("POST /subjects/c/versions", { schema: '"bytes"' }, 1, target);
-  assert.deepEqual([id, await here("GET /subjects?deleted=true")], [10_003, ["a", "b", "c"]]);
+  assert.deepEqual([id, await here("GET /subjects?deleted=true")], [10_003, [SKIPS, "a", "b", "c"]]);
 
   await source.boot(1);
   await assert.rejects(target.cli(`${line} --follow`), /was finished/);
@@ -299,6 +301,34 @@ test("a follower revives versions, unsets levels, names clashes, and doubts an e
 
   await target.cli("schema config --mode readonly");
   await assert.rejects(target.cli("schema import --finish"), /mode is READONLY/);
+});
+
+test("no id is given out twice in two failovers, and the way back keeps what stayed behind", async (t) => {
+  const [east, west] = [await Cluster.start({ count: 1 }), await Cluster.start({ count: 1 })];
+  t.after(() => Promise.all([east.stop(), west.stop()]));
+  const add = async (site, subject, schema) =>
+    (await ask(`POST /subjects/${subject}/versions`, { schema }, 1, site)).id;
+  const get = (site, path) => ask(`GET ${path}`, undefined, 1, site);
+  await add(east, "a", '"int"');
+  await west.cli(`schema import --from ${east.url("")}`);
+  const stranded = await add(east, "a", '"long"');
+  await west.cli("schema import --finish");
+  await west.cli("schema import --finish");
+  await assert.rejects(east.cli(`schema export --to ${west.url("")} --follow`), /was finished/);
+
+  await east.cli(`schema import --from ${west.url("")}`);
+  const uncopied = await add(west, "a", '"float"');
+  await east.cli("schema import --finish");
+  const later = await add(east, "b", '"bytes"');
+  assert.deepEqual([stranded, uncopied, later], [2, 10_002, 20_002]);
+
+  await west.cli(`schema export --to ${east.url("")}`);
+  assert.equal((await get(east, "/subjects/a/versions/2")).id, uncopied);
+  assert.equal((await get(east, `/subjects/a.stranded/versions/${stranded}`)).schema, '"long"');
+  const next = await add(east, "a", '"double"');
+  await west.cli(`schema import --from ${east.url("")}`);
+  assert.equal((await get(west, "/subjects/a/versions/3")).id, next);
+  assert.deepEqual(await get(west, "/schemas?deleted=true"), await get(east, "/schemas?deleted=true"));
 });
 
 test("an import names the settings that it cannot copy", async (t) => {

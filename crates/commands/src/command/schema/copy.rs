@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use highwater_client::schemas::{
-    Compatibility, Definition, Format, Mode, Registered, Registration, SchemaId, Schemas, Setting,
-    Settings, Version,
+    Mode, Registered, Registration, SchemaId, Schemas, Setting, Settings, Version,
 };
 use highwater_terminal::{Summary, counted};
 use serde::Serialize;
 
+use super::failover::{self, FINISHED};
 use super::plan::{Contents, Plan, Registry, WHAT};
 use super::remote::{RemoteOptions, parse_url};
 use crate::context::CommandContext;
@@ -21,14 +21,10 @@ use crate::failure::Failure;
 use crate::interrupts::Interrupts;
 
 const STILL_IMPORTING: &str = "the target is in the mode IMPORT, and takes no new schema: copy \
-    again, or set READWRITE (here: highwater schema config --mode readwrite)";
+    again. If the source is lost, run `highwater schema import --finish` in the target; another \
+    kind of registry needs the mode READWRITE";
 /// The least time between two rounds of `--follow`.
 const PAUSE: Duration = Duration::from_secs(2);
-/// The ids that a finish leaves to a lost source.
-const SKIPPED_IDS: u32 = 10_000;
-/// The subject with which a finish skips them. It keeps no version, so that it is neither listed
-/// nor copied, but a level, which tells a follower that is started again of the finish.
-const PLACEHOLDER: &str = "__highwater_skipped_ids";
 
 /// Options of `highwater schema import`.
 #[derive(Debug, Args)]
@@ -84,57 +80,10 @@ pub(super) async fn import(asked: ImportOptions, context: &CommandContext) -> Re
     let remote = asked.from.map(|from| options.remote.reach(from, context));
     let remote = remote.transpose()?;
     let own = context.connect(WHAT).await?.schemas().include_deleted(true);
-    let Some(remote) = remote else {
-        return finish(&own, context).await;
-    };
-    let mark = own.settings(Some(PLACEHOLDER)).await;
-    let (mark, _) = mark.map_err(|error| explain(WHAT, &error))?;
-    let was_finished = mark.compatibility.is_some();
-    if was_finished && options.follow {
-        let why = "an import into this registry was finished, and a follower would close it again";
-        let remedy = "to make it a standby again, import once without --follow";
-        return Err(Failure::new(WHAT, why).remedy(remedy));
+    if let Some(remote) = remote {
+        return copy(&remote, &own, options, context).await;
     }
-    copy(&remote, &own, options, context).await?;
-    if was_finished && !options.dry_run {
-        own.reset(PLACEHOLDER).await?;
-    }
-    Ok(())
-}
-
-/// Copied records may name ids that were not copied. Given out again, those would decode wrongly.
-async fn finish(own: &Schemas, context: &CommandContext) -> Result<(), Failure> {
-    const WHAT: &str = "cannot finish the import";
-    let failed = |error| explain(WHAT, &error);
-    match own.settings(None).await.map_err(failed)?.1.mode {
-        Some(Mode::Import) | None => {}
-        Some(Mode::ReadWrite) => context.note("no import is under way; ids are skipped anyway"),
-        Some(mode) => {
-            let remedy = "if it is to take schemas: highwater schema config --mode readwrite";
-            return Err(Failure::new(WHAT, format!("the registry's mode is {mode}")).remedy(remedy));
-        }
-    }
-    let versions = own.versions(None).await.map_err(failed)?;
-    let id = versions.iter().map(|it| it.id).max().unwrap_or(0) + SKIPPED_IDS;
-    let options = Registration {
-        id: Some(id),
-        ..Registration::default()
-    };
-    own.set_mode(Mode::Import).await?;
-    // New ids lie above those of deleted schemas.
-    let skipping = async {
-        let schema = Definition::new(Format::Avro, r#""null""#);
-        own.register_with(PLACEHOLDER, &schema, options).await?;
-        own.delete(PLACEHOLDER, None).await?;
-        own.delete_permanently(PLACEHOLDER, None).await
-    };
-    skipping.await.map_err(failed)?;
-    let mark = Settings {
-        compatibility: Some(Compatibility::None),
-        ..Settings::default()
-    };
-    own.configure(PLACEHOLDER, mark).await?;
-    own.set_mode(Mode::ReadWrite).await?;
+    let id = failover::finish(&own).await?;
     let text = || format!("the import is finished: new schemas get ids above {id}\n");
     context.answer(text, Copied::default)
 }
@@ -191,6 +140,9 @@ async fn copy(
         let ended = target.set_mode(Mode::ReadWrite).await;
         ended.map_err(|failure| failure.remedy(STILL_IMPORTING))?;
     }
+    if !options.follow && !options.dry_run && target.is_finished().await? {
+        target.reset(FINISHED).await?;
+    }
     let (mut summary, copied) = (Summary::default(), copy.copied);
     (summary.line("VERSIONS", copied.versions))
         .line("DELETIONS", copied.deletions)
@@ -238,10 +190,15 @@ impl Copying<'_> {
             if let Some(mode) = to.mode().filter(|it| *it != Mode::ReadWrite) {
                 return Err(Failure::new(WHAT, format!("the target's mode is {mode}")));
             }
+            if self.options.follow && target.is_finished().await? {
+                let why = "an import into the target was finished, and a follower would close it";
+                let remedy = "to make it a standby again, copy once without --follow";
+                return Err(Failure::new(WHAT, why).remedy(remedy));
+            }
             target.set_mode(Mode::Import).await?;
             self.is_importing = true;
         }
-        plan.carry_out(&from, target).await?;
+        plan.carry_out(&from, &to, target).await?;
         for it in plan.deleted.iter().filter(|_| self.seen.is_some()) {
             (self.context).note(&format!("{}:{} is deleted", it.subject, it.version));
         }
@@ -276,6 +233,14 @@ impl Copying<'_> {
             (self.context).note(&format!(
                 "{name} of {} is not copied: this registry has no such setting",
                 scope(subject)
+            ));
+        }
+        for it in &plan.stranded {
+            let (subject, version, aside) = (&it.subject, it.version, failover::set_aside(it));
+            self.context.note(&format!(
+                "the source never got the target's {subject}:{version}, and has another. It keeps \
+                 its id, as {}:{}",
+                aside.subject, aside.version
             ));
         }
         for it in &plan.added {
@@ -345,6 +310,17 @@ impl Registry for Schemas {
     async fn delete(&self, version: &Version) -> Result<(), Failure> {
         let deleted = Self::delete(self, &version.subject, Some(version.version)).await;
         deleted.map(drop).map_err(|error| explain(WHAT, &error))
+    }
+
+    async fn purge(&self, version: &Version) -> Result<(), Failure> {
+        let deleted = self.delete_permanently(&version.subject, Some(version.version));
+        (deleted.await.map(drop)).map_err(|error| explain(WHAT, &error))
+    }
+
+    async fn is_finished(&self) -> Result<bool, Failure> {
+        let settings = self.settings(Some(FINISHED)).await;
+        let (own, _) = settings.map_err(|error| explain(WHAT, &error))?;
+        Ok(own.normalize == Some(true))
     }
 
     async fn configure(&self, subject: &str, settings: Settings) -> Result<(), Failure> {

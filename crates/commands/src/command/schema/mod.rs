@@ -2,6 +2,7 @@
 
 mod config;
 mod copy;
+mod failover;
 mod file;
 mod plan;
 mod remote;

@@ -7,6 +7,7 @@ use highwater_schema::limits::MAX_SCHEMA_BYTES;
 use highwater_schema::{InvalidSchema, Schema};
 use highwater_terminal::{Progress, counted};
 
+use super::failover::{lies_between, set_aside};
 use crate::failure::Failure;
 
 pub(super) const WHAT: &str = "cannot copy the schemas";
@@ -17,6 +18,10 @@ pub(super) trait Registry {
     async fn read(&self) -> Result<Contents, Failure>;
     async fn register(&self, version: &Version, schema: &Registered) -> Result<(), Failure>;
     async fn delete(&self, version: &Version) -> Result<(), Failure>;
+    /// Deletes a soft-deleted version permanently.
+    async fn purge(&self, version: &Version) -> Result<(), Failure>;
+    /// Whether it has taken over from a lost source, and no single copy has been made since.
+    async fn is_finished(&self) -> Result<bool, Failure>;
     async fn configure(&self, subject: &str, settings: Settings) -> Result<(), Failure>;
     /// Takes away all settings but the mode.
     async fn reset(&self, subject: &str) -> Result<(), Failure>;
@@ -104,6 +109,8 @@ fn key(version: &Version) -> (String, u32) {
 /// What makes the target hold all that the source does.
 #[derive(Debug, Default)]
 pub(super) struct Plan<'a> {
+    /// The target's versions that a failover has left behind, and whose numbers `added` needs.
+    pub(super) stranded: Vec<&'a Version>,
     pub(super) added: Vec<&'a Version>,
     pub(super) deleted: Vec<&'a Version>,
     pub(super) settings: Vec<(&'a str, Settings)>,
@@ -136,12 +143,16 @@ impl<'a> Plan<'a> {
             }
         }
         for version in from.in_order()? {
-            let there = to.versions.get(&key(version));
-            if let Some(other) = there.filter(|other| other.id != version.id) {
-                let ((subject, number), id, other) = (key(version), version.id, other.id);
-                clashes.push(format!(
-                    "{subject}:{number} has the id {id}, in the target {other}"
-                ));
+            let mut there = to.versions.get(&key(version));
+            if let Some(other) = there.take_if(|other| other.id != version.id) {
+                if (from.versions.values()).any(|it| lies_between(it, other, version)) {
+                    plan.stranded.push(other);
+                } else {
+                    let ((subject, number), id, other) = (key(version), version.id, other.id);
+                    clashes.push(format!(
+                        "{subject}:{number} has the id {id}, in the target {other}"
+                    ));
+                }
             }
             let is_missing = there.is_none_or(|there| there.is_deleted && !version.is_deleted);
             plan.added.extend(is_missing.then_some(version));
@@ -208,8 +219,17 @@ impl<'a> Plan<'a> {
     pub(super) async fn carry_out(
         &self,
         from: &Contents,
+        to: &Contents,
         target: &impl Registry,
     ) -> Result<(), Failure> {
+        for version in &self.stranded {
+            let schema = &to.schemas[&version.id];
+            target.register(&set_aside(version), schema).await?;
+            if !version.is_deleted {
+                target.delete(version).await?;
+            }
+            target.purge(version).await?;
+        }
         let progress = Progress::of_items(self.added.len() as u64);
         for version in &self.added {
             let registered = target.register(version, &from.schemas[&version.id]).await;

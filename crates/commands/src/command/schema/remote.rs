@@ -14,6 +14,7 @@ use ureq::Agent;
 use ureq::http::{Method, Request, Uri};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
+use super::failover::FINISHED;
 use super::plan::{Contents, Registry};
 use crate::context::CommandContext;
 use crate::failure::Failure;
@@ -260,6 +261,17 @@ impl Registry for Remote {
         let subject = path("subjects", &version.subject);
         let path = format!("{subject}/versions/{}", version.version);
         self.change(Method::DELETE, &path, None).await
+    }
+
+    async fn purge(&self, version: &Version) -> Result<(), Failure> {
+        let subject = path("subjects", &version.subject);
+        let path = format!("{subject}/versions/{}?permanent=true", version.version);
+        self.change(Method::DELETE, &path, None).await
+    }
+
+    async fn is_finished(&self) -> Result<bool, Failure> {
+        let config = self.get::<Value>(&path("config", FINISHED)).await?;
+        Ok(config.is_some_and(|it| it["normalize"] == true))
     }
 
     async fn configure(&self, subject: &str, settings: Settings) -> Result<(), Failure> {
