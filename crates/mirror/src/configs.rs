@@ -51,7 +51,8 @@ pub(crate) async fn target_configs(
     source: &Topic,
     copy: &str,
 ) -> Result<BTreeMap<String, String>> {
-    let originals = source_configs(context, &source.name).await?;
+    let mut originals = context.source.configs(&source.name).await?;
+    lift_unused_limits(&mut originals, context.options.configs.get(CLEANUP_POLICY));
     let mut configs = BTreeMap::from([(TIMESTAMP_TYPE.to_owned(), CREATE_TIME.to_owned())]);
     let mut left_out = Vec::new();
     for (name, Config { value, is_override }) in originals {
@@ -87,28 +88,28 @@ pub(crate) async fn target_configs(
     Ok(configs)
 }
 
-/// Those of a source topic, without its [unused limits](unused_limits).
-async fn source_configs(context: &Context<'_>, topic: &str) -> Result<BTreeMap<String, Config>> {
-    let mut configs = context.source.configs(topic).await?;
-    for name in unused_limits(context, &configs) {
+/// Takes the [unused limits](unused_limits) out of a source's configs.
+fn lift_unused_limits(source: &mut BTreeMap<String, Config>, copy_policy: Option<&String>) {
+    for name in unused_limits(source, copy_policy) {
         let (value, is_override) = (NO_LIMIT.into(), true);
-        configs.insert(name.to_string(), Config { value, is_override });
+        source.insert(name.to_string(), Config { value, is_override });
     }
-    Ok(configs)
 }
 
-/// The limits that have no effect in the source, and must get none from a policy that `-c` chooses.
+/// The limits that have no effect in the source, and must get none from the policy of its copy.
 fn unused_limits(
-    context: &Context<'_>,
     source: &BTreeMap<String, Config>,
+    copy_policy: Option<&String>,
 ) -> &'static [&'static str] {
-    match source
-        .get(CLEANUP_POLICY)
-        .zip(context.options.configs.get(CLEANUP_POLICY))
-    {
-        Some((original, chosen)) if !deletes(&original.value) && deletes(chosen) => &LIMITS,
-        _ => &[],
+    match ignores_limits(source) && copy_policy.is_some_and(|it| deletes(it)) {
+        true => &LIMITS,
+        false => &[],
     }
+}
+
+fn ignores_limits(configs: &BTreeMap<String, Config>) -> bool {
+    let policy = configs.get(CLEANUP_POLICY);
+    policy.is_some_and(|it| !deletes(&it.value))
 }
 
 fn deletes(policy: &str) -> bool {
@@ -148,8 +149,8 @@ pub(crate) async fn apply_chosen(
     let present = cluster.configs(copy).await?;
     let is_empty = begins && !has_records(cluster, target).await?;
     let mut chosen = BTreeMap::from_iter(options.configs.iter().map(|(k, v)| (&**k, &**v)));
-    if is_empty && chosen.contains_key(CLEANUP_POLICY) {
-        for name in unused_limits(context, &context.source.configs(&source.name).await?) {
+    if is_empty && let policy @ Some(_) = options.configs.get(CLEANUP_POLICY) {
+        for name in unused_limits(&context.source.configs(&source.name).await?, policy) {
             chosen.entry(name).or_insert(NO_LIMIT);
         }
     }
@@ -237,13 +238,19 @@ pub(crate) async fn note_missed_tombstones(context: &Context<'_>, route: &Route)
     Ok(())
 }
 
-/// The configs of a source topic that its copy follows, by name.
+/// The configs of a source topic that its existing copy follows, by name.
 pub(crate) async fn followed_configs(
     context: &Context<'_>,
     source: &str,
 ) -> Result<BTreeMap<String, String>> {
-    let configs = source_configs(context, source).await?.into_iter();
-    let followed = configs.filter(|(name, config)| {
+    let mut configs = context.source.configs(source).await?;
+    lift_unused_limits(&mut configs, context.options.configs.get(CLEANUP_POLICY));
+    if ignores_limits(&configs) {
+        let copy = format!("{}{source}", context.options.prefix);
+        let copies = context.target.configs(&copy).await?;
+        lift_unused_limits(&mut configs, copies.get(CLEANUP_POLICY).map(|it| &it.value));
+    }
+    let followed = configs.into_iter().filter(|(name, config)| {
         let is_optional = config.is_override && OPTIONAL_CONFIGS.contains(&name.as_str());
         (is_optional || ESSENTIAL_CONFIGS.contains(&name.as_str()))
             && !context.options.configs.contains_key(name)

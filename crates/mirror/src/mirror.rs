@@ -286,8 +286,10 @@ impl<'a> Mirror<'a> {
                 .await?;
         }
         let look = async || {
-            let followed = configs::followed_configs(context, name).await?;
+            let mut followed = BTreeMap::new();
+            // A dry run creates no target.
             if route.target.partitions > 0 {
+                followed = configs::followed_configs(context, name).await?;
                 configs::note_differences(context, &route, &followed).await?;
             }
             configs::note_missed_tombstones(context, &route).await?;

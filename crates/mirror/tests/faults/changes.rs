@@ -557,14 +557,25 @@ async fn a_refused_login_ends_the_wait_for_new_topics() {
 
 #[tokio::test]
 async fn a_limit_without_effect_in_the_source_is_not_followed_under_a_chosen_policy() {
-    let pair = Pair::new();
-    configure(&pair.source, "cleanup.policy", "compact");
-    let following = Options {
-        follow: true,
+    let chosen = Options {
         configs: [("cleanup.policy".into(), "delete".into())].into(),
         ..quick()
     };
-    let mirror = Mirror::new(&pair.source, &pair.target, following, &drop);
+    follows_no_unused_limit(Pair::new(), chosen).await;
+}
+
+#[tokio::test]
+async fn a_limit_without_effect_in_the_source_is_not_followed_under_the_targets_own_policy() {
+    let pair = Pair::new();
+    configure(&pair.target, "cleanup.policy", "delete");
+    configure(&pair.target, "retention.ms", "-1");
+    follows_no_unused_limit(pair, quick()).await;
+}
+
+async fn follows_no_unused_limit(pair: Pair, mut options: Options) {
+    configure(&pair.source, "cleanup.policy", "compact");
+    options.follow = true;
+    let mirror = Mirror::new(&pair.source, &pair.target, options, &drop);
     let changing = pin!(async {
         until(|| mirror.status().iter().any(|it| it.lag == Some(0))).await;
         configure(&pair.source, "retention.ms", "7");
