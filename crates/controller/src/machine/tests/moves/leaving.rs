@@ -346,12 +346,12 @@ fn a_waiting_move_gives_way_to_a_rebuild_and_to_the_drain_of_a_broker_that_is_do
     for (is_lost, down, expected) in [(true, &[5][..], [1, 2, 3]), (false, &[3, 5], [1, 2, 4])] {
         let (mut controller, absence) = (with_racks("abcde", &[&[1, 2, 3]]), absent(down, &[]));
         controller.done(move_to("a", 0, &[1, 2, 5]));
-        begin_maintenance(&mut controller, 5);
-        assert!(!Balancer::must_undo(controller.image(), &absence));
         match is_lost {
             true => controller.wipe(3),
             false => _ = controller.done(decommission(3)),
         }
+        assert!(!Balancer::must_undo(controller.image(), &absence));
+        begin_maintenance(&mut controller, 5);
         assert!(Balancer::must_undo(controller.image(), &absence));
         controller.go_on(&absence, &[]);
         controller.undo();
