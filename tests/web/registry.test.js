@@ -249,7 +249,7 @@ test("an import keeps ids, reports clashes before it writes, follows, and can be
   );
 });
 
-test("a follower revives versions, unsets levels, names clashes, and doubts an empty source", async (t) => {
+test("a follower revives versions, unsets levels, takes a subject anew, and doubts an empty source", async (t) => {
   const [source, target] = [await Cluster.start({ count: 1 }), await Cluster.start({ count: 1 })];
   t.after(() => Promise.all([source.stop(), target.stop()]));
   const there = (request, body) => ask(request, body, 1, source);
@@ -273,19 +273,23 @@ test("a follower revives versions, unsets levels, names clashes, and doubts an e
   await until("the deletion", () => told.includes("b:1 is deleted"));
   await there("DELETE /subjects/b?permanent=true");
   await there("POST /subjects/b/versions", { schema: '"string"' });
-  await until("the clash", () => told.includes("b:1 has the id"));
+  await until("the new subject", async () => (await here("GET /subjects/b/versions/1")).id === 3);
+  assert.equal((await here("GET /schemas/ids/2")).schema, '"long"');
 
   await source.kill(1);
   source.brokers.get(1).settings.data_dir += "-empty";
   await source.boot(1);
   await until("the doubt", () => told.includes("may be another registry"));
-  assert.deepEqual(await here("GET /subjects"), ["a"]);
+  assert.deepEqual(await here("GET /subjects"), ["a", "b"]);
 
   await source.kill(1);
   await target.cli("schema import --finish");
   await until("the follower's end", () => told.includes("so the copy ends"));
   const { id } = await ask("POST /subjects/c/versions", { schema: '"bytes"' }, 1, target);
-  assert.deepEqual([id, await here("GET /subjects?deleted=true")], [10_003, [SKIPS, "a", "b", "c"]]);
+  assert.deepEqual(
+    [id, await here("GET /subjects?deleted=true")],
+    [10_004, [SKIPS, "a", "b", "c"]],
+  );
 
   await source.boot(1);
   await assert.rejects(target.cli(`${line} --follow`), /was finished/);
@@ -311,24 +315,29 @@ test("no id is given out twice in two failovers, and the way back keeps what sta
   const get = (site, path) => ask(`GET ${path}`, undefined, 1, site);
   await add(east, "a", '"int"');
   await west.cli(`schema import --from ${east.url("")}`);
-  const stranded = await add(east, "a", '"long"');
-  await west.cli("schema import --finish");
+  await add(east, "a", '"long"');
   await west.cli("schema import --finish");
   await assert.rejects(east.cli(`schema export --to ${west.url("")} --follow`), /was finished/);
 
   await east.cli(`schema import --from ${west.url("")}`);
-  const uncopied = await add(west, "a", '"float"');
+  const behind = [await add(west, "a", '"float"'), await add(west, "a", '"double"')];
   await east.cli("schema import --finish");
-  const later = await add(east, "b", '"bytes"');
-  assert.deepEqual([stranded, uncopied, later], [2, 10_002, 20_002]);
+  assert.deepEqual([...behind, await add(east, "b", '"bytes"')], [10_002, 10_003, 20_002]);
 
-  await west.cli(`schema export --to ${east.url("")}`);
-  assert.equal((await get(east, "/subjects/a/versions/2")).id, uncopied);
-  assert.equal((await get(east, `/subjects/a.stranded/versions/${stranded}`)).schema, '"long"');
-  const next = await add(east, "a", '"double"');
-  await west.cli(`schema import --from ${east.url("")}`);
-  assert.equal((await get(west, "/subjects/a/versions/3")).id, next);
-  assert.deepEqual(await get(west, "/schemas?deleted=true"), await get(east, "/schemas?deleted=true"));
+  const wrongWay = east.cli(`schema import --from ${west.url("")}`);
+  await assert.rejects(wrongWay, /a:2 has the id 10002, in the target 2/);
+  await east.cli(`schema export --to ${west.url("")}`);
+  assert.equal((await get(west, "/subjects/a/versions/latest")).id, 2);
+  for (const id of behind) {
+    assert.deepEqual(await get(west, `/schemas/ids/${id}/subjects?deleted=true`), ["a"]);
+  }
+  await east.cli(`schema import --from ${west.url("")}`);
+  const all = "/schemas?deleted=true";
+  assert.deepEqual(await get(west, all), await get(east, all));
+
+  await west.cli("schema import --finish");
+  await west.cli("schema import --finish");
+  assert.equal(await add(west, "c", '"string"'), 40_003);
 });
 
 test("an import names the settings that it cannot copy", async (t) => {

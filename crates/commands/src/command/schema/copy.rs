@@ -12,6 +12,7 @@ use highwater_client::schemas::{
 use highwater_terminal::{Summary, counted};
 use serde::Serialize;
 
+use super::displacement::Displacement;
 use super::failover::{self, FINISHED};
 use super::plan::{Contents, Plan, Registry, WHAT};
 use super::remote::{RemoteOptions, parse_url};
@@ -198,7 +199,7 @@ impl Copying<'_> {
             target.set_mode(Mode::Import).await?;
             self.is_importing = true;
         }
-        plan.carry_out(&from, &to, target).await?;
+        plan.carry_out(&from, target).await?;
         for it in plan.deleted.iter().filter(|_| self.seen.is_some()) {
             (self.context).note(&format!("{}:{} is deleted", it.subject, it.version));
         }
@@ -235,12 +236,11 @@ impl Copying<'_> {
                 scope(subject)
             ));
         }
-        for it in &plan.stranded {
-            let (subject, version, aside) = (&it.subject, it.version, failover::set_aside(it));
+        for Displacement { old, new, .. } in &plan.displaced {
             self.context.note(&format!(
-                "the source never got the target's {subject}:{version}, and has another. It keeps \
-                 its id, as {}:{}",
-                aside.subject, aside.version
+                "the target's {}:{} is not the source's. It becomes the soft-deleted version {}, \
+                 and keeps the id {}",
+                old.subject, old.version, new.version, old.id
             ));
         }
         for it in &plan.added {

@@ -4,9 +4,7 @@
 //! out again, they would decode wrongly. So a finish skips ids with a soft-deleted schema. That is
 //! copied like any other, and so tells the next finish on the other side where to count from.
 
-use highwater_client::schemas::{
-    Definition, Format, Mode, Registration, Schemas, Settings, Version,
-};
+use highwater_client::schemas::{Definition, Format, Mode, Registration, Schemas, Settings};
 
 use super::plan::Registry;
 use crate::explain::explain;
@@ -16,7 +14,7 @@ const WHAT: &str = "cannot finish the import";
 /// The ids that a finish leaves to a lost source.
 const SKIPPED_IDS: u32 = 10_000;
 /// The subject of the schemas that skip them. Each has its id as its version, so none clash.
-const SKIPS: &str = "__highwater_skipped_ids";
+pub(super) const SKIPS: &str = "__highwater_skipped_ids";
 /// A subject that is set to normalize while no follower may start. It has no version, so it is
 /// neither listed nor copied.
 pub(super) const FINISHED: &str = "__highwater_finished_import";
@@ -25,11 +23,8 @@ pub(super) const FINISHED: &str = "__highwater_finished_import";
 pub(super) async fn finish(own: &Schemas) -> Result<u32, Failure> {
     let failed = |error| explain(WHAT, &error);
     let mode = own.settings(None).await.map_err(failed)?.1.mode;
-    let versions = own.versions(None).await.map_err(failed)?;
-    let highest = versions.iter().map(|it| it.id).max().unwrap_or(0);
     match mode.unwrap_or_default() {
-        Mode::ReadWrite if own.is_finished().await? => return Ok(highest),
-        // Single imports leave this mode, and miss ids as well.
+        // Records may have been copied without a follower of the schemas.
         Mode::ReadWrite => own.set_mode(Mode::Import).await?,
         Mode::Import => {}
         mode => {
@@ -37,7 +32,8 @@ pub(super) async fn finish(own: &Schemas) -> Result<u32, Failure> {
             return Err(Failure::new(WHAT, format!("the registry's mode is {mode}")).remedy(remedy));
         }
     }
-    let id = highest + SKIPPED_IDS;
+    let versions = own.versions(None).await.map_err(failed)?;
+    let id = versions.iter().map(|it| it.id).max().unwrap_or(0) + SKIPPED_IDS;
     let text = format!(r#"{{"type":"record","name":"SkippedTo{id}","fields":[]}}"#);
     let options = Registration {
         id: Some(id),
@@ -55,19 +51,4 @@ pub(super) async fn finish(own: &Schemas) -> Result<u32, Failure> {
     own.configure(FINISHED, mark).await?;
     own.set_mode(Mode::ReadWrite).await?;
     Ok(id)
-}
-
-/// Whether `skip` is of a finish that passed over the id of `old`, and came before `new`.
-pub(super) fn lies_between(skip: &Version, old: &Version, new: &Version) -> bool {
-    let skipped = skip.id.saturating_sub(SKIPPED_IDS) + 1..skip.id;
-    skip.subject == SKIPS && skipped.contains(&old.id) && skip.id < new.id
-}
-
-/// Where a version is kept whose number the registry that took over has given to another schema.
-pub(super) fn set_aside(version: &Version) -> Version {
-    Version {
-        subject: format!("{}.stranded", version.subject),
-        version: version.id,
-        ..version.clone()
-    }
 }

@@ -2,6 +2,7 @@
 
 mod config;
 mod copy;
+mod displacement;
 mod failover;
 mod file;
 mod plan;

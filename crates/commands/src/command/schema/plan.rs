@@ -7,7 +7,7 @@ use highwater_schema::limits::MAX_SCHEMA_BYTES;
 use highwater_schema::{InvalidSchema, Schema};
 use highwater_terminal::{Progress, counted};
 
-use super::failover::{lies_between, set_aside};
+use super::displacement::Displacement;
 use crate::failure::Failure;
 
 pub(super) const WHAT: &str = "cannot copy the schemas";
@@ -58,7 +58,16 @@ impl Contents {
     }
 
     fn referred(&self, to: &Reference) -> Option<&Version> {
-        self.versions.get(&(to.subject.clone(), to.version))
+        self.version(&to.subject, to.version)
+    }
+
+    pub(super) fn version(&self, subject: &str, number: u32) -> Option<&Version> {
+        self.versions.get(&(subject.to_owned(), number))
+    }
+
+    /// By subject and number.
+    pub(super) fn versions(&self) -> impl Iterator<Item = &Version> {
+        self.versions.values()
     }
 
     /// Registries print the same schema in different ways.
@@ -109,8 +118,7 @@ fn key(version: &Version) -> (String, u32) {
 /// What makes the target hold all that the source does.
 #[derive(Debug, Default)]
 pub(super) struct Plan<'a> {
-    /// The target's versions that a failover has left behind, and whose numbers `added` needs.
-    pub(super) stranded: Vec<&'a Version>,
+    pub(super) displaced: Vec<Displacement<'a>>,
     pub(super) added: Vec<&'a Version>,
     pub(super) deleted: Vec<&'a Version>,
     pub(super) settings: Vec<(&'a str, Settings)>,
@@ -142,17 +150,16 @@ impl<'a> Plan<'a> {
                 ));
             }
         }
+        plan.displaced = Displacement::all(from, to);
         for version in from.in_order()? {
             let mut there = to.versions.get(&key(version));
-            if let Some(other) = there.take_if(|other| other.id != version.id) {
-                if (from.versions.values()).any(|it| lies_between(it, other, version)) {
-                    plan.stranded.push(other);
-                } else {
-                    let ((subject, number), id, other) = (key(version), version.id, other.id);
-                    clashes.push(format!(
-                        "{subject}:{number} has the id {id}, in the target {other}"
-                    ));
-                }
+            if let Some(other) = there.take_if(|other| other.id != version.id)
+                && plan.displaced.iter().all(|it| it.old != other)
+            {
+                let ((subject, number), id, other) = (key(version), version.id, other.id);
+                clashes.push(format!(
+                    "{subject}:{number} has the id {id}, in the target {other}"
+                ));
             }
             let is_missing = there.is_none_or(|there| there.is_deleted && !version.is_deleted);
             plan.added.extend(is_missing.then_some(version));
@@ -174,7 +181,10 @@ impl<'a> Plan<'a> {
         );
         let shown = clashes.into_iter().take(MAX_CLASHES_SHOWN);
         let failure = shown.fold(Failure::new(WHAT, why), Failure::remedy);
-        Err(failure.remedy("delete them permanently on one side, if no record there needs them"))
+        Err(failure.remedy(
+            "check the direction. A version makes way if you soft-delete it in the target. For an \
+             id, delete its versions permanently on one side, if no record there needs them",
+        ))
     }
 
     fn gone(
@@ -219,16 +229,10 @@ impl<'a> Plan<'a> {
     pub(super) async fn carry_out(
         &self,
         from: &Contents,
-        to: &Contents,
         target: &impl Registry,
     ) -> Result<(), Failure> {
-        for version in &self.stranded {
-            let schema = &to.schemas[&version.id];
-            target.register(&set_aside(version), schema).await?;
-            if !version.is_deleted {
-                target.delete(version).await?;
-            }
-            target.purge(version).await?;
+        for displacement in &self.displaced {
+            displacement.carry_out(target).await?;
         }
         let progress = Progress::of_items(self.added.len() as u64);
         for version in &self.added {
@@ -257,6 +261,7 @@ impl<'a> Plan<'a> {
 mod tests {
     use highwater_client::schemas::Format;
 
+    use super::super::failover::SKIPS;
     use super::*;
 
     /// Subjects of one version, with the ids from 1 on: each with the one that it refers to.
@@ -293,6 +298,50 @@ mod tests {
                 .map(|it| &it.subject)
                 .eq(["user", "base"])
         );
+    }
+
+    /// Versions as `subject:number=id`, each with a schema of its own; `-` marks a soft deletion.
+    fn listed(versions: &str) -> Contents {
+        let mut contents = Contents::default();
+        for word in versions.split(' ') {
+            let parts = Vec::from_iter(word.trim_start_matches('-').split([':', '=']));
+            let id = parts[2].parse().unwrap();
+            let version = Version {
+                subject: parts[0].replace("skip", SKIPS),
+                version: parts[1].parse().unwrap(),
+                id,
+                format: Format::Json,
+                is_deleted: word.starts_with('-'),
+            };
+            let definition = Definition::new(Format::Json, format!(r#"{{"title":"{id}"}}"#));
+            contents.add(version, Registered::new(id, Default::default(), definition));
+        }
+        contents
+    }
+
+    #[test]
+    fn only_soft_deleted_versions_and_those_left_behind_by_a_failover_make_way() {
+        let cases: [(_, _, Option<&[_]>); 8] = [
+            ("a:1=2", "a:1=1", None),
+            ("a:1=3", "-a:1=1 a:2=2", Some(&[10_001])),
+            ("a:1=3", "-a:1=2 -a:10001=1", Some(&[20_001])),
+            ("a:1=2", "-a:1=1 a:10001=1", Some(&[10_001])),
+            (
+                "-skip:9=9 a:1=10",
+                "a:1=1 a:2=2 b:3=3",
+                Some(&[10_002, 10_001]),
+            ),
+            ("-skip:9=9 a:1=1 b:1=1", "a:1=2 b:1=1", Some(&[10_001])),
+            ("-skip:9=9 a:1=1", "a:1=1 a:2=2", Some(&[])),
+            ("-skip:9=9 a:1=10", "-skip:19=19 a:1=1", None),
+        ];
+        for (from, to, expected) in cases {
+            let (source, target) = (listed(from), listed(to));
+            let plan = Plan::of(&source, &target, None).ok();
+            let numbers =
+                plan.map(|it| Vec::from_iter(it.displaced.iter().map(|it| it.new.version)));
+            assert_eq!(numbers.as_deref(), expected, "{from} into {to}");
+        }
     }
 
     #[test]
