@@ -210,6 +210,28 @@ test("a reference is readable through what uses it, and opens nothing else", asy
   assert.equal(audit.match(/"schema_registered".*"own-value"/g).length, 1);
 });
 
+test("a finish of schemas must see every subject, and every user sees its skip", async (t) => {
+  const own = await Cluster.start({ count: 1, logins: true });
+  t.after(() => own.stop());
+  await own.cli(`user create op --new-password-file ${own.passwordFile}`);
+  await own.cli("grant op alter cluster");
+  await own.cli("schema add hidden - --type avro", '"int"');
+  const login = `--brokers ${own.addresses} --user op --password-file ${own.passwordFile}`;
+  const finish = own.spawn("highwater", `${login} schema import --finish`.split(" "));
+  assert.match(Buffer.concat(await finish.stderr.toArray()).toString(), /must see every subject/);
+  assert.equal((await own.registry("GET /mode")).json.mode, "READWRITE");
+
+  const finished = await own.cli("schema import --finish --format json");
+  assert.equal(JSON.parse(finished).skipped_to, 10_001);
+  const seen = async (path) => (await own.registry(`GET ${path}`, { user: "op" })).json;
+  const skips = "__highwater_skipped_ids";
+  assert.deepEqual(await seen("/subjects?deleted=true"), [skips]);
+  assert.equal((await seen(`/subjects/${skips}/versions/10001?deleted=true`)).id, 10_001);
+  assert.equal((await seen("/config/__highwater_finished_import")).normalize, true);
+  const purge = await own.registry(`DELETE /subjects/${skips}?permanent=true`, { user: "op" });
+  assert.equal(purge.status, REFUSED);
+});
+
 test("a reader deletes nothing, and one who may only describe reads nothing", async () => {
   for (const path of ["/topics/secret", "/groups/secret"]) {
     assert.equal((await cluster.ask(`DELETE ${path}`, { user: "reader" })).status, REFUSED);

@@ -297,12 +297,24 @@ fn deadline(caller: &Caller) -> Instant {
 }
 
 fn may(caller: &Caller, permission: Permission, subject: &str) -> Result<(), ApiError> {
-    caller.may(permission, Resource::Topic(Part::topic_of(subject)))
+    match permission {
+        Permission::Describe if is_public(subject) => Ok(()),
+        _ => caller.may(permission, Resource::Topic(Part::topic_of(subject))),
+    }
 }
 
 fn can_read(caller: &Caller, subject: &str) -> bool {
     let topic = Resource::Topic(Part::topic_of(subject));
-    caller.can(Permission::Describe, topic)
+    is_public(subject) || caller.can(Permission::Describe, topic)
+}
+
+/// The subjects in which `schema import --finish` notes a failover. A copy that could not see them
+/// would give out the same ids again at the next one.
+fn is_public(subject: &str) -> bool {
+    matches!(
+        subject,
+        "__highwater_skipped_ids" | "__highwater_finished_import"
+    )
 }
 
 fn check_rule_age(caller: &Caller) -> Result<(), ApiError> {

@@ -74,6 +74,9 @@ struct Copied {
     versions: usize,
     deletions: usize,
     settings: usize,
+    /// After a finish, the id above which new schemas get theirs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    skipped_to: Option<u32>,
 }
 
 pub(super) async fn import(asked: ImportOptions, context: &CommandContext) -> Result<(), Failure> {
@@ -86,7 +89,10 @@ pub(super) async fn import(asked: ImportOptions, context: &CommandContext) -> Re
     }
     let id = failover::finish(&own).await?;
     let text = || format!("the import is finished: new schemas get ids above {id}\n");
-    context.answer(text, Copied::default)
+    context.answer(text, || Copied {
+        skipped_to: Some(id),
+        ..Copied::default()
+    })
 }
 
 pub(super) async fn export(asked: ExportOptions, context: &CommandContext) -> Result<(), Failure> {

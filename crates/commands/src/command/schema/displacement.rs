@@ -20,9 +20,10 @@ pub(super) struct Displacement<'a> {
 }
 
 impl<'a> Displacement<'a> {
-    /// Those that are soft-deleted make way, and those that a failover has left behind. The later
-    /// versions of such a subject go first, or one of them would be its latest.
-    pub(super) fn all(from: &Contents, to: &'a Contents) -> Vec<Self> {
+    /// Those make way that are soft-deleted, that were `seen` in the source, or that a failover has
+    /// left behind. After a failover the subject's later versions go first, or one would be latest.
+    pub(super) fn all(from: &Contents, to: &'a Contents, seen: Option<&Contents>) -> Vec<Self> {
+        let seen = seen.filter(|seen| from.continues(seen));
         let takeover = last_skip(from).filter(|id| Some(*id) >= last_skip(to));
         let is_left_behind = |it: &Version| takeover.is_some_and(|id| it.id < id);
         let (mut all, mut abandoned_subject) = (Vec::new(), None);
@@ -33,7 +34,7 @@ impl<'a> Displacement<'a> {
                     abandoned_subject = Some(&old.subject);
                     true
                 }
-                Some(_) => old.is_deleted,
+                Some(_) => old.is_deleted || seen.is_some_and(|seen| seen.has(old)),
                 None => !old.is_deleted && abandoned_subject == Some(&old.subject),
             };
             all.extend(makes_way.then(|| Self::of(old, from, to)));
@@ -59,7 +60,6 @@ impl<'a> Displacement<'a> {
 
     /// The id has a version after each step, and the last step ends the conflict.
     pub(super) async fn carry_out(&self, target: &impl Registry) -> Result<(), Failure> {
-        // This fails if a live schema refers to it, before anything is changed.
         if !self.old.is_deleted {
             target.delete(self.old).await?;
         }

@@ -3,6 +3,7 @@
 //! The source may have given out ids that were not copied, and copied records may name them. Given
 //! out again, they would decode wrongly. So a finish skips ids with a soft-deleted schema. That is
 //! copied like any other, and so tells the next finish on the other side where to count from.
+//! Brokers let every user read the two subjects that are named here.
 
 use highwater_client::schemas::{Definition, Format, Mode, Registration, Schemas, Settings};
 
@@ -18,10 +19,16 @@ pub(super) const SKIPS: &str = "__highwater_skipped_ids";
 /// A subject that is set to normalize while no follower may start. It has no version, so it is
 /// neither listed nor copied.
 pub(super) const FINISHED: &str = "__highwater_finished_import";
+/// No topic has such a name, so only a rule for all of them covers it.
+const ANY_SUBJECT: &str = "(any)";
 
 /// Returns the id above which new schemas get theirs.
 pub(super) async fn finish(own: &Schemas) -> Result<u32, Failure> {
     let failed = |error| explain(WHAT, &error);
+    // Listings leave out what the user may not see, and so could hide the highest id.
+    own.settings(Some(ANY_SUBJECT)).await.map_err(|error| {
+        failed(error).remedy("it must see every subject: grant describe on all topics")
+    })?;
     let mode = own.settings(None).await.map_err(failed)?.1.mode;
     match mode.unwrap_or_default() {
         // Records may have been copied without a follower of the schemas.
@@ -32,6 +39,12 @@ pub(super) async fn finish(own: &Schemas) -> Result<u32, Failure> {
             return Err(Failure::new(WHAT, format!("the registry's mode is {mode}")).remedy(remedy));
         }
     }
+    let remedy = "the registry stays in the mode IMPORT, and takes no new schema: run this again";
+    skip_and_open(own).await.map_err(|it| it.remedy(remedy))
+}
+
+async fn skip_and_open(own: &Schemas) -> Result<u32, Failure> {
+    let failed = |error| explain(WHAT, &error);
     let versions = own.versions(None).await.map_err(failed)?;
     let id = versions.iter().map(|it| it.id).max().unwrap_or(0) + SKIPPED_IDS;
     let text = format!(r#"{{"type":"record","name":"SkippedTo{id}","fields":[]}}"#);

@@ -65,6 +65,25 @@ impl Contents {
         self.versions.get(&(subject.to_owned(), number))
     }
 
+    /// Whether it has this version with this id.
+    pub(super) fn has(&self, version: &Version) -> bool {
+        (self.versions.get(&key(version))).is_some_and(|own| own.id == version.id)
+    }
+
+    /// Whether this is the registry that was `seen` at its address, and not another.
+    pub(super) fn continues(&self, seen: &Self) -> bool {
+        seen.versions().any(|it| self.has(it))
+    }
+
+    /// The id of a schema that refers to a version.
+    fn referrer(&self, version: &Version) -> Option<u32> {
+        let refers = |it: &&Registered| {
+            let mut references = it.definition.references.iter();
+            references.any(|to| self.referred(to) == Some(version))
+        };
+        self.schemas.values().find(refers).map(|it| it.id)
+    }
+
     /// By subject and number.
     pub(super) fn versions(&self) -> impl Iterator<Item = &Version> {
         self.versions.values()
@@ -150,7 +169,13 @@ impl<'a> Plan<'a> {
                 ));
             }
         }
-        plan.displaced = Displacement::all(from, to);
+        plan.displaced = Displacement::all(from, to, seen);
+        clashes.extend(plan.displaced.iter().filter_map(|it| {
+            let ((subject, number), id) = (key(it.old), to.referrer(it.old)?);
+            Some(format!(
+                "the target's {subject}:{number} is not the source's, and the id {id} refers to it"
+            ))
+        }));
         for version in from.in_order()? {
             let mut there = to.versions.get(&key(version));
             if let Some(other) = there.take_if(|other| other.id != version.id)
@@ -192,14 +217,13 @@ impl<'a> Plan<'a> {
         to: &'a Contents,
         seen: &Contents,
     ) -> Result<Vec<&'a Version>, Failure> {
-        let (mut gone, mut is_same_source) = (Vec::new(), false);
+        let mut gone = Vec::new();
         for version in seen.in_order()? {
             let now = from.versions.get(&key(version));
-            is_same_source |= now.is_some_and(|now| now.id == version.id);
             let there = to.versions.get(&key(version)).filter(|it| !it.is_deleted);
             gone.extend(there.filter(|_| now.is_none()));
         }
-        if is_same_source || gone.is_empty() {
+        if gone.is_empty() || from.continues(seen) {
             return Ok(gone);
         }
         let why = "the source has none of its versions any more, and may be another registry";
@@ -342,6 +366,26 @@ mod tests {
                 plan.map(|it| Vec::from_iter(it.displaced.iter().map(|it| it.new.version)));
             assert_eq!(numbers.as_deref(), expected, "{from} into {to}");
         }
+    }
+
+    #[test]
+    fn a_subject_that_was_made_anew_between_two_rounds_is_taken_from_the_same_source() {
+        let copied = listed("a:1=1 b:1=2");
+        let (same, other) = (listed("a:1=1 b:1=3"), listed("a:1=4 b:1=3"));
+        let plan = Plan::of(&same, &copied, Some(&copied)).unwrap();
+        assert_eq!((plan.displaced[0].old.id, plan.added[0].id), (2, 3));
+        let refusal = Plan::of(&other, &copied, Some(&copied)).unwrap_err();
+        assert!(refusal.to_string().contains("2 conflicts"));
+    }
+
+    #[test]
+    fn a_version_that_another_refers_to_is_a_conflict_and_does_not_make_way() {
+        let (from, to) = (
+            listed("a:1=3"),
+            contents(&[("a", None), ("b", Some("a"))], "a"),
+        );
+        let refusal = Plan::of(&from, &to, None).unwrap_err();
+        assert!(refusal.to_string().contains("the id 2 refers to it"));
     }
 
     #[test]
