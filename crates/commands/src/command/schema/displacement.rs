@@ -26,6 +26,11 @@ impl<'a> Displacement<'a> {
         let seen = seen.filter(|seen| from.continues(seen));
         let takeover = last_skip(from).filter(|id| Some(*id) >= last_skip(to));
         let is_left_behind = |it: &Version| takeover.is_some_and(|id| it.id < id);
+        let hides_newer = |old: &Version| {
+            let is_below = |it: &&Version| it.subject == old.subject && it.version < old.version;
+            let mut below = from.versions().filter(is_below);
+            is_left_behind(old) && below.any(|it| !it.is_deleted && !is_left_behind(it))
+        };
         let (mut all, mut abandoned_subject) = (Vec::new(), None);
         for old in to.versions() {
             let makes_way = match from.version(&old.subject, old.version) {
@@ -35,7 +40,8 @@ impl<'a> Displacement<'a> {
                     true
                 }
                 Some(_) => old.is_deleted || seen.is_some_and(|seen| seen.has(old)),
-                None => !old.is_deleted && abandoned_subject == Some(&old.subject),
+                None if old.is_deleted => false,
+                None => abandoned_subject == Some(&old.subject) || hides_newer(old),
             };
             all.extend(makes_way.then(|| Self::of(old, from, to)));
         }

@@ -194,8 +194,11 @@ impl<'a> Plan<'a> {
         }
         // These may refer to the others, and so are deleted first.
         if let Some(seen) = seen {
-            plan.deleted.extend(Self::gone(from, to, seen)?);
+            let mut gone = Self::gone(from, to, seen)?;
+            gone.retain(|version| plan.displaced.iter().all(|it| it.old != *version));
+            plan.deleted.extend(gone);
         }
+        clashes.extend(plan.own_modes(to));
         plan.compare_settings(from, to, seen);
         if clashes.is_empty() {
             return Ok(plan);
@@ -210,6 +213,25 @@ impl<'a> Plan<'a> {
             "check the direction. A version makes way if you soft-delete it in the target. For an \
              id, delete its versions permanently on one side, if no record there needs them",
         ))
+    }
+
+    /// A subject's own mode goes before the registry's, and so would refuse the new versions.
+    fn own_modes(&self, to: &Contents) -> BTreeSet<String> {
+        let clash = |subject: &str| {
+            let mode = to
+                .settings
+                .get(subject)?
+                .mode
+                .filter(|it| *it != Mode::Import)?;
+            Some(format!(
+                "{subject} has the mode {mode} in the target: unset it there with `highwater \
+                 schema config SUBJECT --unset mode`"
+            ))
+        };
+        self.added
+            .iter()
+            .filter_map(|it| clash(&it.subject))
+            .collect()
     }
 
     fn gone(
@@ -345,7 +367,7 @@ mod tests {
 
     #[test]
     fn only_soft_deleted_versions_and_those_left_behind_by_a_failover_make_way() {
-        let cases: [(_, _, Option<&[_]>); 8] = [
+        let cases: [(_, _, Option<&[_]>); 9] = [
             ("a:1=2", "a:1=1", None),
             ("a:1=3", "-a:1=1 a:2=2", Some(&[10_001])),
             ("a:1=3", "-a:1=2 -a:10001=1", Some(&[20_001])),
@@ -358,6 +380,7 @@ mod tests {
             ("-skip:9=9 a:1=1 b:1=1", "a:1=2 b:1=1", Some(&[10_001])),
             ("-skip:9=9 a:1=1", "a:1=1 a:2=2", Some(&[])),
             ("-skip:9=9 a:1=10", "-skip:19=19 a:1=1", None),
+            ("-skip:9=9 a:1=10", "a:5=1", Some(&[10_005])),
         ];
         for (from, to, expected) in cases {
             let (source, target) = (listed(from), listed(to));
@@ -386,6 +409,23 @@ mod tests {
         );
         let refusal = Plan::of(&from, &to, None).unwrap_err();
         assert!(refusal.to_string().contains("the id 2 refers to it"));
+    }
+
+    #[test]
+    fn a_version_that_makes_way_is_not_deleted_as_gone_too() {
+        let copied = listed("-skip:9=9 a:1=1 a:2=2");
+        let now = listed("-skip:9=9 a:1=10");
+        let plan = Plan::of(&now, &copied, Some(&copied)).unwrap();
+        assert_eq!((plan.displaced.len(), plan.deleted.len()), (2, 0));
+    }
+
+    #[test]
+    fn a_subject_with_a_mode_of_its_own_is_a_conflict_if_it_is_to_get_a_version() {
+        let mut to = listed("a:1=1");
+        to.settings.entry("a".into()).or_default().mode = Some(Mode::ReadWrite);
+        assert!(Plan::of(&listed("a:1=1"), &to, None).unwrap().is_empty());
+        let refusal = Plan::of(&listed("a:1=1 a:2=2"), &to, None).unwrap_err();
+        assert!(refusal.to_string().contains("a has the mode READWRITE"));
     }
 
     #[test]
