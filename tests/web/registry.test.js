@@ -294,6 +294,9 @@ test("a follower revives versions, unsets levels, takes a subject anew, and doub
   await source.boot(1);
   await assert.rejects(target.cli(`${line} --follow`), /was finished/);
   await target.cli(line);
+  await target.cli("schema config a --mode readwrite");
+  await assert.rejects(target.cli(`${line} --follow`), /a is READWRITE/);
+  await target.cli("schema config a --unset mode");
   told = "";
   const again = target.begin(`${line} --follow`.split(" "));
   again.stderr.on("data", (piece) => {

@@ -185,6 +185,11 @@ impl Copying<'_> {
         if self.was_finished() {
             return Ok(());
         }
+        if let Some(subject) = to.open_subject().filter(|_| self.options.follow) {
+            let why = format!("the target's {subject} is READWRITE, and would still give out ids");
+            let remedy = "unset that there: highwater schema config SUBJECT --unset mode";
+            return Err(Failure::new(WHAT, why).remedy(remedy));
+        }
         let from = from?;
         let plan = Plan::of(&from, &to, self.seen.as_ref())?;
         self.note_what_is_odd(&from, &plan);

@@ -29,7 +29,9 @@ impl<'a> Displacement<'a> {
         let hides_newer = |old: &Version| {
             let is_below = |it: &&Version| it.subject == old.subject && it.version < old.version;
             let mut below = from.versions().filter(is_below);
-            is_left_behind(old) && below.any(|it| !it.is_deleted && !is_left_behind(it))
+            // A new version may have an old id, that of the same schema in another subject.
+            let is_new = |it: &Version| !is_left_behind(it) || !to.has(it);
+            is_left_behind(old) && below.any(|it| !it.is_deleted && is_new(it))
         };
         let (mut all, mut abandoned_subject) = (Vec::new(), None);
         for old in to.versions() {

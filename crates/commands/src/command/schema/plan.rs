@@ -51,6 +51,13 @@ impl Contents {
         self.settings.get("")?.mode
     }
 
+    /// A subject that gives out ids whatever the registry's mode.
+    pub(super) fn open_subject(&self) -> Option<&str> {
+        let mut subjects = self.settings.iter().filter(|(name, _)| !name.is_empty());
+        let (subject, _) = subjects.find(|(_, it)| it.mode == Some(Mode::ReadWrite))?;
+        Some(subject)
+    }
+
     /// Without the mode, which is not copied.
     fn settings_of(&self, subject: &str) -> Settings {
         let all = self.settings.get(subject).copied().unwrap_or_default();
@@ -269,7 +276,10 @@ impl<'a> Plan<'a> {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.added.is_empty() && self.deleted.is_empty() && self.settings.is_empty()
+        self.displaced.is_empty()
+            && self.added.is_empty()
+            && self.deleted.is_empty()
+            && self.settings.is_empty()
     }
 
     pub(super) async fn carry_out(
@@ -367,7 +377,7 @@ mod tests {
 
     #[test]
     fn only_soft_deleted_versions_and_those_left_behind_by_a_failover_make_way() {
-        let cases: [(_, _, Option<&[_]>); 9] = [
+        let cases: [(_, _, Option<&[_]>); 10] = [
             ("a:1=2", "a:1=1", None),
             ("a:1=3", "-a:1=1 a:2=2", Some(&[10_001])),
             ("a:1=3", "-a:1=2 -a:10001=1", Some(&[20_001])),
@@ -381,6 +391,7 @@ mod tests {
             ("-skip:9=9 a:1=1", "a:1=1 a:2=2", Some(&[])),
             ("-skip:9=9 a:1=10", "-skip:19=19 a:1=1", None),
             ("-skip:9=9 a:1=10", "a:5=1", Some(&[10_005])),
+            ("-skip:9=9 a:1=2", "a:5=1", Some(&[10_005])),
         ];
         for (from, to, expected) in cases {
             let (source, target) = (listed(from), listed(to));
@@ -426,6 +437,12 @@ mod tests {
         assert!(Plan::of(&listed("a:1=1"), &to, None).unwrap().is_empty());
         let refusal = Plan::of(&listed("a:1=1 a:2=2"), &to, None).unwrap_err();
         assert!(refusal.to_string().contains("a has the mode READWRITE"));
+    }
+
+    #[test]
+    fn a_plan_that_only_displaces_is_not_empty() {
+        let (from, to) = (listed("-skip:9=9 a:1=10"), listed("-skip:9=9 a:1=10 a:2=1"));
+        assert!(!Plan::of(&from, &to, None).unwrap().is_empty());
     }
 
     #[test]
