@@ -52,6 +52,7 @@ pub use log::{
 };
 pub use new_cluster_id::{NewClusterId, Part};
 pub use random::SplitMix64;
+pub use recovery::Creation;
 pub use repair::{Finding, Repair};
 pub use slow_log::{SlowKind, SlowLog, SlowOperation};
 pub use space::Space;

@@ -15,7 +15,7 @@ use crate::error::Result;
 use crate::fs::{Fs, OverlayFs};
 use crate::log::MissingFrames;
 use crate::store::{Opened, RecoveredLog, Store};
-use crate::{AppliedState, LogId, Offset, RaftIndex};
+use crate::{AppliedState, Creation, LogId, Offset, RaftIndex};
 
 /// A stopped data directory, read and not yet repaired. It is locked as long as this lives.
 #[derive(Debug)]
@@ -53,11 +53,24 @@ impl Store {
         random: Box<dyn FnMut() -> u64 + Send>,
         config: Config,
     ) -> Result<Opened> {
+        Self::dry_run_adopting(fs, random, config, vec![])
+    }
+
+    /// The same for [`Store::open_adopting`].
+    ///
+    /// # Errors
+    /// As [`Store::open`].
+    pub fn dry_run_adopting(
+        fs: Arc<dyn Fs>,
+        random: Box<dyn FnMut() -> u64 + Send>,
+        config: Config,
+        adopted: Vec<Creation>,
+    ) -> Result<Opened> {
         let config = Config {
             reserve_bytes: 0,
             ..config
         };
-        Self::open(Arc::new(OverlayFs::new(fs)), random, config)
+        Self::open_adopting(Arc::new(OverlayFs::new(fs)), random, config, adopted)
     }
 }
 
@@ -75,7 +88,11 @@ impl Repair {
         Self::of(Store::open(fs, random, config)?)
     }
 
-    fn of(opened: Opened) -> Result<Self> {
+    /// The same for a directory that is open, perhaps as a [dry run](Store::dry_run).
+    ///
+    /// # Errors
+    /// [`crate::Error::Io`], as above.
+    pub fn of(opened: Opened) -> Result<Self> {
         let mut findings = vec![];
         for recovered in &opened.logs {
             let log = &recovered.log;
@@ -97,30 +114,6 @@ impl Repair {
             });
         }
         Ok(Self { opened, findings })
-    }
-
-    /// The findings of [`Repair::plan`], without the changes that opening a directory makes.
-    ///
-    /// # Errors
-    /// As [`Repair::plan`].
-    pub fn preview(
-        fs: Arc<dyn Fs>,
-        random: Box<dyn FnMut() -> u64 + Send>,
-        config: Config,
-    ) -> Result<Vec<Finding>> {
-        Ok(Self::dry_run(fs, random, config)?.findings)
-    }
-
-    /// A plan whose changes all stay in memory, also those of opening the directory.
-    ///
-    /// # Errors
-    /// As [`Repair::plan`].
-    pub fn dry_run(
-        fs: Arc<dyn Fs>,
-        random: Box<dyn FnMut() -> u64 + Send>,
-        config: Config,
-    ) -> Result<Self> {
-        Self::of(Store::dry_run(fs, random, config)?)
     }
 
     /// What is lost; nothing to repair when empty.

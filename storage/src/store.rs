@@ -16,7 +16,7 @@ use crate::identity::Identity;
 use crate::journal::{self, Random, Record, Ticket, Turn};
 use crate::lock::{DirectoryLock, LockWatch};
 use crate::log::{AppliedState, Cleaned, Damage, HardState, Log, LogParts, LogShared, LogSpec};
-use crate::recovery;
+use crate::recovery::{self, Creation};
 use crate::segment::Generation;
 use crate::space::Space;
 use crate::sync::{Mutex, Ordering};
@@ -95,6 +95,20 @@ impl Store {
         random: Box<dyn FnMut() -> u64 + Send>,
         config: Config,
     ) -> Result<Opened> {
+        Self::open_adopting(fs, random, config, vec![])
+    }
+
+    /// The same, and takes over the files of logs whose creation a damaged journal has lost. Each
+    /// must be that of one of the [`Opened::unknown_directories`]. These logs are damaged.
+    ///
+    /// # Errors
+    /// As [`Store::open`].
+    pub fn open_adopting(
+        fs: Arc<dyn Fs>,
+        random: Box<dyn FnMut() -> u64 + Send>,
+        config: Config,
+        adopted: Vec<Creation>,
+    ) -> Result<Opened> {
         config.validate()?;
         let lock = DirectoryLock::take(&*fs)?;
         let random: Random = Arc::new(Mutex::new(random));
@@ -106,7 +120,7 @@ impl Store {
             Some(identity) => identity,
             None => recovery::found(&*fs, &random)?,
         };
-        let recovered = recovery::recover(fs, random, config, identity)?;
+        let recovered = recovery::recover(fs, random, config, identity, adopted)?;
         identity.keep_spare(&*recovered.directory.fs);
         let store = Self {
             directory: recovered.directory,
@@ -202,8 +216,8 @@ impl Store {
             return Err(Error::Corrupt {
                 path: directory.to_owned(),
                 reason: format!(
-                    "there are files, but nothing says that log {id} was created: move the \
-                     directory away to begin with an empty log"
+                    "there are files, but nothing says that log {id} was created: if no other \
+                     replica has its records, stop the broker and run `highwater-broker repair`"
                 ),
             });
         }

@@ -8,14 +8,13 @@ mod repair;
 
 use std::io::{IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use clap::Args;
 pub(crate) use fork::{Fork, fork};
 use highwater_config::Config;
 use highwater_config::{self as config, Layers};
+use highwater_storage::Detail;
 use highwater_storage::fs::RealFs;
-use highwater_storage::{Detail, Repair};
 pub(crate) use recover::{Recover, recover};
 pub(crate) use repair::{AcceptLoss, repair};
 
@@ -79,14 +78,14 @@ pub(crate) fn inspect(options: &Inspect) -> anyhow::Result<()> {
     let mut report = String::new();
     highwater_storage::inspect_with(&fs, detail, bucket::tiers, &mut report)?;
     std::io::stdout().write_all(report.as_bytes())?;
-    let random = Box::new(rand::random::<u64>);
-    let findings = Repair::preview(Arc::new(fs), random, config.storage.to_storage())?;
+    let plan = repair::plan(&config, false, |_| true)?;
+    let findings = plan.findings();
     let mut out = std::io::stdout();
     if findings.is_empty() {
         return Ok(writeln!(out, "verdict: nothing is lost")?);
     }
     writeln!(out, "verdict: damaged")?;
-    for finding in &findings {
+    for finding in findings {
         writeln!(out, "{finding}")?;
     }
     anyhow::bail!(

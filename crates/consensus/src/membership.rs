@@ -116,7 +116,7 @@ impl Members {
     /// # Errors
     /// [`Error::Members`] if there are members but no voter, an id is repeated or is 0, or the
     /// configuration is joint.
-    pub(super) fn encode(&self) -> Result<Bytes, Error> {
+    pub fn encode(&self) -> Result<Bytes, Error> {
         if *self == Self::default() {
             return encode(&ConfState::default());
         }

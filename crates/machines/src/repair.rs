@@ -24,12 +24,64 @@ use highwater_storage::{
 pub use transactions::Settlement;
 
 /// What the operator has to see to after a repair.
-#[derive(Debug, Default)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct Aftermath {
+    /// Whether the controller goes back, perhaps to a retention that deletes more.
+    pub loses_configs: bool,
     /// Whether the controller's log has lost entries that other brokers may have.
     pub needs_recovery: bool,
-    /// Whether transactional producers must be stopped, because they could not be fenced.
+    /// Whether transactional producers must be stopped, because they cannot be fenced.
     pub has_unfenced_producers: bool,
+}
+
+impl Aftermath {
+    /// What [`accept_loss`] will return, unless a log cannot be replayed.
+    pub fn expected(plan: &Repair, image: Option<&ClusterImage>, settlement: &Settlement) -> Self {
+        let due = Amendments::of(plan, image, settlement);
+        let is_amendable = |log: &LogId| {
+            let mut logs = plan.logs().iter();
+            logs.any(|it| it.log.id() == *log && is_alone(it))
+        };
+        Self {
+            loses_configs: due.controller.is_some(),
+            needs_recovery: !due.controller.iter().all(is_amendable),
+            has_unfenced_producers: due.has_unknown_coordinators
+                || !due.coordinators.iter().all(is_amendable),
+        }
+    }
+}
+
+/// The logs that need a new applied state.
+struct Amendments {
+    controller: Option<LogId>,
+    coordinators: BTreeSet<LogId>,
+    /// The entry that names them may be lost.
+    has_unknown_coordinators: bool,
+}
+
+impl Amendments {
+    fn of(plan: &Repair, image: Option<&ClusterImage>, settlement: &Settlement) -> Self {
+        let must_fence = |log: &LogId| settlement.fences_producers || is_shortened(plan, *log);
+        let may_be_one = |it: &RecoveredLog| is_shortened(plan, it.log.id()) && may_coordinate(it);
+        let coordinators = image.and_then(coordinator_logs);
+        let controller = controller_log(plan.logs()).map(|it| it.log.id());
+        Self {
+            controller: controller.filter(|log| is_shortened(plan, *log)),
+            has_unknown_coordinators: coordinators.is_none()
+                && (!settlement.in_doubt.is_empty() || plan.logs().iter().any(may_be_one)),
+            coordinators: coordinators
+                .into_iter()
+                .flatten()
+                .filter(must_fence)
+                .collect(),
+        }
+    }
+}
+
+fn is_shortened(plan: &Repair, log: LogId) -> bool {
+    plan.findings()
+        .iter()
+        .any(|it| it.log == log && it.unknown_tail)
 }
 
 /// Accepts the loss of all findings, durably. `image` is the [`latest_image`] of `plan`.
@@ -41,21 +93,8 @@ pub fn accept_loss(
     image: Option<&ClusterImage>,
     settlement: Settlement,
 ) -> highwater_storage::Result<Aftermath> {
-    let Settlement {
-        mut states,
-        in_doubt,
-        fences_producers,
-        ..
-    } = settlement;
-    let shortened = plan.findings().iter().filter(|it| it.unknown_tail);
-    let shortened = Vec::from_iter(shortened.map(|it| it.log));
-    let must_fence = |log: &LogId| fences_producers || shortened.contains(log);
-    let coordinators = image.and_then(coordinator_logs);
-    // The entry that names them may be lost.
-    let may_be_one = |it: &RecoveredLog| shortened.contains(&it.log.id()) && may_coordinate(it);
-    let has_unknown_ones =
-        coordinators.is_none() && (!in_doubt.is_empty() || plan.logs().iter().any(may_be_one));
-    let mut unfenced = BTreeSet::from_iter(coordinators.into_iter().flatten().filter(must_fence));
+    let due = Amendments::of(&plan, image, &settlement);
+    let (mut unfenced, mut states) = (due.coordinators, settlement.states);
     let mut fence = |found: &RecoveredLog| {
         unfenced.get(&found.log.id())?;
         retire_producers(found).inspect(|_| _ = unfenced.remove(&found.log.id()))
@@ -64,32 +103,29 @@ pub fn accept_loss(
     let early = plan
         .logs()
         .iter()
-        .filter(|it| !shortened.contains(&it.log.id()));
+        .filter(|it| !is_shortened(&plan, it.log.id()));
     states.extend(early.filter_map(|found| Some((found.log.id(), fence(found)?))));
     plan.advance(states)?;
-    let mut aftermath = Aftermath::default();
+    let mut needs_recovery = false;
     plan.execute_with(applied_offset, |logs| {
-        let controller = logs.iter_mut().rfind(|it| is_controller_log(it));
-        if let Some(found) = controller.filter(|it| shortened.contains(&it.log.id())) {
-            match skip_ids(found) {
-                Some(applied) => found.applied = applied,
-                None => aftermath.needs_recovery = true,
-            }
-        }
         for found in logs {
-            if let Some(applied) = fence(found) {
-                found.applied = applied;
+            let is_controller = due.controller == Some(found.log.id());
+            let amended = if is_controller {
+                skip_ids(found)
+            } else {
+                fence(found)
+            };
+            match amended {
+                Some(applied) => found.applied = applied,
+                None => needs_recovery |= is_controller,
             }
         }
     })?;
-    aftermath.has_unfenced_producers = has_unknown_ones || !unfenced.is_empty();
-    Ok(aftermath)
-}
-
-/// Whether the controller goes back, perhaps to a retention that deletes more.
-pub fn loses_configs(plan: &Repair) -> bool {
-    let mut damaged = plan.damaged_logs();
-    damaged.any(|(finding, found)| finding.unknown_tail && is_controller_log(found))
+    Ok(Aftermath {
+        loses_configs: due.controller.is_some(),
+        needs_recovery,
+        has_unfenced_producers: due.has_unknown_coordinators || !unfenced.is_empty(),
+    })
 }
 
 /// What the logs hold, in words.
@@ -115,19 +151,24 @@ fn applied_offset(found: &RecoveredLog) -> Option<Offset> {
 
 /// `None` if the state stays as it is.
 fn skip_ids(found: &RecoveredLog) -> Option<AppliedState> {
-    let mut machine = controller_of(found)?;
-    for entry in events(unapplied(found)?) {
+    let (mut machine, frames) = (controller_of(found)?, unapplied(found)?);
+    for entry in events(&frames) {
         machine.apply(&entry).ok()?;
     }
-    state_at_end(found, machine.image().after_lost_entries()?.snapshot())
+    state_after(
+        found,
+        &frames,
+        machine.image().after_lost_entries()?.snapshot(),
+    )
 }
 
 /// `None` if the state stays as it is.
 fn retire_producers(found: &RecoveredLog) -> Option<AppliedState> {
     let limits = coordinator::Limits::default();
     let machine = CoordinatorMachine::new(&found.applied.snapshot, limits).ok()?;
-    let snapshot = machine.snapshot_after_lost_entries(events(unapplied(found)?));
-    state_at_end(found, snapshot.ok()?)
+    let frames = unapplied(found)?;
+    let snapshot = machine.snapshot_after_lost_entries(events(&frames));
+    state_after(found, &frames, snapshot.ok()?)
 }
 
 fn coordinator_logs(image: &ClusterImage) -> Option<Vec<LogId>> {
@@ -142,13 +183,27 @@ fn may_coordinate(found: &RecoveredLog) -> bool {
 }
 
 /// The metadata after all entries that can be read, up to one that needs a lost one.
-pub fn latest_image(plan: &Repair) -> Option<ClusterImage> {
-    let found = plan.logs().iter().rfind(|it| is_controller_log(it))?;
+pub fn latest_image(logs: &[RecoveredLog]) -> Option<ClusterImage> {
+    let found = controller_log(logs)?;
+    let mut machine = controller_of(found)?;
+    drop(events(&readable(found)).try_for_each(|entry| machine.apply(&entry)));
+    Some(ClusterImage::clone(machine.image()))
+}
+
+fn controller_log(logs: &[RecoveredLog]) -> Option<&RecoveredLog> {
+    logs.iter().rfind(|it| is_controller_log(it))
+}
+
+/// The frames after the applied state that can be read.
+fn readable(found: &RecoveredLog) -> Vec<Frame> {
     let indexes = (found.applied.index.next().0..=found.log.last_index().0).map(RaftIndex);
     let frames = indexes.filter_map(|at| found.log.frames(at..at.next()).next()?.ok());
-    let mut machine = controller_of(found)?;
-    drop(events(frames.collect()).try_for_each(|entry| machine.apply(&entry)));
-    Some(ClusterImage::clone(machine.image()))
+    frames.collect()
+}
+
+/// Whether its group has no other member, as far as the log can be read.
+fn is_alone(found: &RecoveredLog) -> bool {
+    state_after(found, &readable(found), Bytes::new()).is_some()
 }
 
 fn controller_of(found: &RecoveredLog) -> Option<ControllerMachine> {
@@ -161,20 +216,19 @@ fn unapplied(found: &RecoveredLog) -> Option<Vec<Frame>> {
     found.log.frames(indexes).map(Result::ok).collect()
 }
 
-fn events(frames: Vec<Frame>) -> impl Iterator<Item = CommittedEntry> {
-    let events = frames.into_iter().filter(|it| it.kind == FrameKind::Events);
+fn events(frames: &[Frame]) -> impl Iterator<Item = CommittedEntry> {
+    let events = frames.iter().filter(|it| it.kind == FrameKind::Events);
     events.map(|frame| CommittedEntry {
         index: frame.index,
         term: frame.term,
         kind: EntryKind::Events,
         base_offset: frame.base_offset,
-        data: frame.payload,
+        data: frame.payload.clone(),
     })
 }
 
-/// The applied state after the whole log with this `snapshot`, if the group has no other member.
-fn state_at_end(found: &RecoveredLog, snapshot: Bytes) -> Option<AppliedState> {
-    let frames = unapplied(found)?;
+/// The applied state after `frames` with this `snapshot`, if the group has no other member.
+fn state_after(found: &RecoveredLog, frames: &[Frame], snapshot: Bytes) -> Option<AppliedState> {
     let mut applied = found.applied.clone();
     applied.conf_state = Members::conf_state_after(&applied, frames.iter()).ok()?;
     if let Some(last) = frames.last() {

@@ -13,6 +13,7 @@ mod controller_membership;
 mod controller_service;
 mod controller_start;
 mod copies;
+mod creation;
 mod data_directory;
 mod due_moves;
 mod engine;
@@ -43,6 +44,7 @@ mod upkeep;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use creation::lost_creations;
 use engine::Engine;
 pub use error::Error;
 use futures::future::BoxFuture;

@@ -28,7 +28,7 @@ use highwater_machines::{GroupMachine, Hosted};
 use highwater_net::health::Health;
 use highwater_partition::{self as partition, PartitionReplica, PartitionShared};
 use highwater_proto::BrokerId;
-use highwater_storage::{LogId, LogReader, LogSpec, Term};
+use highwater_storage::{LogId, LogReader, Term};
 use highwater_topic::TopicConfig;
 use tokio::sync::watch;
 use tracing::{debug, error, info};
@@ -307,21 +307,13 @@ impl Reconciler {
             location,
             topic_name,
             founders,
-            config,
             ..
         } = &start;
         let log = LogId(location.replica.0);
         let origin = match self.parts.recovered.get(&log) {
             Some(found) => LogSource::Recovered(found.clone()),
             None => LogSource::New {
-                spec: LogSpec {
-                    directory: format!(
-                        "topics/{}/{}-{}",
-                        location.topic_id, location.partition, location.replica.0
-                    ),
-                    max_segment_bytes: crate::remote::max_segment_bytes(&self.parts.config, config),
-                    write_caching: config.caches_writes(),
-                },
+                spec: crate::creation::log_spec(&self.parts.config, &start),
                 members: Members::of_voters(founders.iter().copied()),
                 snapshot: Bytes::new(),
                 // A replica that joins later must not unseat the leader.

@@ -47,6 +47,9 @@ impl Evidence {
 
     /// Whether lost groups may have added to the end of the log, or truncated it.
     pub(super) fn doubts_tail(&self, replay: &LogReplay) -> bool {
+        if replay.is_adopted {
+            return true;
+        }
         self.damaged_group.is_some_and(|group| {
             // Where any log was cached, they may have turned that on for this one.
             replay.was_cached

@@ -15,6 +15,7 @@
 //! How long this takes is bounded by the checkpoint interval: sealed segments are looked up by name
 //! and size, not read.
 
+mod adoption;
 mod bounds;
 mod build;
 mod evidence;
@@ -27,6 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+pub use self::adoption::Creation;
 use self::evidence::Evidence;
 pub(crate) use self::orphans::{OWN_DIRECTORIES, is_marked, remove_remains};
 use self::rebuild::{Rebuilder, Rebuilt};
@@ -132,6 +134,7 @@ pub(crate) fn recover(
     random: Random,
     config: Config,
     identity: Identity,
+    adopted: Vec<Creation>,
 ) -> Result<Recovered> {
     let last_run = RunMark::read(&*fs)?;
     let limits = Limits {
@@ -142,7 +145,9 @@ pub(crate) fn recover(
     // Recovery can use the reserved space too.
     let pool = Arc::new(Pool::open(Arc::clone(&fs), config.pool_bytes)?);
     let restored = Loaded::read(&*fs)?
+        .adopt(adopted)
         .replay(&*fs, last_run)?
+        .without_remains(&*fs)?
         .restore(&fs, &files)?;
     restored.into_store(fs, files, pool, random, config, identity)
 }
@@ -302,7 +307,9 @@ impl Replayed {
             .into_values()
             .map(|replay| rebuilder.rebuild(replay))
             .collect();
-        let logs = rebuilt?;
+        let mut logs = rebuilt?;
+        // Files that are of no use stay only in a directory that belongs to no log.
+        logs.retain(|it| !it.replay.is_adopted || !it.sealed.is_empty());
         rebuilder.sync_segments().map_err(|error| match error {
             segment::Error::Io(error) => Error::Io(error),
             segment::Error::Damaged { reason, .. } => Error::Corrupt {

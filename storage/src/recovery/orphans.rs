@@ -7,7 +7,7 @@
 //! If the journal was intact, a directory without a log stems from a creation that was never
 //! acknowledged, and creating the log again may remove its files ([`remove_remains`]). If metadata
 //! was lost, the directory may hold the records of a log whose creation was lost. It is then marked
-//! ([`mark`]) for later starts, which will no longer see the damage.
+//! ([`mark`]) for later starts, which will no longer see the damage, until a repair adopts it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -150,7 +150,8 @@ fn remove_segments(
     };
     for entry in entries {
         let file = path.join(&entry.name);
-        if !entry.is_dir && entry.name.ends_with(SEGMENT_SUFFIX) && !named.contains(&file) {
+        let is_unnamed = entry.name.ends_with(SEGMENT_SUFFIX) && !named.contains(&file);
+        if !entry.is_dir && (is_unnamed || entry.name == MARK) {
             directory.fs.remove_file(&file)?;
         }
     }

@@ -40,6 +40,8 @@ pub(crate) struct LogReplay {
     pub(crate) was_cached: bool,
     /// Whether frames were found for a segment whose opening record is lost.
     pub(crate) has_strays: bool,
+    /// Whether the record of its creation is lost.
+    pub(crate) is_adopted: bool,
     /// What a record said that contradicts those before it.
     pub(crate) misfit: Option<String>,
     /// The last group with frames of this log, and the last with its hard state.
@@ -109,6 +111,7 @@ impl LogReplay {
             segments,
             skipped: vec![],
             has_strays: false,
+            is_adopted: false,
             misfit: None,
             last_frames_group: 0,
             last_hard_state_group: 0,
@@ -137,6 +140,7 @@ impl LogReplay {
             segments: BTreeMap::new(),
             skipped: vec![],
             has_strays: false,
+            is_adopted: false,
             misfit: None,
             last_frames_group: 0,
             last_hard_state_group: 0,

@@ -104,6 +104,48 @@ def test_a_replica_that_no_checkpoint_knows_keeps_a_log_from_being_repaired(tmp_
         assert "it has other replicas" in shown.stdout
 
 
+@pytest.mark.parametrize("is_started_first", [False, True])
+def test_a_partition_whose_creation_is_lost_keeps_its_records(
+    tmp_path: Path, is_started_first: bool
+) -> None:
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        Client(broker.bootstrap).transact("t", ["first", "aborted", "second"])
+        broker.kill(1)
+        data = tmp_path / "data-1"
+        [segment] = [it for it in data.glob("topics/**/*.segment") if b"second" in it.read_bytes()]
+        name = bytes(segment.parent.relative_to(data))
+        for file in (data / "journal").iterdir():
+            file.write_bytes(file.read_bytes().replace(name, b"!" * len(name)))
+        if is_started_first:
+            broker.start(1)
+            broker.stop(1)
+        shown = attempt(binary("highwater-broker"), "inspect", "--data-dir", data)
+        assert "has lost its creation" in shown.stdout
+        assert "it holds partition 0 of topic t" in repair(tmp_path)
+        broker.start(1)
+        broker.cli("produce t", "third\n")
+        assert committed(broker) == ["first", "second", "third"]
+
+
+def test_what_must_follow_a_repair_is_said_before_it_begins(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 3) as cluster:
+        cluster.cli("topic create t -r 3")
+        Client(cluster.bootstrap).transact("t", ["first"])
+        for topic in ("in-one-entry", "later"):
+            cluster.cli(f"topic create {topic} -r 3")
+            cluster.cli("cluster health --wait")
+        cluster.kill(1)
+        data = tmp_path / "data-1"
+        for file in (data / "journal").iterdir():
+            file.write_bytes(file.read_bytes().replace(b"in-one-entry", b"!" * 12))
+        arguments = ["repair", "--data-dir", data, "--include-replicated"]
+        shown = attempt(binary("highwater-broker"), *arguments).stdout
+        done = repair(tmp_path, "--include-replicated")
+        for advice in ("cannot be fenced", "before any starts"):
+            assert (shown.count(advice), done.count(advice)) == (1, 1), done
+
+
 def test_a_queue_whose_opening_is_lost_is_opened_again(tmp_path: Path) -> None:
     with Highwater(tmp_path) as broker:
         broker.cli("topic create t")

@@ -3,8 +3,12 @@
 use std::sync::Arc;
 
 use clap::Args;
+use highwater_config::Config;
 use highwater_machines::{Aftermath, Settlement};
-use highwater_storage::{Finding, LogId, Offset, Repair};
+use highwater_node::lost_creations;
+use highwater_storage::fs::Fs;
+use highwater_storage::{Finding, LogId, Offset, Repair, Store};
+use tracing::subscriber::{NoSubscriber, with_default};
 
 use super::{Stopped, is_confirmed, open_directory};
 
@@ -39,14 +43,8 @@ fn log_and_offset(text: &str) -> Result<(LogId, Offset), &'static str> {
 
 /// Shows what is lost, and accepts the loss if that is requested and confirmed.
 pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
-    let config = options.stopped.config()?;
-    let fs = Arc::new(open_directory(&config.data_dir)?);
-    let random = Box::new(rand::random::<u64>);
-    let open = match options.accept_loss {
-        true => Repair::plan,
-        false => Repair::dry_run,
-    };
-    let mut plan = open(fs, random, config.storage.to_storage())?;
+    let is_chosen = |log: LogId| options.logs.is_empty() || options.logs.contains(&log.0);
+    let mut plan = plan(&options.stopped.config()?, options.accept_loss, is_chosen)?;
     for named in &options.logs {
         anyhow::ensure!(
             plan.findings().iter().any(|one| one.log.0 == *named),
@@ -54,10 +52,10 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
              command lists those that are"
         );
     }
-    plan.spare(|log, _| !options.logs.is_empty() && !options.logs.contains(&log.0));
+    plan.spare(|log, _| !is_chosen(log));
     let replicated = highwater_machines::replicated_logs(&plan);
     let spared = plan.spare(|log, _| !options.include_replicated && replicated.contains(&log));
-    let image = highwater_machines::latest_image(&plan);
+    let image = highwater_machines::latest_image(plan.logs());
     let names = image.as_ref().map(highwater_machines::log_names);
     let show = |finding: &Finding| match names.as_ref().and_then(|it| it.get(&finding.log)) {
         Some(name) => println!("{finding}\n  it holds {name}"),
@@ -85,6 +83,9 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     }
     plan.findings().iter().for_each(show);
     let settlement = settle(&plan, &options.committed)?;
+    // It is said before the question: after a repair that is killed, the next may find nothing.
+    let expected = Aftermath::expected(&plan, image.as_ref(), &settlement);
+    advise(&expected);
     warn(&plan, options);
     if !options.accept_loss {
         anyhow::bail!(
@@ -96,8 +97,35 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
         anyhow::bail!("no loss was accepted");
     }
     let aftermath = highwater_machines::accept_loss(plan, image.as_ref(), settlement)?;
-    advise(&aftermath);
+    if aftermath != expected {
+        advise(&aftermath);
+    }
+    match aftermath.needs_recovery || expected.needs_recovery {
+        true => println!("the loss is accepted: go on with `highwater-broker recover`"),
+        false => println!("the loss is accepted: start the broker. Readers skip the lost offsets"),
+    }
     Ok(())
+}
+
+/// Reads the data directory, with the chosen logs of those whose creation is lost. Unless it
+/// `writes`, all changes stay in memory.
+pub(super) fn plan(
+    config: &Config,
+    writes: bool,
+    is_chosen: impl Fn(LogId) -> bool,
+) -> anyhow::Result<Repair> {
+    let fs: Arc<dyn Fs> = Arc::new(open_directory(&config.data_dir)?);
+    let random = Box::new(rand::random::<u64>);
+    let look = || Store::dry_run(Arc::clone(&fs), random.clone(), config.storage.to_storage());
+    // Both openings would log the same damage.
+    let mut adopted = lost_creations(config, &with_default(NoSubscriber::new(), look)?);
+    adopted.retain(|it| is_chosen(it.log));
+    let open = match writes {
+        true => Store::open_adopting,
+        false => Store::dry_run_adopting,
+    };
+    let opened = open(fs, random, config.storage.to_storage(), adopted)?;
+    Ok(Repair::of(opened)?)
 }
 
 /// Plans how the transactions at the losses end, and shows those in doubt.
@@ -140,15 +168,7 @@ fn settle(plan: &Repair, committed: &[(LogId, Offset)]) -> anyhow::Result<Settle
     Ok(settlement)
 }
 
-/// What is said before the question: after a repair that is killed, the next may find nothing.
 fn warn(plan: &Repair, options: &AcceptLoss) {
-    if highwater_machines::loses_configs(plan) {
-        println!(
-            "recent changes of topics, users and rules may be undone. An earlier retention would \
-             delete records, so start every broker with --set upkeep.retention=false until you \
-             have checked the configs of all topics"
-        );
-    }
     if options.include_replicated && options.logs.is_empty() && plan.findings().len() > 1 {
         eprintln!(
             "warning: this gives up the records of all these logs, also of those that another \
@@ -158,17 +178,23 @@ fn warn(plan: &Repair, options: &AcceptLoss) {
 }
 
 fn advise(aftermath: &Aftermath) {
+    if aftermath.loses_configs {
+        println!(
+            "recent changes of topics, users and rules may be undone. An earlier retention would \
+             delete records, so start every broker with --set upkeep.retention=false until you \
+             have checked the configs of all topics"
+        );
+    }
     if aftermath.has_unfenced_producers {
         println!(
             "stop all transactional producers before you start the broker. They cannot be fenced \
              from here, and one could commit records that it had aborted, or only a part"
         );
     }
-    match aftermath.needs_recovery {
-        true => println!(
-            "the loss is accepted. Other brokers may have entries that the controller's log here \
-             has lost: stop them all, and run `highwater-broker recover` before any starts"
-        ),
-        false => println!("the loss is accepted: start the broker. Readers skip the lost offsets"),
+    if aftermath.needs_recovery {
+        println!(
+            "other brokers may have entries that the controller's log here has lost: once the loss \
+             is accepted, stop them all, and run `highwater-broker recover` before any starts"
+        );
     }
 }

@@ -248,7 +248,8 @@ fn a_preview_finds_what_a_repair_finds_and_changes_nothing() {
         let fs = crash(&fs, CrashMode::Process);
         harm(&fs);
         let files = fs.files();
-        let found = Repair::preview(Arc::new(fs.clone()), Box::new(|| 7), config()).unwrap();
+        let opened = Store::dry_run(Arc::new(fs.clone()), Box::new(|| 7), config());
+        let found = opened.and_then(Repair::of).unwrap().findings().to_vec();
         assert!(fs.files() == files);
         let plan = Repair::plan(Arc::new(fs), Box::new(|| 7), config()).unwrap();
         assert_eq!((&found[..], found.len()), (plan.findings(), count));

@@ -1,7 +1,7 @@
 //! Going on without what is lost.
 
 use super::*;
-use crate::{Finding, Repair};
+use crate::{Creation, Finding, Repair};
 
 fn plan(fs: &SimFs) -> Repair {
     Repair::plan(Arc::new(fs.clone()), Box::new(|| 77), config()).unwrap()
@@ -115,6 +115,61 @@ fn log_whose_creation_is_lost_is_not_created_again_over_its_files() {
         .unwrap();
     fs.remove_dir(Path::new(&directory)).unwrap();
     create(&open(&fs).store, 7);
+}
+
+/// Log 7 with 90 batches in several segments. The journal has lost its creation.
+fn without_creation() -> SimFs {
+    let fs = SimFs::new(1);
+    let opened = open(&fs);
+    let mut log = create(&opened.store, 7);
+    for index in 1..=90 {
+        append_synced(&opened.store, &mut log, &[batch(index, 1, 1000)]);
+    }
+    opened.store.heartbeat_journal().unwrap();
+    drop((opened, log));
+    super::damage::flip_in_journal(&fs, b"topics/t/7");
+    fs
+}
+
+fn adopting(fs: &SimFs) -> Opened {
+    let creation = Creation {
+        log: LogId(7),
+        spec: spec("t/7"),
+        applied: AppliedState::default(),
+    };
+    Store::open_adopting(
+        Arc::new(fs.clone()),
+        Box::new(|| 77),
+        config(),
+        vec![creation],
+    )
+    .unwrap()
+}
+
+#[test]
+fn an_adopted_log_has_its_records_and_stays_damaged_until_its_repair() {
+    for earlier_starts in 0..3 {
+        let fs = without_creation();
+        (0..earlier_starts).for_each(|_| assert!(open(&fs).logs.is_empty()));
+        assert!(adopting(&fs).unknown_directories.is_empty());
+        assert_eq!(fs.len(Path::new("topics/t/7/unclaimed")).unwrap(), None);
+        let (findings, opened) = repaired(&crash(&fs, CrashMode::PowerDropped));
+        assert!(findings[0].unknown_tail && findings[0].missing.is_empty());
+        let expected = Vec::from_iter((1..=90).map(|index| (index, 1, 2 * (index - 1))));
+        assert_eq!(entries(&opened.logs[0].log), expected);
+    }
+}
+
+#[test]
+fn files_without_the_first_or_without_a_mark_are_kept_and_not_adopted() {
+    for name in ["0000000001.segment", "unclaimed"] {
+        let fs = without_creation();
+        drop(open(&fs));
+        fs.remove_file(&Path::new("topics/t/7").join(name)).unwrap();
+        let files = files_in(&fs, "topics/t/7");
+        assert_eq!(adopting(&fs).unknown_directories, ["topics/t/7"]);
+        assert_eq!(files_in(&fs, "topics/t/7"), files);
+    }
 }
 
 /// Also where the hole ends one full segment and the next begins right behind it, and where it is a

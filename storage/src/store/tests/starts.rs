@@ -180,7 +180,8 @@ fn a_repair_loses_only_what_was_cut_off() {
 fn a_dry_run_of_a_repair_changes_no_file() {
     let fs = disk_with_cut_segment(5000);
     let before = fs.files();
-    let plan = Repair::dry_run(Arc::new(fs.clone()), Box::new(|| 77), config()).unwrap();
+    let opened = Store::dry_run(Arc::new(fs.clone()), Box::new(|| 77), config());
+    let plan = opened.and_then(Repair::of).unwrap();
     assert_eq!(plan.findings()[0].missing[0].from, RaftIndex(3));
     assert!(fs.files() == before);
 }
