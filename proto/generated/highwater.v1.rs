@@ -72,6 +72,9 @@ pub struct DescribeUsersResponse {
     /// By name.
     #[prost(message, repeated, tag = "1")]
     pub users: ::prost::alloc::vec::Vec<User>,
+    /// The principals in `auth.super_users` of the broker that answers.
+    #[prost(string, repeated, tag = "2")]
+    pub super_users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A change of one user.
 #[derive(Clone, PartialEq, ::prost::Message)]

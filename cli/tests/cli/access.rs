@@ -139,6 +139,8 @@ async fn a_mistyped_block_or_rule_is_not_called_in_force() {
 async fn a_super_user_is_not_demoted_silently() {
     let guarded = Guarded::start_with(|it| it.auth.super_users = "User:ada".into()).await;
     guarded.assert_doubted("user demote ada", "auth.super_users");
+    let (_, users, _) = guarded.run("user list");
+    assert!(users.contains("\nada    super-user  active"), "{users}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use highwater_access::wire::Wire;
 use highwater_access::{
-    Explanation, Login, Operation, Outcome, Quota, QuotaChange, Resource, Rule, RuleFilter,
-    RulesChange, User, UserAction, Verifier,
+    Explanation, Login, Operation, Outcome, Principal, Quota, QuotaChange, Resource, Rule,
+    RuleFilter, RulesChange, User, UserAction, Verifier,
 };
 use highwater_auth::Secret;
 use highwater_proto::{ApiError, Reason, v1};
@@ -53,7 +53,7 @@ impl NewUser {
 impl Admin {
     /// All stored users, or the one with this name. Their verifiers have no keys.
     pub async fn users(&self, name: Option<&str>) -> Result<Vec<User>, Error> {
-        self.describe_users(name, false).await
+        decode(self.describe_users(name, false).await?.users)
     }
 
     /// All stored users with the keys of their verifiers, to copy them to another cluster. A broker
@@ -62,25 +62,31 @@ impl Admin {
     /// # Errors
     /// `CLUSTER_AUTHORIZATION_FAILED` unless the caller is logged in as an administrator.
     pub async fn users_with_keys(&self) -> Result<Vec<User>, Error> {
-        self.describe_users(None, true).await
+        decode(self.describe_users(None, true).await?.users)
+    }
+
+    /// Those whom `auth.super_users` makes administrators, stored or not. A broker of version 0.1.1
+    /// names none.
+    pub async fn super_users(&self) -> Result<Vec<Principal>, Error> {
+        let names = self.describe_users(None, false).await?.super_users;
+        Ok(names.iter().flat_map(|name| name.parse()).collect())
     }
 
     async fn describe_users(
         &self,
         name: Option<&str>,
         with_keys: bool,
-    ) -> Result<Vec<User>, Error> {
+    ) -> Result<v1::DescribeUsersResponse, Error> {
         let request = v1::DescribeUsersRequest {
             name: name.map(str::to_owned),
             with_keys,
         };
-        let found = ask!(
+        ask!(
             self,
             AccessServiceClient.describe_users,
             request,
             Repeat::Safe
-        )?;
-        decode(found.users)
+        )
     }
 
     /// Creates a user.

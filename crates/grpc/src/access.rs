@@ -35,7 +35,11 @@ impl Access {
             true => self.0.users_with_keys(&caller, name).await?.encode(),
             false => self.0.users(&caller, name).await?.encode(),
         };
-        Ok(Response::new(v1::DescribeUsersResponse { users }))
+        let super_users = Vec::from_iter(self.0.config.auth.super_users().map(String::from));
+        Ok(Response::new(v1::DescribeUsersResponse {
+            users,
+            super_users,
+        }))
     }
 
     pub(crate) async fn alter_user(

@@ -92,11 +92,10 @@ async fn probe(admin: &Admin, who: &Principal) -> Option<Explanation> {
     answer.await.ok()
 }
 
-/// A note if a user who was demoted is still an administrator.
+/// A note if a user who is demoted stays an administrator.
 pub(super) async fn of_demotion(admin: &Admin, name: &str) -> Option<String> {
     let who = Principal::user(name).ok()?;
-    let answer = probe(admin, &who).await?;
-    (answer.is_enforced && answer.verdict == Verdict::Administrator)
+    (admin.super_users().await.ok()?.contains(&who))
         .then(|| format!("{who} stays an administrator until it is taken out of auth.super_users"))
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use highwater_auth::Secret;
-use highwater_client::access::{Mechanism, NewUser, User, UserAction};
+use highwater_client::access::{Mechanism, NewUser, Principal, User, UserAction};
 use highwater_terminal::Table;
 use jiff::{Span, SpanRelativeTo, Timestamp};
 use serde::Serialize;
@@ -85,6 +85,7 @@ pub(crate) struct Create {
 struct Listed {
     name: String,
     admin: bool,
+    super_user: bool,
     blocked: bool,
     mechanisms: Vec<&'static str>,
     old_password_until_ms: Option<i64>,
@@ -117,7 +118,7 @@ pub(super) async fn run(command: Command, context: &CommandContext) -> Result<()
             _ => Doubts::default(),
         };
         let outcome = admin.alter_user(&name, action).await?;
-        if demotes && outcome.pending_on.is_empty() {
+        if demotes {
             doubts
                 .notes
                 .extend(doubts::of_demotion(&admin, &name).await);
@@ -174,11 +175,11 @@ async fn set_password(
 }
 
 async fn list(context: &CommandContext) -> Result<(), Failure> {
-    let users = ask(context, "cannot list the users", async |admin| {
-        admin.users(None).await
+    let (users, super_users) = ask(context, "cannot list the users", async |admin| {
+        tokio::try_join!(admin.users(None), admin.super_users())
     })
     .await?;
-    let users: Vec<_> = users.iter().map(listed).collect();
+    let users: Vec<_> = users.iter().map(|it| listed(it, &super_users)).collect();
     let text = || {
         let mut table = Table::new(["NAME", "ROLE", "STATE", "PASSWORD", "OLD-PASSWORD-UNTIL"]);
         for user in &users {
@@ -187,7 +188,11 @@ async fn list(context: &CommandContext) -> Result<(), Failure> {
                 .map(|ms| Timestamp::from_second(ms / 1000).unwrap_or(Timestamp::MAX));
             table.row([
                 &user.name,
-                &if user.admin { "admin" } else { "user" },
+                &match (user.super_user, user.admin) {
+                    (true, _) => "super-user",
+                    (false, true) => "admin",
+                    (false, false) => "user",
+                },
                 &if user.blocked { "blocked" } else { "active" },
                 &if user.mechanisms.is_empty() {
                     "no"
@@ -202,13 +207,16 @@ async fn list(context: &CommandContext) -> Result<(), Failure> {
     context.answer(text, || &users)
 }
 
-fn listed(user: &User) -> Listed {
+fn listed(user: &User, super_users: &[Principal]) -> Listed {
     let current = Mechanism::ALL
         .iter()
         .filter_map(|one| user.current_verifier(*one));
     Listed {
         name: user.name.clone(),
         admin: user.is_admin,
+        super_user: super_users
+            .iter()
+            .any(|it| it.user_name() == Some(&user.name)),
         blocked: user.is_blocked,
         mechanisms: current.map(|one| one.mechanism.name()).collect(),
         old_password_until_ms: user.verifiers.iter().find_map(|one| one.valid_until_ms),
