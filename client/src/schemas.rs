@@ -286,6 +286,16 @@ impl Schemas {
         ask!(self, Service.alter_schema_settings, request, Repeat::Safe).map(drop)
     }
 
+    /// Takes over from a registry that is lost: skips the ids that it may have given out, and sets
+    /// [`Mode::ReadWrite`]. Returns the id above which new schemas get theirs.
+    ///
+    /// # Errors
+    /// `POLICY_VIOLATION` if the registry is read-only.
+    pub async fn finish_import(&self) -> Result<u32, Error> {
+        let request = v1::FinishSchemaImportRequest {};
+        Ok(ask!(self, Service.finish_schema_import, request, Repeat::Safe)?.skipped_to)
+    }
+
     async fn remove(
         &self,
         subject: &str,

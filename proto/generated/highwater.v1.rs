@@ -11678,6 +11678,16 @@ pub struct AlterSchemaSettingsRequest {
 /// The change is made.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterSchemaSettingsResponse {}
+/// Ends an import whose source is lost.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishSchemaImportRequest {}
+/// The registry takes new schemas.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishSchemaImportResponse {
+    /// Their ids are above this one.
+    #[prost(uint32, tag = "1")]
+    pub skipped_to: u32,
+}
 /// Generated client implementations.
 pub mod schema_service_client {
     #![allow(
@@ -12008,6 +12018,34 @@ pub mod schema_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Takes over from a registry that is lost: skips the ids that it may have given out, and sets the
+        /// mode `READWRITE`, in one step. Each call skips more ids.
+        pub async fn finish_schema_import(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FinishSchemaImportRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FinishSchemaImportResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::SizedCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/FinishSchemaImport",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.SchemaService", "FinishSchemaImport"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -12094,6 +12132,15 @@ pub mod schema_service_server {
             request: tonic::Request<super::AlterSchemaSettingsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::AlterSchemaSettingsResponse>,
+            tonic::Status,
+        >;
+        /// Takes over from a registry that is lost: skips the ids that it may have given out, and sets the
+        /// mode `READWRITE`, in one step. Each call skips more ids.
+        async fn finish_schema_import(
+            &self,
+            request: tonic::Request<super::FinishSchemaImportRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FinishSchemaImportResponse>,
             tonic::Status,
         >;
     }
@@ -12574,6 +12621,52 @@ pub mod schema_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AlterSchemaSettingsSvc(inner);
+                        let codec = crate::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/FinishSchemaImport" => {
+                    #[allow(non_camel_case_types)]
+                    struct FinishSchemaImportSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::FinishSchemaImportRequest>
+                    for FinishSchemaImportSvc<T> {
+                        type Response = super::FinishSchemaImportResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FinishSchemaImportRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::finish_schema_import(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FinishSchemaImportSvc(inner);
                         let codec = crate::SizedCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

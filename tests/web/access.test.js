@@ -210,23 +210,26 @@ test("a reference is readable through what uses it, and opens nothing else", asy
   assert.equal(audit.match(/"schema_registered".*"own-value"/g).length, 1);
 });
 
-test("a finish of schemas must see every subject, and every user sees its skip", async (t) => {
+test("a finish of schemas counts from hidden subjects too, and every user sees its skip", async (t) => {
   const own = await Cluster.start({ count: 1, logins: true });
   t.after(() => own.stop());
   await own.cli(`user create op --new-password-file ${own.passwordFile}`);
   await own.cli("grant op alter cluster");
-  await own.cli("schema add hidden - --type avro", '"int"');
+  await own.cli("schema config --mode import");
+  const body = { schema: '"int"', id: 1_000_000_000 };
+  assert.equal((await own.registry("POST /subjects/hidden/versions", { body })).status, OK);
   const login = `--brokers ${own.addresses} --user op --password-file ${own.passwordFile}`;
-  const finish = own.spawn("highwater", `${login} schema import --finish`.split(" "));
-  assert.match(Buffer.concat(await finish.stderr.toArray()).toString(), /must see every subject/);
+  const finish = own.spawn("highwater", `${login} schema import --finish --format json`.split(" "));
+  const { skipped_to: id } = JSON.parse(Buffer.concat(await finish.stdout.toArray()));
+  assert.ok(id >= body.id + 10_000, `${id}`);
   assert.equal((await own.registry("GET /mode")).json.mode, "READWRITE");
+  const audit = readFileSync(join(own.folder, "audit-1"), "utf8");
+  assert.match(audit, new RegExp(`"schema_import_finished".*${id}`));
 
-  const finished = await own.cli("schema import --finish --format json");
-  assert.equal(JSON.parse(finished).skipped_to, 10_001);
   const seen = async (path) => (await own.registry(`GET ${path}`, { user: "op" })).json;
   const skips = "__highwater_skipped_ids";
   assert.deepEqual(await seen("/subjects?deleted=true"), [skips]);
-  assert.equal((await seen(`/subjects/${skips}/versions/10001?deleted=true`)).id, 10_001);
+  assert.equal((await seen(`/subjects/${skips}/versions/${id}?deleted=true`)).id, id);
   assert.equal((await seen("/config/__highwater_finished_import")).normalize, true);
   const purge = await own.registry(`DELETE /subjects/${skips}?permanent=true`, { user: "op" });
   assert.equal(purge.status, REFUSED);

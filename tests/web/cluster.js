@@ -62,7 +62,8 @@ export class Cluster {
   /** With `logins`, the administrator is `admin`. */
   static async start({ count = 3, logins = false, settings = () => ({}) } = {}) {
     const cluster = new Cluster();
-    process.once("exit", () => cluster.killAll());
+    cluster.atExit = () => cluster.killAll();
+    process.once("exit", cluster.atExit);
     cluster.logins = logins;
     cluster.passwordFile = cluster.write("password", PASSWORD);
     for (let id = 1; id <= count; id += 1) {
@@ -135,6 +136,7 @@ export class Cluster {
     const ending = [...this.children].map((child) => once(child, "exit"));
     this.killAll();
     await Promise.all(ending);
+    process.off("exit", this.atExit);
     rmSync(this.folder, { recursive: true });
   }
 

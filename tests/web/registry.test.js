@@ -189,6 +189,17 @@ test("a filter passes over no record while the registry does not answer", async 
   tail.close();
 });
 
+/** Returns the id that it skips to. */
+async function finish(site) {
+  return JSON.parse(await site.cli("schema import --finish --format json")).skipped_to;
+}
+
+async function addAt(site, subject, schema) {
+  return (await ask(`POST /subjects/${subject}/versions`, { schema }, 1, site)).id;
+}
+
+const getAt = (site, path) => ask(`GET ${path}`, undefined, 1, site);
+
 test("an import keeps ids, reports clashes before it writes, follows, and can be undone by an export", async (t) => {
   const other = await Cluster.start({ count: 1 });
   t.after(() => other.stop());
@@ -283,26 +294,25 @@ test("a follower revives versions, unsets levels, takes a subject anew, and doub
   assert.deepEqual(await here("GET /subjects"), ["a", "b"]);
 
   await source.kill(1);
-  await target.cli("schema import --finish");
+  const skip = await finish(target);
   await until("the follower's end", () => told.includes("so the copy ends"));
   const { id } = await ask("POST /subjects/c/versions", { schema: '"bytes"' }, 1, target);
   assert.deepEqual(
     [id, await here("GET /subjects?deleted=true")],
-    [10_004, [SKIPS, "a", "b", "c"]],
+    [skip + 1, [SKIPS, "a", "b", "c"]],
   );
 
   await source.boot(1);
   await assert.rejects(target.cli(`${line} --follow`), /was finished/);
   await target.cli(line);
   await target.cli("schema config a --mode readwrite");
-  await assert.rejects(target.cli(`${line} --follow`), /a is READWRITE/);
-  await target.cli("schema config a --unset mode");
   told = "";
   const again = target.begin(`${line} --follow`.split(" "));
   again.stderr.on("data", (piece) => {
     told += piece;
   });
   await until("the next follower", () => told.includes("0 versions copied"));
+  assert.equal(await ask("POST /subjects/a/versions", { schema: '"long"' }, 1, target), 42205);
   again.kill("SIGINT");
   await once(again, "exit");
 
@@ -313,34 +323,50 @@ test("a follower revives versions, unsets levels, takes a subject anew, and doub
 test("no id is given out twice in two failovers, and the way back keeps what stayed behind", async (t) => {
   const [east, west] = [await Cluster.start({ count: 1 }), await Cluster.start({ count: 1 })];
   t.after(() => Promise.all([east.stop(), west.stop()]));
-  const add = async (site, subject, schema) =>
-    (await ask(`POST /subjects/${subject}/versions`, { schema }, 1, site)).id;
-  const get = (site, path) => ask(`GET ${path}`, undefined, 1, site);
-  await add(east, "a", '"int"');
+  await addAt(east, "a", '"int"');
   await west.cli(`schema import --from ${east.url("")}`);
-  await add(east, "a", '"long"');
-  await west.cli("schema import --finish");
+  await addAt(east, "a", '"long"');
+  const first = await finish(west);
   await assert.rejects(east.cli(`schema export --to ${west.url("")} --follow`), /was finished/);
 
   await east.cli(`schema import --from ${west.url("")}`);
-  const behind = [await add(west, "a", '"float"'), await add(west, "a", '"double"')];
-  await east.cli("schema import --finish");
-  assert.deepEqual([...behind, await add(east, "b", '"bytes"')], [10_002, 10_003, 20_002]);
+  const behind = [await addAt(west, "a", '"float"'), await addAt(west, "a", '"double"')];
+  const second = await finish(east);
+  assert.ok(second >= first + 10_000, `${first} ${second}`);
+  assert.deepEqual(
+    [...behind, await addAt(east, "b", '"bytes"')],
+    [first + 1, first + 2, second + 1],
+  );
 
   const wrongWay = east.cli(`schema import --from ${west.url("")}`);
-  await assert.rejects(wrongWay, /a:2 has the id 10002, in the target 2/);
+  await assert.rejects(wrongWay, new RegExp(`a:2 has the id ${behind[0]}, in the target 2`));
   await east.cli(`schema export --to ${west.url("")}`);
-  assert.equal((await get(west, "/subjects/a/versions/latest")).id, 2);
+  assert.equal((await getAt(west, "/subjects/a/versions/latest")).id, 2);
   for (const id of behind) {
-    assert.deepEqual(await get(west, `/schemas/ids/${id}/subjects?deleted=true`), ["a"]);
+    assert.deepEqual(await getAt(west, `/schemas/ids/${id}/subjects?deleted=true`), ["a"]);
   }
   await east.cli(`schema import --from ${west.url("")}`);
   const all = "/schemas?deleted=true";
-  assert.deepEqual(await get(west, all), await get(east, all));
+  assert.deepEqual(await getAt(west, all), await getAt(east, all));
+});
 
-  await west.cli("schema import --finish");
-  await west.cli("schema import --finish");
-  assert.equal(await add(west, "c", '"string"'), 40_003);
+test("two registries that have both finished give out different ids, and can be merged", async (t) => {
+  const [east, west] = [await Cluster.start({ count: 1 }), await Cluster.start({ count: 1 })];
+  t.after(() => Promise.all([east.stop(), west.stop()]));
+  const copy = (from, to) => to.cli(`schema import --from ${from.url("")}`);
+  await addAt(east, "a", '"int"');
+  await copy(east, west);
+  await Promise.all([finish(west), finish(east)]);
+  const [left, kept] = [await addAt(west, "a", '"long"'), await addAt(east, "a", '"float"')];
+  await assert.rejects(copy(east, west), /1 conflict;.*a:2 has the id/s);
+  await assert.rejects(copy(west, east), /1 conflict;.*a:2 has the id/s);
+  await ask("DELETE /subjects/a/versions/2", undefined, 1, west);
+  await copy(east, west);
+  await copy(west, east);
+  for (const site of [east, west]) {
+    assert.equal((await getAt(site, "/subjects/a/versions/latest")).id, kept);
+    assert.equal((await getAt(site, `/schemas/ids/${left}`)).schema, '"long"');
+  }
 });
 
 test("an import names the settings that it cannot copy", async (t) => {

@@ -173,6 +173,7 @@ pub fn routes(operations: &Operations, stop: &CancellationToken) -> Routes {
             DeleteSchemaVersions: delete_schema_versions,
             GetSchemaSettings: get_schema_settings,
             AlterSchemaSettings: alter_schema_settings,
+            FinishSchemaImport: finish_schema_import,
         }
         ScrubService for Scrub(operations.scrubbing.clone()) => { Scrub: scrub }
         SlowLogService for SlowLog(cluster()) => { ListSlowOperations: list_slow_operations }

@@ -145,6 +145,14 @@ impl Schemas {
         self.0.alter(&caller, change).await?;
         Ok(Response::new(v1::AlterSchemaSettingsResponse {}))
     }
+
+    pub(crate) async fn finish_schema_import(
+        &self,
+        request: Request<v1::FinishSchemaImportRequest>,
+    ) -> Result<Response<v1::FinishSchemaImportResponse>, Status> {
+        let skipped_to = self.0.finish_import(&caller(&request)?).await?;
+        Ok(Response::new(v1::FinishSchemaImportResponse { skipped_to }))
+    }
 }
 
 fn definition(message: Option<v1::SchemaDefinition>) -> Result<Definition, ApiError> {

@@ -14,6 +14,7 @@ use highwater_net::audit::{Change, Event};
 use highwater_proto::{ApiError, Reason};
 use highwater_registry::{Decider, Decision, Error, Missing, Registry};
 pub use highwater_registry::{Registration, SettingsChange};
+use highwater_schema::failover::{FINISHED, SKIPS};
 use highwater_schema::{Definition, Mode, Part, Registered, SchemaId, Settings, Version};
 pub use store::SchemaStore;
 use tokio::time::Instant;
@@ -240,6 +241,16 @@ impl Schemas {
         self.change(caller, |_| Ok(()), decide, audit).await
     }
 
+    /// Ends an import whose source is lost. Returns the id above which new schemas get theirs.
+    pub async fn finish_import(&self, caller: &Caller) -> Result<u32, ApiError> {
+        let controller = self.0.controller();
+        confirm(controller, caller, Permission::Alter, Resource::Cluster).await?;
+        let audit =
+            |id: &u32| caller.change("schema_import_finished", |it| it.with("skipped_to", *id));
+        let decide = |decider: &Decider<'_>| decider.finish_import(rand::random());
+        self.change(caller, |_| Ok(()), decide, audit).await
+    }
+
     async fn newest(&self, caller: &Caller) -> Result<Arc<Registry>, ApiError> {
         Ok(self.0.newest(deadline(caller)).await?.registry)
     }
@@ -308,13 +319,9 @@ fn can_read(caller: &Caller, subject: &str) -> bool {
     is_public(subject) || caller.can(Permission::Describe, topic)
 }
 
-/// The subjects in which `schema import --finish` notes a failover. A copy that could not see them
-/// would give out the same ids again at the next one.
+/// Every copy must learn of a failover, whatever the rights of its user.
 fn is_public(subject: &str) -> bool {
-    matches!(
-        subject,
-        "__highwater_skipped_ids" | "__highwater_finished_import"
-    )
+    matches!(subject, SKIPS | FINISHED)
 }
 
 fn check_rule_age(caller: &Caller) -> Result<(), ApiError> {

@@ -14,6 +14,7 @@ mod compatibility;
 mod decider;
 mod deletion;
 mod error;
+mod failover;
 mod follower;
 mod record;
 mod registration;

@@ -11,7 +11,7 @@ use crate::error::{Error, Missing};
 use crate::record::{Key, StoredSchema, StoredVersion, Value, guid_of};
 
 /// Clients hold ids and versions in signed numbers of 32 bits.
-const MAX_NUMBER: u32 = i32::MAX.unsigned_abs();
+pub(crate) const MAX_NUMBER: u32 = i32::MAX.unsigned_abs();
 /// Bytes of a schema's metadata, and of the name in a reference.
 const MAX_METADATA_BYTES: usize = 64 << 10;
 const MAX_NAME_BYTES: usize = 1024;
@@ -162,7 +162,26 @@ impl Decider<'_> {
         number: u32,
         schema: Registered,
     ) -> Result<Decision<(Version, Registered)>, Error> {
-        let (id, is_deleted) = (schema.id, false);
+        let version = Version {
+            subject: subject.to_owned(),
+            version: number,
+            id: schema.id,
+            format: schema.definition.format,
+            is_deleted: false,
+        };
+        let edits = self.addition(subject, number, &schema, version.is_deleted)?;
+        self.decide(&edits, (version, schema))
+    }
+
+    /// What gives a subject the version `number` with this schema.
+    pub(crate) fn addition(
+        &self,
+        subject: &str,
+        number: u32,
+        schema: &Registered,
+        is_deleted: bool,
+    ) -> Result<Edits, Error> {
+        let id = schema.id;
         if id.max(number) > MAX_NUMBER {
             let problem = format!("ids and versions end at {MAX_NUMBER}");
             return Err(Error::InvalidVersion(problem));
@@ -184,14 +203,7 @@ impl Decider<'_> {
         }
         let stored = Value::Version(StoredVersion { id, is_deleted });
         edits.push((Key::Version(subject.to_owned(), number), Some(stored)));
-        let version = Version {
-            subject: subject.to_owned(),
-            version: number,
-            id,
-            format: schema.definition.format,
-            is_deleted,
-        };
-        self.decide(&edits, (version, schema))
+        Ok(edits)
     }
 
     fn next_version(&self, subject: &str) -> u32 {

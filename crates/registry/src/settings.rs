@@ -36,7 +36,10 @@ impl Registry {
     pub fn effective_settings(&self, subject: &str) -> Settings {
         let of_all = self.settings("");
         let mut settings = self.settings(subject).or(of_all).or(DEFAULTS);
-        if of_all.mode == Some(Mode::ReadOnlyOverride) {
+        // Ids belong to all subjects, so during an import none may give them out.
+        if let (Some(Mode::ReadOnlyOverride), _) | (Some(Mode::Import), Some(Mode::ReadWrite)) =
+            (of_all.mode, settings.mode)
+        {
             settings.mode = of_all.mode;
         }
         settings

@@ -7,6 +7,8 @@ use proptest::prelude::*;
 
 use super::*;
 
+mod failover;
+
 /// A log, which may be compacted or cut.
 #[derive(Default)]
 struct Log {
@@ -337,6 +339,12 @@ fn modes_refuse_changes_and_still_find_what_is_there() {
     );
     scene.set("s", mode(Mode::ReadWrite), false).unwrap();
     assert_eq!(scene.register("s", record("aB")), Ok((2, 2)));
+    scene.set("", mode(Mode::Import), true).unwrap();
+    assert_eq!(scene.register("s", record("aC")), Err(42205));
+    assert_eq!(
+        scene.register_as("s", record("aD"), None, Some(9)),
+        Ok((3, 9))
+    );
     scene.set("", mode(Mode::ReadOnlyOverride), false).unwrap();
     assert_eq!(scene.register("s", record("aC")), Err(42205));
 }

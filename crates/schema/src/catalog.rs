@@ -256,7 +256,8 @@ named! {
         ReadOnly = "READONLY",
         /// The same, also for subjects with a mode of their own.
         ReadOnlyOverride = "READONLY_OVERRIDE",
-        /// New versions bring their ids, and are not checked.
+        /// New versions bring their ids, and are not checked. On a registry, it also holds for
+        /// subjects that are set to [`ReadWrite`](Self::ReadWrite).
         Import = "IMPORT",
     }
 }

@@ -8,6 +8,7 @@
 mod avro;
 mod catalog;
 mod error;
+pub mod failover;
 mod framing;
 mod json;
 pub mod limits;

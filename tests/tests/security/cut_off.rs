@@ -222,6 +222,8 @@ fn changes(ada: &Ada) -> Vec<Asking<'_>> {
             DeleteSchemaVersionsRequest { subject: "t-value".to_owned(), }),
         asking!(ada, schema_service_client::SchemaServiceClient.alter_schema_settings,
             AlterSchemaSettingsRequest {}),
+        asking!(ada, schema_service_client::SchemaServiceClient.finish_schema_import,
+            FinishSchemaImportRequest {}),
         asking!(ada, upkeep_service_client::UpkeepServiceClient.alter_cluster_config,
             AlterClusterConfigRequest {}),
         asking!(ada, upkeep_service_client::UpkeepServiceClient.set_maintenance,

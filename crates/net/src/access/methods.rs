@@ -173,6 +173,10 @@ pub const METHODS: &[(&str, Access)] = &[
         Topic(Alter),
     ),
     ("/highwater.v1.SchemaService/FindSchema", Topic(Describe)),
+    (
+        "/highwater.v1.SchemaService/FinishSchemaImport",
+        Cluster(Alter),
+    ),
     ("/highwater.v1.SchemaService/GetSchema", Topic(Describe)),
     (
         "/highwater.v1.SchemaService/GetSchemaSettings",

@@ -9,12 +9,12 @@ use clap::Args;
 use highwater_client::schemas::{
     Mode, Registered, Registration, SchemaId, Schemas, Setting, Settings, Version,
 };
+use highwater_schema::failover::FINISHED;
 use highwater_terminal::{Summary, counted};
 use serde::Serialize;
 
 use super::displacement::Displacement;
-use super::failover::{self, FINISHED};
-use super::plan::{Contents, Plan, Registry, WHAT};
+use super::plan::{Contents, Deletion, Plan, Registry, WHAT};
 use super::remote::{RemoteOptions, parse_url};
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -87,7 +87,8 @@ pub(super) async fn import(asked: ImportOptions, context: &CommandContext) -> Re
     if let Some(remote) = remote {
         return copy(&remote, &own, options, context).await;
     }
-    let id = failover::finish(&own).await?;
+    let finished = own.finish_import().await;
+    let id = finished.map_err(|error| explain("cannot finish the import", &error))?;
     let text = || format!("the import is finished: new schemas get ids above {id}\n");
     context.answer(text, || Copied {
         skipped_to: Some(id),
@@ -184,11 +185,6 @@ impl Copying<'_> {
         self.is_importing = is_importing && !self.options.dry_run;
         if self.was_finished() {
             return Ok(());
-        }
-        if let Some(subject) = to.open_subject().filter(|_| self.options.follow) {
-            let why = format!("the target's {subject} is READWRITE, and would still give out ids");
-            let remedy = "unset that there: highwater schema config SUBJECT --unset mode";
-            return Err(Failure::new(WHAT, why).remedy(remedy));
         }
         let from = from?;
         let plan = Plan::of(&from, &to, self.seen.as_ref())?;
@@ -318,14 +314,13 @@ impl Registry for Schemas {
         (registering.await.map(drop)).map_err(|error| explain(what, &error))
     }
 
-    async fn delete(&self, version: &Version) -> Result<(), Failure> {
-        let deleted = Self::delete(self, &version.subject, Some(version.version)).await;
+    async fn delete(&self, version: &Version, deletion: Deletion) -> Result<(), Failure> {
+        let (subject, number) = (&version.subject, Some(version.version));
+        let deleted = match deletion {
+            Deletion::Soft => Self::delete(self, subject, number).await,
+            Deletion::Permanent => self.delete_permanently(subject, number).await,
+        };
         deleted.map(drop).map_err(|error| explain(WHAT, &error))
-    }
-
-    async fn purge(&self, version: &Version) -> Result<(), Failure> {
-        let deleted = self.delete_permanently(&version.subject, Some(version.version));
-        (deleted.await.map(drop)).map_err(|error| explain(WHAT, &error))
     }
 
     async fn is_finished(&self) -> Result<bool, Failure> {

@@ -4,9 +4,9 @@
 use std::cmp::Reverse;
 
 use highwater_client::schemas::{Registered, Version};
+use highwater_schema::failover::SKIPS;
 
-use super::failover::SKIPS;
-use super::plan::{Contents, Registry};
+use super::plan::{Contents, Deletion, Registry};
 use crate::failure::Failure;
 
 /// What is added to the number of such a version.
@@ -24,29 +24,21 @@ impl<'a> Displacement<'a> {
     /// left behind. After a failover the subject's later versions go first, or one would be latest.
     pub(super) fn all(from: &Contents, to: &'a Contents, seen: Option<&Contents>) -> Vec<Self> {
         let seen = seen.filter(|seen| from.continues(seen));
-        let takeover = last_skip(from).filter(|id| Some(*id) >= last_skip(to));
+        let takeover = takeover(from, to);
         let is_left_behind = |it: &Version| takeover.is_some_and(|id| it.id < id);
-        let hides_newer = |old: &Version| {
-            let is_below = |it: &&Version| it.subject == old.subject && it.version < old.version;
-            let mut below = from.versions().filter(is_below);
-            // A new version may have an old id, that of the same schema in another subject.
-            let is_new = |it: &Version| !is_left_behind(it) || !to.has(it);
-            is_left_behind(old) && below.any(|it| !it.is_deleted && is_new(it))
+        // A new version may have an old id, that of the same schema in another subject.
+        let is_new = |it: &Version| match to.version(&it.subject, it.version) {
+            Some(own) if own.id != it.id => true,
+            own => !it.is_deleted && (own.is_none() || !is_left_behind(it)),
         };
-        let (mut all, mut abandoned_subject) = (Vec::new(), None);
-        for old in to.versions() {
-            let makes_way = match from.version(&old.subject, old.version) {
-                Some(other) if other.id == old.id => false,
-                Some(_) if is_left_behind(old) => {
-                    abandoned_subject = Some(&old.subject);
-                    true
-                }
-                Some(_) => old.is_deleted || seen.is_some_and(|seen| seen.has(old)),
-                None if old.is_deleted => false,
-                None => abandoned_subject == Some(&old.subject) || hides_newer(old),
-            };
-            all.extend(makes_way.then(|| Self::of(old, from, to)));
-        }
+        let makes_way = |old: &&Version| match from.version(&old.subject, old.version) {
+            Some(other) if other.id == old.id => false,
+            Some(_) => old.is_deleted || is_left_behind(old) || seen.is_some_and(|it| it.has(old)),
+            None if old.is_deleted || !is_left_behind(old) => false,
+            None => from.versions_below(&old.subject, old.version).any(is_new),
+        };
+        let olds = to.versions().filter(makes_way);
+        let mut all = Vec::from_iter(olds.map(|old| Self::of(old, from, to)));
         all.sort_by_key(|it| Reverse(it.old.version));
         all
     }
@@ -69,16 +61,17 @@ impl<'a> Displacement<'a> {
     /// The id has a version after each step, and the last step ends the conflict.
     pub(super) async fn carry_out(&self, target: &impl Registry) -> Result<(), Failure> {
         if !self.old.is_deleted {
-            target.delete(self.old).await?;
+            target.delete(self.old, Deletion::Soft).await?;
         }
         target.register(&self.new, self.schema).await?;
-        target.delete(&self.new).await?;
-        target.purge(self.old).await
+        target.delete(&self.new, Deletion::Soft).await?;
+        target.delete(self.old, Deletion::Permanent).await
     }
 }
 
-/// The id with which a registry, or one that it was copied from, has last taken over.
-fn last_skip(contents: &Contents) -> Option<u32> {
-    let skips = contents.versions().filter(|it| it.subject == SKIPS);
-    skips.map(|it| it.id).max()
+/// The id of the last failover that the source knows. `None` if it has missed the target's last
+/// one: nothing then tells which of the two is in use.
+fn takeover(from: &Contents, to: &Contents) -> Option<u32> {
+    let [last, targets] = [from, to].map(|it| it.versions_below(SKIPS, u32::MAX).last());
+    targets.is_none_or(|it| from.has(it)).then_some(last?.id)
 }

@@ -3,7 +3,6 @@
 mod config;
 mod copy;
 mod displacement;
-mod failover;
 mod file;
 mod plan;
 mod remote;

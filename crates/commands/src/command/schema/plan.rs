@@ -17,15 +17,20 @@ const MAX_CLASHES_SHOWN: usize = 50;
 pub(super) trait Registry {
     async fn read(&self) -> Result<Contents, Failure>;
     async fn register(&self, version: &Version, schema: &Registered) -> Result<(), Failure>;
-    async fn delete(&self, version: &Version) -> Result<(), Failure>;
-    /// Deletes a soft-deleted version permanently.
-    async fn purge(&self, version: &Version) -> Result<(), Failure>;
+    async fn delete(&self, version: &Version, deletion: Deletion) -> Result<(), Failure>;
     /// Whether it has taken over from a lost source, and no single copy has been made since.
     async fn is_finished(&self) -> Result<bool, Failure>;
     async fn configure(&self, subject: &str, settings: Settings) -> Result<(), Failure>;
     /// Takes away all settings but the mode.
     async fn reset(&self, subject: &str) -> Result<(), Failure>;
     async fn set_mode(&self, mode: Mode) -> Result<(), Failure>;
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Deletion {
+    Soft,
+    /// Of a version that is soft-deleted.
+    Permanent,
 }
 
 /// All that a registry holds.
@@ -49,13 +54,6 @@ impl Contents {
     /// `None` if the registry has not told it.
     pub(super) fn mode(&self) -> Option<Mode> {
         self.settings.get("")?.mode
-    }
-
-    /// A subject that gives out ids whatever the registry's mode.
-    pub(super) fn open_subject(&self) -> Option<&str> {
-        let mut subjects = self.settings.iter().filter(|(name, _)| !name.is_empty());
-        let (subject, _) = subjects.find(|(_, it)| it.mode == Some(Mode::ReadWrite))?;
-        Some(subject)
     }
 
     /// Without the mode, which is not copied.
@@ -94,6 +92,12 @@ impl Contents {
     /// By subject and number.
     pub(super) fn versions(&self) -> impl Iterator<Item = &Version> {
         self.versions.values()
+    }
+
+    /// Those of a subject with a number below `end`, in order.
+    pub(super) fn versions_below(&self, subject: &str, end: u32) -> impl Iterator<Item = &Version> {
+        let keys = (subject.to_owned(), 0)..(subject.to_owned(), end);
+        self.versions.range(keys).map(|(_, version)| version)
     }
 
     /// Registries print the same schema in different ways.
@@ -205,8 +209,8 @@ impl<'a> Plan<'a> {
             gone.retain(|version| plan.displaced.iter().all(|it| it.old != *version));
             plan.deleted.extend(gone);
         }
-        clashes.extend(plan.own_modes(to));
         plan.compare_settings(from, to, seen);
+        clashes.extend(plan.own_modes(to));
         if clashes.is_empty() {
             return Ok(plan);
         }
@@ -222,22 +226,26 @@ impl<'a> Plan<'a> {
         ))
     }
 
-    /// A subject's own mode goes before the registry's, and so would refuse the new versions.
+    /// A subject that is read-only would refuse its changes, whatever the registry's mode.
     fn own_modes(&self, to: &Contents) -> BTreeSet<String> {
         let clash = |subject: &str| {
             let mode = to
                 .settings
                 .get(subject)?
                 .mode
-                .filter(|it| *it != Mode::Import)?;
+                .filter(|it| matches!(it, Mode::ReadOnly | Mode::ReadOnlyOverride))?;
             Some(format!(
                 "{subject} has the mode {mode} in the target: unset it there with `highwater \
                  schema config SUBJECT --unset mode`"
             ))
         };
-        self.added
-            .iter()
-            .filter_map(|it| clash(&it.subject))
+        let displaced = self.displaced.iter().map(|it| &it.old);
+        let versions = self.added.iter().chain(&self.deleted).chain(displaced);
+        let configured = self.settings.iter().map(|(subject, _)| *subject);
+        let changed = versions.map(|it| &*it.subject).chain(configured);
+        changed
+            .filter(|it| !it.is_empty())
+            .filter_map(clash)
             .collect()
     }
 
@@ -299,7 +307,7 @@ impl<'a> Plan<'a> {
         }
         progress.finish();
         for version in self.deleted.iter().rev() {
-            target.delete(version).await?;
+            target.delete(version, Deletion::Soft).await?;
         }
         for (subject, settings) in &self.settings {
             if self.reset.contains(subject) {
@@ -316,8 +324,8 @@ impl<'a> Plan<'a> {
 #[cfg(test)]
 mod tests {
     use highwater_client::schemas::Format;
+    use highwater_schema::failover::SKIPS;
 
-    use super::super::failover::SKIPS;
     use super::*;
 
     /// Subjects of one version, with the ids from 1 on: each with the one that it refers to.
@@ -377,7 +385,7 @@ mod tests {
 
     #[test]
     fn only_soft_deleted_versions_and_those_left_behind_by_a_failover_make_way() {
-        let cases: [(_, _, Option<&[_]>); 10] = [
+        let cases: [(_, _, Option<&[_]>); 13] = [
             ("a:1=2", "a:1=1", None),
             ("a:1=3", "-a:1=1 a:2=2", Some(&[10_001])),
             ("a:1=3", "-a:1=2 -a:10001=1", Some(&[20_001])),
@@ -390,6 +398,13 @@ mod tests {
             ("-skip:9=9 a:1=1 b:1=1", "a:1=2 b:1=1", Some(&[10_001])),
             ("-skip:9=9 a:1=1", "a:1=1 a:2=2", Some(&[])),
             ("-skip:9=9 a:1=10", "-skip:19=19 a:1=1", None),
+            ("-skip:19=19 a:1=20", "-skip:9=9 a:1=10", None),
+            (
+                "-skip:9=9 -skip:19=19 a:1=20",
+                "-skip:9=9 a:1=10",
+                Some(&[10_001]),
+            ),
+            ("-skip:9=9 -a:1=10", "a:1=1 a:2=2", Some(&[10_002, 10_001])),
             ("-skip:9=9 a:1=10", "a:5=1", Some(&[10_005])),
             ("-skip:9=9 a:1=2", "a:5=1", Some(&[10_005])),
         ];
@@ -431,12 +446,14 @@ mod tests {
     }
 
     #[test]
-    fn a_subject_with_a_mode_of_its_own_is_a_conflict_if_it_is_to_get_a_version() {
+    fn a_read_only_subject_is_a_conflict_if_it_is_to_change() {
         let mut to = listed("a:1=1");
-        to.settings.entry("a".into()).or_default().mode = Some(Mode::ReadWrite);
+        to.settings.entry("a".into()).or_default().mode = Some(Mode::ReadOnly);
         assert!(Plan::of(&listed("a:1=1"), &to, None).unwrap().is_empty());
-        let refusal = Plan::of(&listed("a:1=1 a:2=2"), &to, None).unwrap_err();
-        assert!(refusal.to_string().contains("a has the mode READWRITE"));
+        for from in ["a:1=1 a:2=2", "-a:1=1"] {
+            let refusal = Plan::of(&listed(from), &to, None).unwrap_err();
+            assert!(refusal.to_string().contains("a has the mode READONLY"));
+        }
     }
 
     #[test]

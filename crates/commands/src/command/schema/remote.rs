@@ -7,6 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
 use highwater_auth::tls;
 use highwater_client::schemas::{Mode, Registered, Settings, Version};
+use highwater_schema::failover::FINISHED;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -14,8 +15,7 @@ use ureq::Agent;
 use ureq::http::{Method, Request, Uri};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
-use super::failover::FINISHED;
-use super::plan::{Contents, Registry};
+use super::plan::{Contents, Deletion, Registry};
 use crate::context::CommandContext;
 use crate::failure::Failure;
 use crate::schema_json::{SchemaBody, UNSUPPORTED_SETTINGS, with_definition};
@@ -257,15 +257,10 @@ impl Registry for Remote {
         self.change(Method::POST, &path, Some(body)).await
     }
 
-    async fn delete(&self, version: &Version) -> Result<(), Failure> {
-        let subject = path("subjects", &version.subject);
-        let path = format!("{subject}/versions/{}", version.version);
-        self.change(Method::DELETE, &path, None).await
-    }
-
-    async fn purge(&self, version: &Version) -> Result<(), Failure> {
-        let subject = path("subjects", &version.subject);
-        let path = format!("{subject}/versions/{}?permanent=true", version.version);
+    async fn delete(&self, version: &Version, deletion: Deletion) -> Result<(), Failure> {
+        let (subject, number) = (path("subjects", &version.subject), version.version);
+        let is_permanent = deletion == Deletion::Permanent;
+        let path = format!("{subject}/versions/{number}?permanent={is_permanent}");
         self.change(Method::DELETE, &path, None).await
     }
 

@@ -1,0 +1,66 @@
+use highwater_schema::failover::{FINISHED, SKIPS};
+
+use super::*;
+
+impl Scene {
+    /// A standby that has copied one schema, with this id.
+    fn following(id: u32) -> Self {
+        let mut scene = Self::default();
+        scene.set("", mode(Mode::Import), false).unwrap();
+        scene.register_as("s", record("a"), None, Some(id)).unwrap();
+        scene
+    }
+
+    fn finish(&mut self, random: u32) -> Result<u32, u32> {
+        self.change(|decider| decider.finish_import(random))
+    }
+}
+
+#[test]
+fn a_finish_counts_from_a_removed_schema_too_and_keeps_the_level() {
+    let mut scene = Scene::following(70_000);
+    scene.set("", level(Compatibility::Full), false).unwrap();
+    scene.delete("s", None, false).unwrap();
+    scene.delete("s", None, true).unwrap();
+    assert_eq!(scene.finish(0), Ok(80_000));
+    assert_eq!(scene.register("t", record("b")), Ok((1, 80_001)));
+    let registry = &scene.broker.registry;
+    assert!(registry.version(SKIPS, 80_000, true).unwrap().is_deleted);
+    assert_eq!(registry.settings(FINISHED).normalize, Some(true));
+    assert_eq!(
+        registry.settings("").compatibility,
+        Some(Compatibility::Full)
+    );
+}
+
+#[test]
+fn a_copy_of_a_skip_is_the_same_schema() {
+    let (mut source, mut target) = (Scene::following(1), Scene::following(1));
+    let id = source.finish(7_000_000).unwrap();
+    assert_eq!(id, 7_010_001);
+    let (_, skip) = source.broker.contents().remove(0);
+    target
+        .register_as(SKIPS, skip.definition, Some(id), Some(id))
+        .unwrap();
+    target.delete(SKIPS, None, false).unwrap();
+    assert_eq!(target.broker.contents(), source.broker.contents());
+}
+
+#[test]
+fn a_thousand_finishes_leave_a_hundred_million_ids() {
+    let mut scene = Scene::following(1);
+    scene.limits = Some(Limits {
+        max_bytes: 1 << 30,
+        max_versions: 1000,
+    });
+    let skips = (1..=1000_u32).map(|it| scene.finish(it.wrapping_mul(0x9e37_79b9)).unwrap());
+    assert!(skips.max() < Some((1 << 31) - 100_000_000));
+}
+
+#[test]
+fn a_finish_is_refused_without_ids_to_skip_and_in_a_read_only_registry() {
+    assert_eq!(Scene::following((1 << 31) - 10_000).finish(9), Err(42202));
+    let mut scene = Scene::following(1);
+    scene.set("", mode(Mode::ReadOnly), false).unwrap();
+    assert_eq!(scene.finish(9), Err(42205));
+}
