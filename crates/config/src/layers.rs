@@ -27,6 +27,8 @@ const OTHER_VARIABLES: &[(&str, Option<&str>)] = &[
     ("HIGHWATER_USER", None),
     ("HIGHWATER_PASSWORD", None),
     ("HIGHWATER_PASSWORD_FILE", None),
+    ("HIGHWATER_KAFKA_PASSWORD", None),
+    ("HIGHWATER_REGISTRY_PASSWORD", None),
     ("HIGHWATER_MECHANISM", None),
     ("HIGHWATER_TOKEN_FILE", None),
     ("HIGHWATER_TOKEN_COMMAND", None),

@@ -108,6 +108,8 @@ fn variables_that_others_set_are_left_alone() {
             ("HIGHWATER_SERVICE_HOST", "10.0.0.1"),
             ("HIGHWATER_PORT_7410_TCP", "tcp://10.0.0.1:7410"),
             ("HIGHWATER_BROKERS", "b:1"),
+            ("HIGHWATER_KAFKA_PASSWORD", "p"),
+            ("HIGHWATER_REGISTRY_PASSWORD", "p"),
             ("HIGHWATER_LOG", "debug"),
             ("HOME", "/"),
         ]))
