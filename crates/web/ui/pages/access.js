@@ -103,7 +103,10 @@ function Users() {
   /** @type {Column<Schemas["User"]>[]} */
   const columns = [
     { title: "User", kind: "grow", cell: (it) => it.name },
-    { title: "Role", cell: (it) => (it.admin || it.super_user ? "administrator" : "user") },
+    {
+      title: "Role",
+      cell: (it) => (it.super_user ? "super user" : it.admin ? "administrator" : "user"),
+    },
     {
       title: "State",
       cell: (it) => (it.blocked ? badge("blocked", "bad") : badge("active", "good")),

@@ -179,6 +179,10 @@ async fn list(context: &CommandContext) -> Result<(), Failure> {
         tokio::try_join!(admin.users(None), admin.super_users())
     })
     .await?;
+    let is_stored = |who: &&Principal| users.iter().any(|it| who.user_name() == Some(&it.name));
+    for who in super_users.iter().filter(|who| !is_stored(who)) {
+        context.note(&format!("auth.super_users also names {who}"));
+    }
     let users: Vec<_> = users.iter().map(|it| listed(it, &super_users)).collect();
     let text = || {
         let mut table = Table::new(["NAME", "ROLE", "STATE", "PASSWORD", "OLD-PASSWORD-UNTIL"]);
