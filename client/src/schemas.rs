@@ -78,6 +78,8 @@ pub struct Registration {
     pub id: Option<u32>,
     /// In [`Mode::Import`], the GUID that it keeps.
     pub guid: Option<Uuid>,
+    /// With an id, whether a new version is soft-deleted from the start.
+    pub is_deleted: bool,
 }
 
 /// A version with its schema.
@@ -146,6 +148,7 @@ impl Schemas {
             id: options.id.unwrap_or(0),
             version: options.version.unwrap_or(0),
             guid: options.guid.map(guid_bytes).unwrap_or_default(),
+            deleted: options.is_deleted,
         };
         let answer = ask!(self, Service.register_schema, request, Repeat::Safe)?;
         versioned(answer.version, answer.schema, Vec::new())

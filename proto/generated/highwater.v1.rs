@@ -11467,6 +11467,9 @@ pub struct RegisterSchemaRequest {
     /// In the mode `IMPORT`, the GUID that it keeps; may be empty.
     #[prost(bytes = "bytes", tag = "6")]
     pub guid: ::prost::bytes::Bytes,
+    /// With an id, whether a new version is soft-deleted from the start.
+    #[prost(bool, tag = "7")]
+    pub deleted: bool,
 }
 /// The version that has the schema.
 #[derive(Clone, PartialEq, ::prost::Message)]

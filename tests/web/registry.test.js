@@ -240,7 +240,7 @@ test("an import keeps ids, reports clashes before it writes, follows, and can be
   await there("POST /subjects/new/versions", { schema: '"bytes"' });
   follower.kill("SIGINT");
   assert.deepEqual(await once(follower, "exit"), [0, null]);
-  assert.equal((await ask("POST /subjects/own/versions", { schema: '"float"' })).id, 133);
+  assert.ok((await ask("POST /subjects/own/versions", { schema: '"float"' })).id >= 10_132);
   assert.equal(await ask("GET /subjects/brief/versions"), 40401);
 
   const empty = await Cluster.start({ count: 1 });
@@ -348,6 +348,20 @@ test("no id is given out twice in two failovers, and the way back keeps what sta
   await east.cli(`schema import --from ${west.url("")}`);
   const all = "/schemas?deleted=true";
   assert.deepEqual(await getAt(west, all), await getAt(east, all));
+});
+
+test("an id that the way back could not see is not given out again", async (t) => {
+  const [east, west] = [await Cluster.start({ count: 1 }), await Cluster.start({ count: 1 })];
+  t.after(() => Promise.all([east.stop(), west.stop()]));
+  await finish(west);
+  const removed = await addAt(west, "a", '"int"');
+  await west.cli("schema delete a --yes");
+  await west.cli("schema delete a --permanent --yes");
+  await west.cli(`schema export --to ${east.url("")}`);
+  const id = await addAt(east, "b", '"long"');
+  assert.ok(id > removed, `${id} ${removed}`);
+  await west.cli(`schema import --from ${east.url("")}`);
+  assert.equal((await getAt(west, `/schemas/ids/${id}`)).schema, '"long"');
 });
 
 test("two registries that have both finished give out different ids, and can be merged", async (t) => {

@@ -24,6 +24,7 @@ impl Schemas {
             version: Some(asked.version).filter(|it| *it != 0),
             id: Some(asked.id).filter(|it| *it != 0),
             guid: guid(&asked.guid)?,
+            is_deleted: asked.deleted,
         };
         let (version, schema) = self.0.register(&caller, registration).await?;
         Ok(Response::new(v1::RegisterSchemaResponse {

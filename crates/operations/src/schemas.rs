@@ -247,7 +247,7 @@ impl Schemas {
         confirm(controller, caller, Permission::Alter, Resource::Cluster).await?;
         let audit =
             |id: &u32| caller.change("schema_import_finished", |it| it.with("skipped_to", *id));
-        let decide = |decider: &Decider<'_>| decider.finish_import(rand::random());
+        let decide = |decider: &Decider<'_>| decider.finish_import();
         self.change(caller, |_| Ok(()), decide, audit).await
     }
 

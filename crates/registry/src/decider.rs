@@ -25,6 +25,14 @@ pub struct Limits {
     pub max_versions: usize,
 }
 
+impl Limits {
+    /// None that can be reached.
+    pub const NONE: Self = Self {
+        max_bytes: usize::MAX,
+        max_versions: usize::MAX,
+    };
+}
+
 /// Answers what needs schemas to be parsed, and decides on changes. That can take seconds.
 pub struct Decider<'a> {
     /// The state at the end of the log.
@@ -35,6 +43,8 @@ pub struct Decider<'a> {
     pub limits: Limits,
     /// Asked between the schemas that are compared.
     pub is_out_of_time: &'a dyn Fn() -> bool,
+    /// Decides how many ids are skipped.
+    pub random: u32,
 }
 
 /// An answer that holds once the records are appended.

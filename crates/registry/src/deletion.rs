@@ -43,8 +43,11 @@ impl Decider<'_> {
         if is_permanent {
             let ids = BTreeSet::from_iter(doomed.iter().map(|it| it.id));
             for id in ids.into_iter().filter(|id| !stays(*id)) {
-                let (guid, definition) = (registry.schema(SchemaId::Number(id))?.guid, None);
-                let retired = Value::Schema(StoredSchema { guid, definition });
+                let retired = Value::Schema(StoredSchema {
+                    guid: registry.schema(SchemaId::Number(id))?.guid,
+                    definition: None,
+                    is_imported: id == registry.last_schema.id && registry.last_schema.is_imported,
+                });
                 edits.push((Key::Schema(id), Some(retired)));
             }
         }

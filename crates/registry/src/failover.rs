@@ -1,38 +1,57 @@
-//! Taking over from a registry that is lost.
+//! Taking over from another registry.
 //!
-//! The source may have given out ids that were not copied, and copied records may name them. Given
-//! out again, they would decode wrongly. So a finish skips ids with a soft-deleted schema. That is
-//! copied like any other, and so tells the next finish on the other side where to count from.
-//!
-//! Registries that finish without knowing of each other count from about the same id. So each
-//! skips a random distance.
+//! That may have given out ids which were not copied, and copied records may name them. Given out
+//! again, they would decode wrongly. So a registry counts on only from an id of its own, and skips
+//! ids after any other. The distance is random, because several may take over from the same id.
 
-use highwater_schema::failover::{FINISHED, SKIPS};
-use highwater_schema::{Definition, Format, Mode, Registered, Settings};
+use highwater_schema::failover::{self, FINISHED, SKIPS};
+use highwater_schema::{Mode, Registered, Settings};
 
-use crate::decider::{Decider, Decision};
+use crate::decider::{Decider, Decision, Limits};
 use crate::error::Error;
 use crate::record::{Key, Value, guid_of};
-use crate::registration::MAX_NUMBER;
+use crate::registration::{Arrival, MAX_NUMBER};
 
-/// The fewest ids that are left to the source.
+/// The fewest ids that are left to the other registry, unless they run out.
 const MIN_SKIPPED_IDS: u32 = 10_000;
 /// Beyond those, at most one in so many of the unused ids is skipped: 8 million at first.
 const SKIPPED_SHARE: u32 = 256;
 
 impl Decider<'_> {
+    /// The id of a new schema.
+    pub(crate) fn next_id(&self) -> u32 {
+        match self.registry.last_schema.is_imported {
+            true => self.id_after_skip(),
+            false => self.registry.highest_id + 1,
+        }
+    }
+
+    fn id_after_skip(&self) -> u32 {
+        let highest = self.registry.highest_id;
+        let unused = MAX_NUMBER.saturating_sub(highest);
+        highest + MIN_SKIPPED_IDS.min(unused / 2 + 1) + self.random % (unused / SKIPPED_SHARE + 1)
+    }
+
     /// Ends an import whose source is lost. Answers with the id above which new schemas get theirs.
+    /// A soft-deleted schema has that id, and tells later copies of the failover.
     ///
     /// The mode need not be `IMPORT`: records may have been copied without a follower of schemas.
-    pub fn finish_import(&self, random: u32) -> Result<Decision<u32>, Error> {
+    pub fn finish_import(&self) -> Result<Decision<u32>, Error> {
         let registry = self.registry;
         self.writable_mode("")?;
-        let lowest = registry.highest_id.saturating_add(MIN_SKIPPED_IDS);
-        let id = lowest + random % (MAX_NUMBER.saturating_sub(lowest) / SKIPPED_SHARE + 1);
-        let text = format!(r#"{{"type":"record","name":"SkippedTo{id}","fields":[]}}"#);
-        let definition = Definition::new(Format::Avro, text);
+        let id = self.id_after_skip();
+        let definition = failover::skip(registry.highest_id, id);
         let skip = Registered::new(id, guid_of(&definition), definition);
-        let mut edits = self.addition(SKIPS, id, &skip, true)?;
+        let arrival = Arrival {
+            is_deleted: true,
+            is_imported: false,
+        };
+        // A registry that is full must be able to take over too.
+        let unlimited = Self {
+            limits: Limits::NONE,
+            ..*self
+        };
+        let mut edits = unlimited.addition(SKIPS, id, &skip, arrival)?;
         let mark = Settings {
             normalize: Some(true),
             ..Settings::default()
@@ -45,6 +64,6 @@ impl Decider<'_> {
             let key = Key::Settings(subject.to_owned());
             edits.push((key, Some(Value::Settings(settings))));
         }
-        self.decide(&edits, id)
+        unlimited.decide(&edits, id)
     }
 }

@@ -7,6 +7,7 @@
 //! "head"                     {"highest_id":7,"fingerprint":…}
 //! ```
 //!
+//! A schema that has brought its id also has `"is_imported":true`.
 //! A schema that is removed loses its definition; a version or settings become null. The settings
 //! of the registry have the empty name. The head is the last record of every batch.
 
@@ -52,6 +53,9 @@ pub(crate) struct StoredSchema {
     pub(crate) guid: Uuid,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) definition: Option<Definition>,
+    /// Whether another registry gave out its id. It counts only for the highest.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_imported: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -31,6 +31,15 @@ pub struct Registration {
     pub id: Option<u32>,
     /// For an import, the GUID that it keeps.
     pub guid: Option<Uuid>,
+    /// For an import, whether a new version is soft-deleted from the start.
+    pub is_deleted: bool,
+}
+
+/// How a version comes into the registry.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Arrival {
+    pub(crate) is_deleted: bool,
+    pub(crate) is_imported: bool,
 }
 
 /// A schema of a request, with its text as it would be stored.
@@ -97,9 +106,9 @@ impl Decider<'_> {
         let mut same = self.registry.under(guid);
         let schema = match same.find(|it| it.definition == definition) {
             Some(known) => Registered::clone(known),
-            None => Registered::new(self.registry.highest_id + 1, guid, definition),
+            None => Registered::new(self.next_id(), guid, definition),
         };
-        self.add(subject, number, schema)
+        self.add(subject, number, schema, Arrival::default())
     }
 
     /// That of the latest version, for the version `number`. It may mark fields as sensitive.
@@ -147,8 +156,12 @@ impl Decider<'_> {
             }
             _ => asked.version.unwrap_or_else(|| self.next_version(subject)),
         };
+        let arrival = Arrival {
+            is_deleted: asked.is_deleted,
+            is_imported: true,
+        };
         match self.writable_mode(subject)? {
-            Mode::Import => self.add(subject, number, schema),
+            Mode::Import => self.add(subject, number, schema, arrival),
             mode => Err(Error::WrongMode {
                 mode,
                 consequence: "and only in the mode IMPORT can a schema bring its id",
@@ -161,15 +174,16 @@ impl Decider<'_> {
         subject: &str,
         number: u32,
         schema: Registered,
+        arrival: Arrival,
     ) -> Result<Decision<(Version, Registered)>, Error> {
         let version = Version {
             subject: subject.to_owned(),
             version: number,
             id: schema.id,
             format: schema.definition.format,
-            is_deleted: false,
+            is_deleted: arrival.is_deleted,
         };
-        let edits = self.addition(subject, number, &schema, version.is_deleted)?;
+        let edits = self.addition(subject, number, &schema, arrival)?;
         self.decide(&edits, (version, schema))
     }
 
@@ -179,9 +193,9 @@ impl Decider<'_> {
         subject: &str,
         number: u32,
         schema: &Registered,
-        is_deleted: bool,
+        arrival: Arrival,
     ) -> Result<Edits, Error> {
-        let id = schema.id;
+        let (id, is_deleted) = (schema.id, arrival.is_deleted);
         if id.max(number) > MAX_NUMBER {
             let problem = format!("ids and versions end at {MAX_NUMBER}");
             return Err(Error::InvalidVersion(problem));
@@ -197,8 +211,11 @@ impl Decider<'_> {
         }
         let mut edits = Edits::new();
         if self.registry.schema(SchemaId::Number(id)).is_err() {
-            let (guid, definition) = (schema.guid, Some(schema.definition.clone()));
-            let stored = Value::Schema(StoredSchema { guid, definition });
+            let stored = Value::Schema(StoredSchema {
+                guid: schema.guid,
+                definition: Some(schema.definition.clone()),
+                is_imported: arrival.is_imported,
+            });
             edits.push((Key::Schema(id), Some(stored)));
         }
         let stored = Value::Version(StoredVersion { id, is_deleted });

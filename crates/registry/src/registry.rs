@@ -13,6 +13,7 @@ use crate::record::{Key, StoredVersion, Value, Weight, guid_of};
 #[derive(Clone, Debug, Default)]
 pub struct Registry {
     pub(crate) highest_id: u32,
+    pub(crate) last_schema: LastSchema,
     schemas: BTreeMap<u32, Arc<Registered>>,
     /// The GUIDs of the schemas that were removed.
     pub(crate) retired: BTreeMap<u32, Uuid>,
@@ -27,6 +28,13 @@ pub struct Registry {
     referrers: BTreeSet<(String, u32, u32)>,
     weights: BTreeMap<Key, Weight>,
     pub(crate) weight: Weight,
+}
+
+/// The schema with the highest id, also if it was removed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LastSchema {
+    pub(crate) id: u32,
+    pub(crate) is_imported: bool,
 }
 
 impl Registry {
@@ -145,6 +153,10 @@ impl Registry {
             (Key::Schema(id), Some(Value::Schema(stored))) => {
                 self.remove_schema(id);
                 self.highest_id = self.highest_id.max(id);
+                if id >= self.last_schema.id {
+                    let is_imported = stored.is_imported;
+                    self.last_schema = LastSchema { id, is_imported };
+                }
                 match stored.definition {
                     Some(written) => self.add_schema(Registered::new(id, stored.guid, written)),
                     None => drop(self.retired.insert(id, stored.guid)),

@@ -53,6 +53,7 @@ impl Broker {
             models: &self.models,
             limits,
             is_out_of_time: &|| false,
+            random: 0,
         }
     }
 
@@ -374,7 +375,7 @@ fn an_import_keeps_numbers_and_texts_that_cannot_be_parsed() {
     scene.set("", mode(Mode::ReadWrite), false).unwrap();
     assert_eq!(scene.register("s", avro("odd")), Ok((4, 70)));
     assert_eq!(scene.register("s", record("a")), Err(409));
-    assert_eq!(scene.register("t", record("a")), Ok((1, 71)));
+    assert_eq!(scene.register("t", record("a")), Ok((1, 10_070)));
 }
 
 #[test]

@@ -35,11 +35,6 @@ use super::world::World;
 
 /// The registry's log.
 pub(super) const SCHEMA_GROUP: GroupId = GroupId(5);
-/// None that a run reaches.
-const LIMITS: Limits = Limits {
-    max_bytes: usize::MAX,
-    max_versions: usize::MAX,
-};
 /// How often a change is decided before its broker gives up.
 const ATTEMPTS: usize = 4;
 
@@ -183,8 +178,9 @@ impl Broker {
             let decided = decide(&Decider {
                 registry: &self.loaded.registry,
                 models: &self.loaded.models,
-                limits: LIMITS,
+                limits: Limits::NONE,
                 is_out_of_time: &|| false,
+                random: 0,
             });
             let Decision { records, answer } = match decided {
                 Ok(decision) => decision,

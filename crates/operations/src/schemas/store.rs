@@ -152,6 +152,7 @@ impl SchemaStore {
                 models: &store.models,
                 limits: store.limits,
                 is_out_of_time: &|| Instant::now() > give_up_at,
+                random: rand::random(),
             })
         });
         Ok(working.await.map_err(|_| unexpected())??)

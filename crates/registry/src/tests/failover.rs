@@ -1,4 +1,4 @@
-use highwater_schema::failover::{FINISHED, SKIPS};
+use highwater_schema::failover::{FINISHED, SKIPS, start_of};
 
 use super::*;
 
@@ -12,7 +12,7 @@ impl Scene {
     }
 
     fn finish(&mut self, random: u32) -> Result<u32, u32> {
-        self.change(|decider| decider.finish_import(random))
+        self.change(|decider| Decider { random, ..*decider }.finish_import())
     }
 }
 
@@ -39,19 +39,25 @@ fn a_copy_of_a_skip_is_the_same_schema() {
     let id = source.finish(7_000_000).unwrap();
     assert_eq!(id, 7_010_001);
     let (_, skip) = source.broker.contents().remove(0);
-    target
-        .register_as(SKIPS, skip.definition, Some(id), Some(id))
-        .unwrap();
-    target.delete(SKIPS, None, false).unwrap();
+    assert_eq!(start_of(&skip.definition), Some(1));
+    let asked = Registration {
+        subject: SKIPS.into(),
+        definition: skip.definition,
+        version: Some(id),
+        id: Some(id),
+        is_deleted: true,
+        ..Registration::default()
+    };
+    target.change(|decider| decider.register(&asked)).unwrap();
     assert_eq!(target.broker.contents(), source.broker.contents());
 }
 
 #[test]
-fn a_thousand_finishes_leave_a_hundred_million_ids() {
+fn a_thousand_finishes_of_a_full_registry_leave_a_hundred_million_ids() {
     let mut scene = Scene::following(1);
     scene.limits = Some(Limits {
-        max_bytes: 1 << 30,
-        max_versions: 1000,
+        max_bytes: 1,
+        max_versions: 1,
     });
     let skips = (1..=1000_u32).map(|it| scene.finish(it.wrapping_mul(0x9e37_79b9)).unwrap());
     assert!(skips.max() < Some((1 << 31) - 100_000_000));
@@ -59,8 +65,27 @@ fn a_thousand_finishes_leave_a_hundred_million_ids() {
 
 #[test]
 fn a_finish_is_refused_without_ids_to_skip_and_in_a_read_only_registry() {
-    assert_eq!(Scene::following((1 << 31) - 10_000).finish(9), Err(42202));
+    assert_eq!(Scene::following((1 << 31) - 9).finish(9), Ok((1 << 31) - 4));
+    assert_eq!(Scene::following((1 << 31) - 1).finish(9), Err(42202));
     let mut scene = Scene::following(1);
     scene.set("", mode(Mode::ReadOnly), false).unwrap();
     assert_eq!(scene.finish(9), Err(42205));
+}
+
+#[test]
+fn a_registry_counts_on_only_from_an_id_of_its_own() {
+    let mut scene = Scene::following(7);
+    scene.delete("s", None, false).unwrap();
+    scene.delete("s", None, true).unwrap();
+    scene.log.compact();
+    let mut records = scene.log.records.values();
+    let retired = records.find(|it| it.key == br#"{"schema":7}"#).unwrap();
+    assert!((retired.value.as_ref().unwrap()).ends_with(br#","is_imported":true}"#));
+    scene.broker = Broker::default();
+    scene.broker.catch_up(&scene.log);
+    scene.set("", mode(Mode::ReadWrite), false).unwrap();
+    assert_eq!(scene.register("t", record("b")), Ok((1, 10_007)));
+    scene.set("u", mode(Mode::Import), false).unwrap();
+    scene.register_as("u", record("c"), None, Some(8)).unwrap();
+    assert_eq!(scene.register("v", record("d")), Ok((1, 10_008)));
 }

@@ -49,6 +49,7 @@ pub(super) async fn register(
         version: body.version(),
         id: body.id(),
         guid: body.guid,
+        is_deleted: false,
     };
     Ok(shown(
         &schemas.register_with(subject, &definition, options).await?,

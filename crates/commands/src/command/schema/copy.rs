@@ -81,14 +81,14 @@ struct Copied {
 
 pub(super) async fn import(asked: ImportOptions, context: &CommandContext) -> Result<(), Failure> {
     let options = &asked.options;
-    let remote = asked.from.map(|from| options.remote.reach(from, context));
-    let remote = remote.transpose()?;
-    let own = context.connect(WHAT).await?.schemas().include_deleted(true);
-    if let Some(remote) = remote {
+    if let Some(from) = asked.from {
+        let remote = options.remote.reach(from, context)?;
+        let own = context.connect(WHAT).await?.schemas().include_deleted(true);
         return copy(&remote, &own, options, context).await;
     }
-    let finished = own.finish_import().await;
-    let id = finished.map_err(|error| explain("cannot finish the import", &error))?;
+    let what = "cannot finish the import";
+    let finished = context.connect(what).await?.schemas().finish_import().await;
+    let id = finished.map_err(|error| explain(what, &error))?;
     let text = || format!("the import is finished: new schemas get ids above {id}\n");
     context.answer(text, || Copied {
         skipped_to: Some(id),
@@ -147,6 +147,9 @@ async fn copy(
     if copy.is_importing {
         let ended = target.set_mode(Mode::ReadWrite).await;
         ended.map_err(|failure| failure.remedy(STILL_IMPORTING))?;
+        if options.follow {
+            context.note("the target's mode is READWRITE: it takes new schemas");
+        }
     }
     if !options.follow && !options.dry_run && target.is_finished().await? {
         target.reset(FINISHED).await?;
@@ -302,16 +305,17 @@ impl Registry for Schemas {
         Ok(contents)
     }
 
-    async fn register(&self, version: &Version, schema: &Registered) -> Result<(), Failure> {
+    async fn register(&self, version: &Version, schema: &Registered) -> Result<bool, Failure> {
         let options = Registration {
             version: Some(version.version),
             id: Some(schema.id),
             guid: Some(schema.guid).filter(|guid| !guid.is_nil()),
             normalize: false,
+            is_deleted: version.is_deleted,
         };
         let registering = self.register_with(&version.subject, &schema.definition, options);
         let what = format!("cannot copy {}:{}", version.subject, version.version);
-        (registering.await.map(drop)).map_err(|error| explain(what, &error))
+        (registering.await.map(|it| it.version.is_deleted)).map_err(|error| explain(what, &error))
     }
 
     async fn delete(&self, version: &Version, deletion: Deletion) -> Result<(), Failure> {

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 
 use highwater_client::schemas::{Registered, Version};
-use highwater_schema::failover::SKIPS;
+use highwater_schema::failover::{self, SKIPS};
 
 use super::plan::{Contents, Deletion, Registry};
 use crate::failure::Failure;
@@ -25,11 +25,13 @@ impl<'a> Displacement<'a> {
     pub(super) fn all(from: &Contents, to: &'a Contents, seen: Option<&Contents>) -> Vec<Self> {
         let seen = seen.filter(|seen| from.continues(seen));
         let takeover = takeover(from, to);
-        let is_left_behind = |it: &Version| takeover.is_some_and(|id| it.id < id);
+        let is_older = |it: &Version| takeover.is_some_and(|skip| it.id < skip.id);
+        let has_missed_it = takeover.is_some_and(|skip| !to.has(skip));
+        let is_left_behind = |it: &Version| has_missed_it || is_older(it);
         // A new version may have an old id, that of the same schema in another subject.
         let is_new = |it: &Version| match to.version(&it.subject, it.version) {
             Some(own) if own.id != it.id => true,
-            own => !it.is_deleted && (own.is_none() || !is_left_behind(it)),
+            own => !it.is_deleted && (own.is_none() || !is_older(it)),
         };
         let makes_way = |old: &&Version| match from.version(&old.subject, old.version) {
             Some(other) if other.id == old.id => false,
@@ -52,6 +54,7 @@ impl<'a> Displacement<'a> {
         let mut numbers = (old.version..=u32::MAX).step_by(DISTANCE).skip(1);
         let new = Version {
             version: numbers.find(is_free).unwrap_or(u32::MAX),
+            is_deleted: true,
             ..old.clone()
         };
         let schema = &to.schemas[&old.id];
@@ -63,15 +66,27 @@ impl<'a> Displacement<'a> {
         if !self.old.is_deleted {
             target.delete(self.old, Deletion::Soft).await?;
         }
-        target.register(&self.new, self.schema).await?;
-        target.delete(&self.new, Deletion::Soft).await?;
+        if !target.register(&self.new, self.schema).await? {
+            target.delete(&self.new, Deletion::Soft).await?;
+        }
         target.delete(self.old, Deletion::Permanent).await
     }
 }
 
-/// The id of the last failover that the source knows. `None` if it has missed the target's last
-/// one: nothing then tells which of the two is in use.
-fn takeover(from: &Contents, to: &Contents) -> Option<u32> {
-    let [last, targets] = [from, to].map(|it| it.versions_below(SKIPS, u32::MAX).last());
-    targets.is_none_or(|it| from.has(it)).then_some(last?.id)
+/// The skip of the last failover that the source knows. `None` unless that follows from the
+/// target's last one: nothing then tells which of the two is in use.
+fn takeover<'a>(from: &'a Contents, to: &Contents) -> Option<&'a Version> {
+    let is_known = |own: &Version| {
+        let later = skips(from).filter(|it| it.id > own.id);
+        let mut starts =
+            later.filter_map(|it| failover::start_of(&from.schemas[&it.id].definition));
+        from.has(own) && starts.all(|start| start >= own.id)
+    };
+    skips(from)
+        .last()
+        .filter(|_| skips(to).last().is_none_or(is_known))
+}
+
+fn skips(contents: &Contents) -> impl Iterator<Item = &Version> {
+    contents.versions_below(SKIPS, u32::MAX)
 }

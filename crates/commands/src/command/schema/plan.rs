@@ -16,7 +16,8 @@ const MAX_CLASHES_SHOWN: usize = 50;
 /// One side of a copy. The empty subject stands for the registry.
 pub(super) trait Registry {
     async fn read(&self) -> Result<Contents, Failure>;
-    async fn register(&self, version: &Version, schema: &Registered) -> Result<(), Failure>;
+    /// Returns whether the version is soft-deleted there. Not every registry can add it so.
+    async fn register(&self, version: &Version, schema: &Registered) -> Result<bool, Failure>;
     async fn delete(&self, version: &Version, deletion: Deletion) -> Result<(), Failure>;
     /// Whether it has taken over from a lost source, and no single copy has been made since.
     async fn is_finished(&self) -> Result<bool, Failure>;
@@ -184,7 +185,8 @@ impl<'a> Plan<'a> {
         clashes.extend(plan.displaced.iter().filter_map(|it| {
             let ((subject, number), id) = (key(it.old), to.referrer(it.old)?);
             Some(format!(
-                "the target's {subject}:{number} is not the source's, and the id {id} refers to it"
+                "the target's {subject}:{number} is not the source's, and the id {id} refers to it: \
+                 save that one's records with `consume --decode`, and delete it permanently"
             ))
         }));
         for version in from.in_order()? {
@@ -299,15 +301,20 @@ impl<'a> Plan<'a> {
             displacement.carry_out(target).await?;
         }
         let progress = Progress::of_items(self.added.len() as u64);
+        let mut born_deleted = BTreeSet::new();
         for version in &self.added {
             let registered = target.register(version, &from.schemas[&version.id]).await;
-            registered.inspect_err(|_| progress.finish())?;
+            if registered.inspect_err(|_| progress.finish())? {
+                born_deleted.insert(key(version));
+            }
             progress.advance(1);
             progress.draw("versions");
         }
         progress.finish();
         for version in self.deleted.iter().rev() {
-            target.delete(version, Deletion::Soft).await?;
+            if !born_deleted.contains(&key(version)) {
+                target.delete(version, Deletion::Soft).await?;
+            }
         }
         for (subject, settings) in &self.settings {
             if self.reset.contains(subject) {
@@ -322,151 +329,4 @@ impl<'a> Plan<'a> {
 }
 
 #[cfg(test)]
-mod tests {
-    use highwater_client::schemas::Format;
-    use highwater_schema::failover::SKIPS;
-
-    use super::*;
-
-    /// Subjects of one version, with the ids from 1 on: each with the one that it refers to.
-    fn contents(subjects: &[(&str, Option<&str>)], deleted: &str) -> Contents {
-        let mut contents = Contents::default();
-        for (id, (subject, referred)) in (1..).zip(subjects) {
-            let mut definition = Definition::new(Format::Json, "{}");
-            definition.references.extend(referred.map(|it| Reference {
-                name: "other.json".into(),
-                subject: it.into(),
-                version: 1,
-            }));
-            let version = Version {
-                subject: subject.to_string(),
-                version: 1,
-                id,
-                format: Format::Json,
-                is_deleted: *subject == deleted,
-            };
-            contents.add(version, Registered::new(id, Default::default(), definition));
-        }
-        contents
-    }
-
-    #[test]
-    fn a_version_that_is_gone_is_deleted_before_the_one_that_it_refers_to() {
-        let both = contents(&[("base", None), ("user", Some("base"))], "");
-        let now = contents(&[("base", None)], "base");
-        let plan = Plan::of(&now, &both, Some(&both)).unwrap();
-        assert!(
-            plan.deleted
-                .iter()
-                .rev()
-                .map(|it| &it.subject)
-                .eq(["user", "base"])
-        );
-    }
-
-    /// Versions as `subject:number=id`, each with a schema of its own; `-` marks a soft deletion.
-    fn listed(versions: &str) -> Contents {
-        let mut contents = Contents::default();
-        for word in versions.split(' ') {
-            let parts = Vec::from_iter(word.trim_start_matches('-').split([':', '=']));
-            let id = parts[2].parse().unwrap();
-            let version = Version {
-                subject: parts[0].replace("skip", SKIPS),
-                version: parts[1].parse().unwrap(),
-                id,
-                format: Format::Json,
-                is_deleted: word.starts_with('-'),
-            };
-            let definition = Definition::new(Format::Json, format!(r#"{{"title":"{id}"}}"#));
-            contents.add(version, Registered::new(id, Default::default(), definition));
-        }
-        contents
-    }
-
-    #[test]
-    fn only_soft_deleted_versions_and_those_left_behind_by_a_failover_make_way() {
-        let cases: [(_, _, Option<&[_]>); 13] = [
-            ("a:1=2", "a:1=1", None),
-            ("a:1=3", "-a:1=1 a:2=2", Some(&[10_001])),
-            ("a:1=3", "-a:1=2 -a:10001=1", Some(&[20_001])),
-            ("a:1=2", "-a:1=1 a:10001=1", Some(&[10_001])),
-            (
-                "-skip:9=9 a:1=10",
-                "a:1=1 a:2=2 b:3=3",
-                Some(&[10_002, 10_001]),
-            ),
-            ("-skip:9=9 a:1=1 b:1=1", "a:1=2 b:1=1", Some(&[10_001])),
-            ("-skip:9=9 a:1=1", "a:1=1 a:2=2", Some(&[])),
-            ("-skip:9=9 a:1=10", "-skip:19=19 a:1=1", None),
-            ("-skip:19=19 a:1=20", "-skip:9=9 a:1=10", None),
-            (
-                "-skip:9=9 -skip:19=19 a:1=20",
-                "-skip:9=9 a:1=10",
-                Some(&[10_001]),
-            ),
-            ("-skip:9=9 -a:1=10", "a:1=1 a:2=2", Some(&[10_002, 10_001])),
-            ("-skip:9=9 a:1=10", "a:5=1", Some(&[10_005])),
-            ("-skip:9=9 a:1=2", "a:5=1", Some(&[10_005])),
-        ];
-        for (from, to, expected) in cases {
-            let (source, target) = (listed(from), listed(to));
-            let plan = Plan::of(&source, &target, None).ok();
-            let numbers =
-                plan.map(|it| Vec::from_iter(it.displaced.iter().map(|it| it.new.version)));
-            assert_eq!(numbers.as_deref(), expected, "{from} into {to}");
-        }
-    }
-
-    #[test]
-    fn a_subject_that_was_made_anew_between_two_rounds_is_taken_from_the_same_source() {
-        let copied = listed("a:1=1 b:1=2");
-        let (same, other) = (listed("a:1=1 b:1=3"), listed("a:1=4 b:1=3"));
-        let plan = Plan::of(&same, &copied, Some(&copied)).unwrap();
-        assert_eq!((plan.displaced[0].old.id, plan.added[0].id), (2, 3));
-        let refusal = Plan::of(&other, &copied, Some(&copied)).unwrap_err();
-        assert!(refusal.to_string().contains("2 conflicts"));
-    }
-
-    #[test]
-    fn a_version_that_another_refers_to_is_a_conflict_and_does_not_make_way() {
-        let (from, to) = (
-            listed("a:1=3"),
-            contents(&[("a", None), ("b", Some("a"))], "a"),
-        );
-        let refusal = Plan::of(&from, &to, None).unwrap_err();
-        assert!(refusal.to_string().contains("the id 2 refers to it"));
-    }
-
-    #[test]
-    fn a_version_that_makes_way_is_not_deleted_as_gone_too() {
-        let copied = listed("-skip:9=9 a:1=1 a:2=2");
-        let now = listed("-skip:9=9 a:1=10");
-        let plan = Plan::of(&now, &copied, Some(&copied)).unwrap();
-        assert_eq!((plan.displaced.len(), plan.deleted.len()), (2, 0));
-    }
-
-    #[test]
-    fn a_read_only_subject_is_a_conflict_if_it_is_to_change() {
-        let mut to = listed("a:1=1");
-        to.settings.entry("a".into()).or_default().mode = Some(Mode::ReadOnly);
-        assert!(Plan::of(&listed("a:1=1"), &to, None).unwrap().is_empty());
-        for from in ["a:1=1 a:2=2", "-a:1=1"] {
-            let refusal = Plan::of(&listed(from), &to, None).unwrap_err();
-            assert!(refusal.to_string().contains("a has the mode READONLY"));
-        }
-    }
-
-    #[test]
-    fn a_plan_that_only_displaces_is_not_empty() {
-        let (from, to) = (listed("-skip:9=9 a:1=10"), listed("-skip:9=9 a:1=10 a:2=1"));
-        assert!(!Plan::of(&from, &to, None).unwrap().is_empty());
-    }
-
-    #[test]
-    fn the_same_text_with_another_reference_is_a_conflict() {
-        let [from, to] =
-            ["a", "b"].map(|it| contents(&[("a", None), ("b", None), ("c", Some(it))], ""));
-        let refusal = Plan::of(&from, &to, None).unwrap_err();
-        assert!(refusal.to_string().contains("the id 3 names another"));
-    }
-}
+mod tests;

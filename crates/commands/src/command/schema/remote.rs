@@ -247,14 +247,15 @@ impl Registry for Remote {
         Ok(contents)
     }
 
-    async fn register(&self, version: &Version, schema: &Registered) -> Result<(), Failure> {
+    async fn register(&self, version: &Version, schema: &Registered) -> Result<bool, Failure> {
         let mut body = json!({"id": schema.id, "version": version.version});
         if !schema.guid.is_nil() {
             body["guid"] = json!(schema.guid);
         }
         let body = with_definition(body, &schema.definition);
         let path = path("subjects", &version.subject) + "/versions";
-        self.change(Method::POST, &path, Some(body)).await
+        self.change(Method::POST, &path, Some(body)).await?;
+        Ok(false)
     }
 
     async fn delete(&self, version: &Version, deletion: Deletion) -> Result<(), Failure> {
