@@ -1,6 +1,7 @@
 //! One data directory.
 
 mod metadata;
+mod turns;
 
 use std::ops::RangeBounds;
 use std::path::Path;
@@ -13,7 +14,7 @@ use crate::directory::{Directory, Registered};
 use crate::error::{Error, Result};
 use crate::fs::Fs;
 use crate::identity::Identity;
-use crate::journal::{self, Random, Record, Ticket, Turn};
+use crate::journal::{self, Random, Record, Turn};
 use crate::lock::{DirectoryLock, LockWatch};
 use crate::log::{AppliedState, Cleaned, Damage, HardState, Log, LogParts, LogShared, LogSpec};
 use crate::recovery::{self, Creation};
@@ -98,8 +99,8 @@ impl Store {
         Self::open_adopting(fs, random, config, vec![])
     }
 
-    /// The same, and takes over the files of logs whose creation a damaged journal has lost. Each
-    /// must be that of one of the [`Opened::unknown_directories`]. These logs are damaged.
+    /// The same, and takes over the files of logs whose creation is lost. These logs are damaged,
+    /// and their files that are of no use are removed: see a dry run first.
     ///
     /// # Errors
     /// As [`Store::open`].
@@ -236,81 +237,6 @@ impl Store {
         let mut registry = self.directory.registry();
         registry.logs.remove(&deleted.log);
         registry.deleted.push(deleted);
-    }
-
-    /// Begins a turn: a set of journal records submitted together.
-    pub fn turn(&self) -> Turn {
-        self.directory.journal.turn()
-    }
-
-    /// Queues the turn for the next sync. A turn that needs no sync gets the ticket of the last one
-    /// that did.
-    pub fn submit(&self, turn: Turn) -> Ticket {
-        self.directory.journal.submit(turn)
-    }
-
-    /// Writes all submitted turns with one sync and returns the highest durable ticket. Blocks;
-    /// concurrent calls are serialized.
-    ///
-    /// # Errors
-    /// [`Error::NoSpace`], [`Error::Exhausted`]: the turns stay queued. [`Error::Poisoned`],
-    /// permanently, after any other failure.
-    pub fn sync(&self) -> Result<Ticket> {
-        self.directory.journal.sync()
-    }
-
-    /// The highest ticket issued.
-    pub fn submitted(&self) -> Ticket {
-        self.directory.journal.submitted()
-    }
-
-    /// The highest durable ticket.
-    pub fn synced(&self) -> Ticket {
-        self.directory.journal.synced()
-    }
-
-    /// Whether something submitted waits for [`Store::sync`].
-    pub fn has_unsynced(&self) -> bool {
-        self.directory.journal.has_unsynced()
-    }
-
-    /// Whether [`Store::heartbeat_journal`] has something to write.
-    pub fn needs_heartbeat(&self) -> bool {
-        self.directory.journal.needs_heartbeat()
-    }
-
-    /// Writes a journal group that marks the previous one as synced, plus pending commit indexes.
-    /// Call it within 10 ms of the last sync if nothing was submitted since, and again while
-    /// [`Store::needs_heartbeat`]. Blocks.
-    ///
-    /// # Errors
-    /// As [`Store::sync`].
-    pub fn heartbeat_journal(&self) -> Result<()> {
-        self.directory.journal.heartbeat()
-    }
-
-    /// Rises when it is time for [`Store::prepare_journal_file`]: the number of the newest journal
-    /// file that is half full.
-    pub fn half_full_journal_file(&self) -> u64 {
-        self.directory.journal.half_full_file()
-    }
-
-    /// Gets the next journal file ready, so that no sync waits for its creation. Optional. Does
-    /// nothing on a disk that is nearly full. Blocks.
-    ///
-    /// # Errors
-    /// [`Error::Poisoned`].
-    pub fn prepare_journal_file(&self) -> Result<()> {
-        let Directory {
-            gauge,
-            config,
-            journal,
-            ..
-        } = &*self.directory;
-        match (gauge.check(config.journal_file_bytes)).and_then(|()| journal.prepare_file()) {
-            Err(error) if error.is_retriable() => Ok(()),
-            prepared => prepared,
-        }
     }
 
     /// How urgent a checkpoint is.

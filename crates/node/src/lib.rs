@@ -21,6 +21,7 @@ mod error;
 mod founding;
 mod group_upkeep;
 mod joining;
+mod journal_mark;
 mod leadership;
 mod live_config;
 mod queue_controls;

@@ -1,8 +1,8 @@
 //! A note outside the journal of a group that was synced.
 //!
-//! Only later groups vouch for a group, so nothing in the journal shows that its newest file is
-//! gone. This mark names the first group with records in that file. It is a lower bound, so
-//! one that is old, damaged or missing only says less.
+//! Only later groups vouch for a group, so nothing in the journal shows that its end is gone. This
+//! mark names the first group with records in the newest file, and then now and again the latest.
+//! It is a lower bound, so one that is old, damaged or missing only says less.
 //!
 //! ```text
 //!   0        4     8         12

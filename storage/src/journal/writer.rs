@@ -53,6 +53,8 @@ pub(crate) struct Journal {
     synced: AtomicU64,
     /// Whether no later group has marked the last group with records as synced yet.
     unannounced: AtomicBool,
+    /// The last synced group with records, until [`Journal::advance_mark`] has noted it; or 0.
+    unmarked_group: AtomicU64,
     /// Bytes journaled, referred to or cached since the directory was opened.
     written_bytes: AtomicU64,
     /// The part of those that was referred to.
@@ -143,6 +145,7 @@ impl Journal {
             half_full_file: AtomicU64::new(0),
             synced: AtomicU64::new(0),
             unannounced: AtomicBool::new(false),
+            unmarked_group: AtomicU64::new(0),
             written_bytes: AtomicU64::new(0),
             referenced_bytes: AtomicU64::new(0),
             references,
@@ -212,6 +215,14 @@ impl Journal {
     /// Whether [`Journal::heartbeat`] would write something.
     pub(crate) fn needs_heartbeat(&self) -> bool {
         self.unannounced.load(Ordering::Acquire) || !lock(&self.gathering).next.turns.is_empty()
+    }
+
+    /// Brings the [`synced_mark`] up to date. No group waits for that.
+    pub(crate) fn advance_mark(&self) {
+        let group = self.unmarked_group.swap(0, Ordering::AcqRel);
+        if group > 0 && synced_mark::write(&*self.fs, group).is_err() {
+            self.unmarked_group.fetch_max(group, Ordering::AcqRel);
+        }
     }
 
     /// The last ticket given.
@@ -304,6 +315,8 @@ impl Journal {
             Ok(bytes) => {
                 if !turns.is_empty() {
                     writer.mark_synced(&*self.fs);
+                    self.unmarked_group
+                        .store(writer.synced_group, Ordering::Release);
                 }
                 // Preparing a file may have failed meanwhile.
                 self.poison.check(Scope::Directory)?;

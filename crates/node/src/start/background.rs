@@ -148,6 +148,8 @@ impl Running {
         let (store, hosted) = (Arc::clone(&self.store), Arc::clone(&self.hosted));
         let trimming = crate::trim_ahead::run(store, hosted, self.peers.clone());
         self.tasks.spawn(trimming);
+        self.tasks
+            .spawn(crate::journal_mark::run(Arc::clone(&self.store)));
         let timekeeping = Timekeeping {
             clock: Arc::clone(&self.clock),
             store: Arc::clone(&self.store),

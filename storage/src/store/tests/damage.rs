@@ -480,3 +480,26 @@ fn what_a_start_believed_of_the_journal_is_there_for_a_start_from_an_older_check
         .collect();
     assert_eq!(indexes, [1, 2, 3]);
 }
+
+#[test]
+fn zeros_over_the_marked_end_of_the_journal_are_damage_and_cost_no_record() {
+    let fs = SimFs::new(1);
+    let opened = open(&fs);
+    let mut log = create(&opened.store, 7);
+    for index in 1..10 {
+        append_synced(&opened.store, &mut log, &[batch(index, 1, 300)]);
+    }
+    opened.store.mark_journal_end();
+    drop((opened, log));
+    let wanted = &batch(5, 1, 300).payload[30..];
+    for path in fs.files().keys().filter(|it| it.starts_with("journal")) {
+        fs.corrupt(path, |bytes| {
+            if let Some(at) = bytes.windows(wanted.len()).position(|it| it == wanted) {
+                bytes[at..].fill(0);
+            }
+        });
+    }
+    let found = open(&fs).logs.remove(0);
+    assert!(found.damage.unwrap().unknown_tail);
+    assert_eq!(found.log.last_index(), RaftIndex(9));
+}

@@ -106,7 +106,7 @@ fn create(store: &Store, id: u64) -> Log {
     log
 }
 
-fn append(store: &Store, log: &mut Log, frames: &[NewFrame]) -> Ticket {
+fn append(store: &Store, log: &mut Log, frames: &[NewFrame]) -> crate::Ticket {
     let mut turn = store.turn();
     log.append(&mut turn, frames).unwrap();
     store.submit(turn)
