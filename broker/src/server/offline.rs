@@ -5,6 +5,7 @@ mod fork;
 mod origin;
 mod recover;
 mod repair;
+mod survey;
 
 use std::io::{IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -17,6 +18,7 @@ use highwater_storage::Detail;
 use highwater_storage::fs::RealFs;
 pub(crate) use recover::{Recover, recover};
 pub(crate) use repair::{AcceptLoss, repair};
+use survey::{Access, Survey};
 
 use super::command_line::config_variable;
 
@@ -78,8 +80,10 @@ pub(crate) fn inspect(options: &Inspect) -> anyhow::Result<()> {
     let mut report = String::new();
     highwater_storage::inspect_with(&fs, detail, bucket::tiers, &mut report)?;
     std::io::stdout().write_all(report.as_bytes())?;
-    let plan = repair::plan(&config, false, |_| true)?;
-    let findings = plan.findings();
+    let survey = Survey::of(&config, |_| true)?;
+    let plan = survey.plan(Access::DryRun)?;
+    let findings = plan.findings().iter().map(ToString::to_string);
+    let findings = Vec::from_iter(findings.chain(survey.unusable));
     let mut out = std::io::stdout();
     if findings.is_empty() {
         return Ok(writeln!(out, "verdict: nothing is lost")?);

@@ -25,7 +25,9 @@ pub use hosted::{
     Hosted, HostedCoordinator, HostedPartition, HostedPartitions, HostedTopic, PartitionName,
     no_topic, unknown_topic, unknown_topic_id,
 };
-pub use repair::{Aftermath, Settlement, accept_loss, latest_image, log_names, replicated_logs};
+pub use repair::{
+    Aftermath, Settlement, accept_loss, is_alone, latest_image, log_names, replicated_logs,
+};
 pub use scrub::scrub_step;
 use tokio::time::Instant;
 

@@ -202,7 +202,7 @@ fn readable(found: &RecoveredLog) -> Vec<Frame> {
 }
 
 /// Whether its group has no other member, as far as the log can be read.
-fn is_alone(found: &RecoveredLog) -> bool {
+pub fn is_alone(found: &RecoveredLog) -> bool {
     state_after(found, &readable(found), Bytes::new()).is_some()
 }
 

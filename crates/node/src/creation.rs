@@ -1,12 +1,13 @@
-//! How the log of a partition's replica is created.
+//! How the log of a partition's replica is created, also after its creation was lost.
 
 use std::collections::BTreeMap;
 
 use highwater_config::Config;
 use highwater_consensus::Members;
+use highwater_controller::ClusterImage;
 use highwater_controller::reconcile::{Action, Location, Scope, StartReplica, reconcile};
 use highwater_proto::BrokerId;
-use highwater_storage::{AppliedState, Creation, LogId, LogSpec, Opened};
+use highwater_storage::{AppliedState, Creation, Error, LogId, LogSpec, Opened, RaftIndex, Term};
 
 pub(crate) fn log_spec(config: &Config, start: &StartReplica) -> LogSpec {
     let Location {
@@ -21,30 +22,87 @@ pub(crate) fn log_spec(config: &Config, start: &StartReplica) -> LogSpec {
     }
 }
 
-/// Those of the partitions whose only replica has a directory here, and no log.
-pub fn lost_creations(config: &Config, opened: &Opened) -> Vec<Creation> {
-    let image = highwater_machines::latest_image(&opened.logs);
-    let me = opened.identity.broker_id.and_then(|id| id.try_into().ok());
-    let Some((image, me)) = image.zip(me) else {
-        return Vec::new();
-    };
-    let creation = |action| {
-        let Action::StartReplica(start) = action else {
-            return None;
+/// Fails if a new log would wait for founders that have left the partition.
+pub(crate) fn check_can_begin(
+    config: &Config,
+    image: &ClusterImage,
+    start: &StartReplica,
+) -> Result<(), Error> {
+    if start.founders == [start.location.replica] || !is_sole(image, start.location) {
+        return Ok(());
+    }
+    Err(Error::Corrupt {
+        path: log_spec(config, start).directory,
+        reason: "the log of the partition's only replica is gone".to_owned(),
+    })
+}
+
+/// Whether nothing else can give the replica its log.
+fn is_sole(image: &ClusterImage, at: Location) -> bool {
+    image
+        .backup()
+        .restore_of(at.topic_id, at.partition)
+        .is_none()
+        && (image.partition(at.topic_id, at.partition))
+            .is_some_and(|it| it.everybody().map(|one| one.id).eq([at.replica]))
+}
+
+/// The only replica of a partition, which has no log and cannot get one from a start.
+#[derive(Debug)]
+pub struct LostLog {
+    /// Its partition, in words.
+    pub name: String,
+    /// As it was, or that of an empty log if its directory is gone.
+    pub creation: Creation,
+}
+
+impl LostLog {
+    /// Those of a data directory.
+    pub fn all(config: &Config, opened: &Opened) -> Vec<Self> {
+        let image = highwater_machines::latest_image(&opened.logs);
+        let me = opened.identity.broker_id.and_then(|id| id.try_into().ok());
+        let Some((image, me)) = image.zip(me) else {
+            return Vec::new();
         };
-        let (at, spec) = (start.location, log_spec(config, &start));
-        let is_lost = opened.unknown_directories.contains(&spec.directory)
-            && start.founders == [at.replica]
-            && image.partition(at.topic_id, at.partition)?.replicas.len() == 1;
-        is_lost.then_some(Creation {
-            log: LogId(at.replica.0),
-            spec,
-            applied: AppliedState {
-                conf_state: Members::of_voters(start.founders).encode().ok()?,
-                ..AppliedState::default()
-            },
+        let plan = reconcile(None, &image, &Scope::All, BrokerId(me), &BTreeMap::new());
+        let lost = plan.actions.iter().filter_map(|action| match action {
+            Action::StartReplica(start) => Self::of(config, opened, &image, start),
+            _ => None,
+        });
+        lost.collect()
+    }
+
+    fn of(
+        config: &Config,
+        opened: &Opened,
+        image: &ClusterImage,
+        start: &StartReplica,
+    ) -> Option<Self> {
+        let (at, spec) = (start.location, log_spec(config, start));
+        let log = LogId(at.replica.0);
+        let has_log = opened
+            .logs
+            .binary_search_by_key(&log, |it| it.log.id())
+            .is_ok();
+        if has_log || !is_sole(image, at) {
+            return None;
+        }
+        let has_files = opened.unknown_directories.contains(&spec.directory);
+        let (voters, last) = match has_files {
+            true => (start.founders.clone(), 0),
+            false if check_can_begin(config, image, start).is_ok() => return None,
+            // Without the first entry, a later replica gets a snapshot in place of the founders.
+            false => (vec![at.replica], 1),
+        };
+        let applied = AppliedState {
+            index: RaftIndex(last),
+            term: Term(last),
+            conf_state: Members::of_voters(voters).encode().ok()?,
+            ..AppliedState::default()
+        };
+        Some(Self {
+            name: format!("partition {} of topic {}", at.partition, start.topic_name),
+            creation: Creation { log, spec, applied },
         })
-    };
-    let plan = reconcile(None, &image, &Scope::All, BrokerId(me), &BTreeMap::new());
-    plan.actions.into_iter().filter_map(creation).collect()
+    }
 }

@@ -96,8 +96,9 @@ fn findings(opened: &Opened, data_dir: &str) -> Vec<HealthFinding> {
             HealthState::Warning,
             FindingReason::UnknownDirectory,
             format!(
-                "directory {directory} in {data_dir} belongs to no log. It is kept; remove it by \
-                 hand when it is not needed"
+                "directory {directory} in {data_dir} belongs to no log. It is kept, and \
+                 `highwater-broker repair` needs it if its partition is down. Otherwise remove it \
+                 by hand when it is not needed"
             ),
         ));
     }

@@ -45,7 +45,7 @@ mod upkeep;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use creation::lost_creations;
+pub use creation::LostLog;
 use engine::Engine;
 pub use error::Error;
 use futures::future::BoxFuture;

@@ -33,6 +33,8 @@ use highwater_topic::TopicConfig;
 use tokio::sync::watch;
 use tracing::{debug, error, info};
 
+use crate::creation::{check_can_begin, log_spec};
+
 /// Maximum number of concurrent shard operations.
 const OPERATIONS_AT_ONCE: usize = 256;
 /// The initial and maximum retry backoff.
@@ -234,7 +236,7 @@ impl Reconciler {
                 begun.push((location, group));
             }
         }
-        is_done &= self.start_all(starts).await;
+        is_done &= self.start_all(image, starts).await;
         self.publish(image, &scope);
         is_done &= self.report_unclean_recovery(&begun).await;
         for (location, group, config) in reconfigurations {
@@ -243,7 +245,7 @@ impl Reconciler {
         is_done & self.report_deletions(reports).await
     }
 
-    async fn start_all(&mut self, starts: Vec<StartReplica>) -> bool {
+    async fn start_all(&mut self, image: &ClusterImage, starts: Vec<StartReplica>) -> bool {
         if starts.is_empty() {
             self.parts.health.set_failed_starts(Vec::new());
             self.lost.clear();
@@ -251,7 +253,23 @@ impl Reconciler {
         }
         let jobs: Vec<_> = starts
             .into_iter()
-            .map(|start| self.start_one(start))
+            .map(|start| {
+                let (
+                    at,
+                    Parts {
+                        config, recovered, ..
+                    },
+                ) = (start.location, &self.parts);
+                let checked = match recovered.contains_key(&LogId(at.replica.0)) {
+                    true => Ok(()),
+                    false => check_can_begin(config, image, &start),
+                };
+                let job = checked.map(|()| self.start_one(start));
+                async move {
+                    job.map_err(|error| (at, raft::Error::Storage(error)))?
+                        .await
+                }
+            })
             .collect();
         let mut jobs = futures::stream::iter(jobs).buffer_unordered(OPERATIONS_AT_ONCE);
         let mut started = Vec::new();
@@ -313,7 +331,7 @@ impl Reconciler {
         let origin = match self.parts.recovered.get(&log) {
             Some(found) => LogSource::Recovered(found.clone()),
             None => LogSource::New {
-                spec: crate::creation::log_spec(&self.parts.config, &start),
+                spec: log_spec(&self.parts.config, &start),
                 members: Members::of_voters(founders.iter().copied()),
                 snapshot: Bytes::new(),
                 // A replica that joins later must not unseat the leader.

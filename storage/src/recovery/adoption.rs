@@ -1,7 +1,8 @@
 //! Takes back logs whose creation was in the lost part of the journal.
 //!
 //! Their files do not say how their groups began, so the owner must tell that. Such a log is then
-//! rebuilt like one whose journal is lost from right behind its creation, and is damaged.
+//! rebuilt like one whose journal is lost from right behind its creation, and is damaged. No other
+//! replica has it, so all that is found counts as committed.
 
 use std::path::Path;
 
@@ -11,8 +12,7 @@ use crate::LogId;
 use crate::fs::{self, Fs};
 use crate::log::{AppliedState, Damage, LogSpec};
 
-/// The arguments of the [`Store::create_log`](crate::Store::create_log) that left a directory which
-/// belongs to no log.
+/// The arguments of a [`Store::create_log`](crate::Store::create_log) whose record is lost.
 #[derive(Clone, Debug)]
 pub struct Creation {
     /// The log.
@@ -33,7 +33,8 @@ impl Loaded {
                 missing: vec![],
                 unknown_tail: true,
                 hard_state_in_doubt: true,
-                reason: "the journal has lost its creation; its files are taken over".to_owned(),
+                reason: "the record of its creation is lost; it has what was found in its files"
+                    .to_owned(),
             });
             self.logs.entry(log).or_insert(replay);
         }
@@ -48,7 +49,12 @@ impl Replayed {
             return Ok(self);
         }
         for (log, replay) in Vec::from_iter(self.logs.extract_if(.., |_, it| it.is_adopted)) {
-            if orphans::is_marked(fs, Path::new(&replay.spec.directory))? {
+            let directory = Path::new(&replay.spec.directory);
+            let is_empty = match fs.list(directory) {
+                Err(error) if error.is_not_found() => true,
+                entries => entries?.is_empty(),
+            };
+            if is_empty || orphans::is_marked(fs, directory)? {
                 self.logs.insert(log, replay);
             }
         }

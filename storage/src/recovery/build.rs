@@ -15,6 +15,7 @@ pub(super) struct Build {
     pub(super) log: LogId,
     pub(super) directory: PathBuf,
     pub(super) was_cached: bool,
+    pub(super) is_adopted: bool,
     /// Whether lost groups of the journal may have changed where it ends.
     pub(super) is_tail_in_doubt: bool,
     /// The limit of the last segment whose cached frames end at damage.
@@ -47,6 +48,7 @@ impl Build {
             log: replay.log,
             directory: PathBuf::from(&replay.spec.directory),
             was_cached: replay.was_cached,
+            is_adopted: replay.is_adopted,
             is_tail_in_doubt,
             broken_below: RaftIndex(0),
             applied: replay.applied.index,

@@ -307,9 +307,7 @@ impl Replayed {
             .into_values()
             .map(|replay| rebuilder.rebuild(replay))
             .collect();
-        let mut logs = rebuilt?;
-        // Files that are of no use stay only in a directory that belongs to no log.
-        logs.retain(|it| !it.replay.is_adopted || !it.sealed.is_empty());
+        let logs = rebuilt?;
         rebuilder.sync_segments().map_err(|error| match error {
             segment::Error::Io(error) => Error::Io(error),
             segment::Error::Damaged { reason, .. } => Error::Corrupt {

@@ -103,7 +103,11 @@ impl Rebuilder<'_> {
             // Segments are synced in any order, so the commit index may be beyond a lost frame.
             replay.hard_state.commit = replay.hard_state.commit.min(build.next_index.previous());
         }
-        replay.hard_state.commit = replay.hard_state.commit.max(replay.applied.index);
+        let committed = match replay.is_adopted {
+            true => build.next_index.previous(),
+            false => replay.applied.index,
+        };
+        replay.hard_state.commit = replay.hard_state.commit.max(committed);
         let damage = self.evidence.damage(&replay, &build);
         Ok(Rebuilt {
             replay,

@@ -104,6 +104,68 @@ def test_a_replica_that_no_checkpoint_knows_keeps_a_log_from_being_repaired(tmp_
         assert "it has other replicas" in shown.stdout
 
 
+def segment_with(data: Path, content: bytes) -> Path:
+    [segment] = [it for it in data.glob("topics/**/*.segment") if content in it.read_bytes()]
+    return segment
+
+
+def lose_creation(data: Path, content: bytes) -> Path:
+    """Damages the journal where it creates the log with `content`. Returns its directory."""
+    directory = segment_with(data, content).parent
+    name = bytes(directory.relative_to(data))
+    for file in (data / "journal").iterdir():
+        file.write_bytes(file.read_bytes().replace(name, b"!" * len(name)))
+    return directory
+
+
+@pytest.mark.parametrize("lost", ["first", "second"])
+def test_the_files_of_a_lost_creation_count_behind_a_hole_and_stay_until_a_yes(
+    tmp_path: Path, lost: str
+) -> None:
+    values = [f"{name}{'.' * 700_000}" for name in ("first", "second", "third")]
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t -c segment.bytes=1048576")
+        for value in values:
+            broker.cli("produce t --compression none", f"{value}\n")
+        broker.kill(1)
+        data = tmp_path / "data-1"
+        lose_creation(data, b"first")
+        # It fails, but has opened the directory as a start does.
+        command = [binary("highwater-broker"), "repair", "--data-dir", data, "--accept-loss"]
+        assert attempt(*command, "--log", "99").returncode == 1
+        segment = segment_with(data, lost.encode())
+        segment.write_bytes(b"!" * 8 + segment.read_bytes()[8:])
+        assert "are lost, with offsets" in attempt(*command).stdout
+        assert segment.exists()
+        repair(tmp_path)
+        broker.start(1)
+        assert committed(broker) == [it for it in values if not it.startswith(lost)]
+
+
+@pytest.mark.parametrize("has_files", [True, False])
+def test_the_last_of_three_replicas_goes_on_after_its_creation_is_lost(
+    tmp_path: Path, has_files: bool
+) -> None:
+    with Highwater(tmp_path, 3, {"cluster.balancing": "off"}) as cluster:
+        cluster.cli("topic create t -r 3")
+        cluster.cli("produce t", "first\n")
+        cluster.cli("topic alter t -r 1 --wait")
+        cluster.cli("cluster move t 0 --to 1 --wait")
+        cluster.kill(1)
+        directory = lose_creation(tmp_path / "data-1", b"first")
+        if not has_files:
+            shutil.rmtree(directory)
+        cluster.start(1)
+        wait_for("the finding", lambda: "is gone" in cluster.attempt("cluster health").stdout)
+        cluster.stop(1)
+        assert "it holds partition 0 of topic t" in repair(tmp_path)
+        cluster.start(1)
+        cluster.cli("produce t", "second\n")
+        cluster.cli("cluster move t 0 --to 2 --wait")
+        cluster.cli("produce t", "third\n")
+        assert committed(cluster) == ["first"] * has_files + ["second", "third"]
+
+
 @pytest.mark.parametrize("is_started_first", [False, True])
 def test_a_partition_whose_creation_is_lost_keeps_its_records(
     tmp_path: Path, is_started_first: bool
@@ -113,19 +175,34 @@ def test_a_partition_whose_creation_is_lost_keeps_its_records(
         Client(broker.bootstrap).transact("t", ["first", "aborted", "second"])
         broker.kill(1)
         data = tmp_path / "data-1"
-        [segment] = [it for it in data.glob("topics/**/*.segment") if b"second" in it.read_bytes()]
-        name = bytes(segment.parent.relative_to(data))
-        for file in (data / "journal").iterdir():
-            file.write_bytes(file.read_bytes().replace(name, b"!" * len(name)))
+        lose_creation(data, b"second")
         if is_started_first:
             broker.start(1)
             broker.stop(1)
         shown = attempt(binary("highwater-broker"), "inspect", "--data-dir", data)
-        assert "has lost its creation" in shown.stdout
+        assert "its creation is lost" in shown.stdout
         assert "it holds partition 0 of topic t" in repair(tmp_path)
         broker.start(1)
         broker.cli("produce t", "third\n")
         assert committed(broker) == ["first", "second", "third"]
+
+
+def test_zeros_over_the_end_of_the_journal_are_noticed(tmp_path: Path) -> None:
+    data, copy = tmp_path / "data-1", tmp_path / "copy"
+
+    def is_noticed() -> bool:
+        shutil.rmtree(copy, ignore_errors=True)
+        run("cp", "-r", "--sparse=always", data, copy)
+        for file in (copy / "journal").iterdir():
+            content = file.read_bytes()
+            file.write_bytes(content.partition(b"first")[0].ljust(len(content), b"\0"))
+        shown = attempt(binary("highwater-broker"), "inspect", "--data-dir", copy)
+        return "verdict: damaged" in shown.stdout
+
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        broker.cli("produce t", "first\n")
+        wait_for("the mark", is_noticed)
 
 
 def test_what_must_follow_a_repair_is_said_before_it_begins(tmp_path: Path) -> None:

@@ -1,16 +1,12 @@
 //! `highwater-broker repair`: shows what a data directory has lost, and accepts that.
 
-use std::sync::Arc;
-
 use clap::Args;
-use highwater_config::Config;
+use highwater_controller::ClusterImage;
 use highwater_machines::{Aftermath, Settlement};
-use highwater_node::lost_creations;
-use highwater_storage::fs::Fs;
-use highwater_storage::{Finding, LogId, Offset, Repair, Store};
-use tracing::subscriber::{NoSubscriber, with_default};
+use highwater_storage::{Finding, LogId, Offset, Repair};
 
-use super::{Stopped, is_confirmed, open_directory};
+use super::survey::{Access, Survey};
+use super::{Stopped, is_confirmed};
 
 /// Options of `repair`.
 #[derive(Debug, Args)]
@@ -34,6 +30,26 @@ pub(crate) struct AcceptLoss {
     yes: bool,
 }
 
+impl AcceptLoss {
+    fn is_chosen(&self, log: LogId) -> bool {
+        self.logs.is_empty() || self.logs.contains(&log.0)
+    }
+
+    /// Leaves only what is to be repaired. Returns the chosen logs that other replicas rebuild.
+    fn narrow(&self, plan: &mut Repair) -> anyhow::Result<Vec<Finding>> {
+        for named in &self.logs {
+            anyhow::ensure!(
+                plan.findings().iter().any(|one| one.log.0 == *named),
+                "no log {named} is damaged here, so no loss was accepted; without --log, this \
+                 command lists those that are"
+            );
+        }
+        plan.spare(|log, _| !self.is_chosen(log));
+        let replicated = highwater_machines::replicated_logs(plan);
+        Ok(plan.spare(|log, _| !self.include_replicated && replicated.contains(&log)))
+    }
+}
+
 fn log_and_offset(text: &str) -> Result<(LogId, Offset), &'static str> {
     let parts = text.split_once(':');
     let both = parts.and_then(|(log, offset)| log.parse().ok().zip(offset.parse().ok()));
@@ -43,34 +59,21 @@ fn log_and_offset(text: &str) -> Result<(LogId, Offset), &'static str> {
 
 /// Shows what is lost, and accepts the loss if that is requested and confirmed.
 pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
-    let is_chosen = |log: LogId| options.logs.is_empty() || options.logs.contains(&log.0);
-    let mut plan = plan(&options.stopped.config()?, options.accept_loss, is_chosen)?;
-    for named in &options.logs {
-        anyhow::ensure!(
-            plan.findings().iter().any(|one| one.log.0 == *named),
-            "no log {named} is damaged here, so no loss was accepted; without --log, this \
-             command lists those that are"
-        );
-    }
-    plan.spare(|log, _| !is_chosen(log));
-    let replicated = highwater_machines::replicated_logs(&plan);
-    let spared = plan.spare(|log, _| !options.include_replicated && replicated.contains(&log));
-    let image = highwater_machines::latest_image(plan.logs());
-    let names = image.as_ref().map(highwater_machines::log_names);
-    let show = |finding: &Finding| match names.as_ref().and_then(|it| it.get(&finding.log)) {
-        Some(name) => println!("{finding}\n  it holds {name}"),
-        None => println!("{finding}"),
+    let config = options.stopped.config()?;
+    let survey = Survey::of(&config, |log| options.is_chosen(log))?;
+    anyhow::ensure!(
+        survey.unusable.is_empty(),
+        "nothing was changed: {}",
+        survey.unusable.join("\n")
+    );
+    let access = match options.accept_loss && !survey.adopts() {
+        true => Access::Write,
+        false => Access::DryRun,
     };
-    for finding in &spared {
-        show(finding);
-        println!("  it has other replicas, so it is not repaired here");
-    }
-    for directory in plan.unknown_directories() {
-        println!(
-            "{directory} belongs to no log, and is not repaired. If health names it for a \
-             partition that is down, move it out of the data directory: the replica begins empty"
-        );
-    }
+    let mut plan = survey.plan(access)?;
+    let spared = options.narrow(&mut plan)?;
+    let image = highwater_machines::latest_image(plan.logs());
+    show(&plan, &spared, image.as_ref());
     if plan.findings().is_empty() {
         anyhow::ensure!(
             spared.is_empty(),
@@ -81,7 +84,6 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
         println!("nothing is lost: there is nothing to repair");
         return Ok(());
     }
-    plan.findings().iter().for_each(show);
     let settlement = settle(&plan, &options.committed)?;
     // It is said before the question: after a repair that is killed, the next may find nothing.
     let expected = Aftermath::expected(&plan, image.as_ref(), &settlement);
@@ -96,6 +98,9 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     if !options.yes && !is_confirmed("discard these records permanently")? {
         anyhow::bail!("no loss was accepted");
     }
+    if access == Access::DryRun {
+        plan = reopen(plan, &survey, options)?;
+    }
     let aftermath = highwater_machines::accept_loss(plan, image.as_ref(), settlement)?;
     if aftermath != expected {
         advise(&aftermath);
@@ -107,25 +112,33 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reads the data directory, with the chosen logs of those whose creation is lost. Unless it
-/// `writes`, all changes stay in memory.
-pub(super) fn plan(
-    config: &Config,
-    writes: bool,
-    is_chosen: impl Fn(LogId) -> bool,
-) -> anyhow::Result<Repair> {
-    let fs: Arc<dyn Fs> = Arc::new(open_directory(&config.data_dir)?);
-    let random = Box::new(rand::random::<u64>);
-    let look = || Store::dry_run(Arc::clone(&fs), random.clone(), config.storage.to_storage());
-    // Both openings would log the same damage.
-    let mut adopted = lost_creations(config, &with_default(NoSubscriber::new(), look)?);
-    adopted.retain(|it| is_chosen(it.log));
-    let open = match writes {
-        true => Store::open_adopting,
-        false => Store::dry_run_adopting,
+/// Turns a dry run into a plan that writes.
+fn reopen(shown: Repair, survey: &Survey<'_>, options: &AcceptLoss) -> anyhow::Result<Repair> {
+    let findings = shown.findings().to_vec();
+    drop(shown);
+    let mut plan = survey.plan(Access::Write)?;
+    options.narrow(&mut plan)?;
+    anyhow::ensure!(
+        plan.findings() == findings,
+        "the data directory has changed meanwhile, so no loss was accepted: run this again"
+    );
+    Ok(plan)
+}
+
+fn show(plan: &Repair, spared: &[Finding], image: Option<&ClusterImage>) {
+    let names = image.map(highwater_machines::log_names);
+    let show = |finding: &Finding| match names.as_ref().and_then(|it| it.get(&finding.log)) {
+        Some(name) => println!("{finding}\n  it holds {name}"),
+        None => println!("{finding}"),
     };
-    let opened = open(fs, random, config.storage.to_storage(), adopted)?;
-    Ok(Repair::of(opened)?)
+    for finding in spared {
+        show(finding);
+        println!("  it has other replicas, so it is not repaired here");
+    }
+    for directory in plan.unknown_directories() {
+        println!("{directory} belongs to no log, and is kept as it is");
+    }
+    plan.findings().iter().for_each(show);
 }
 
 /// Plans how the transactions at the losses end, and shows those in doubt.

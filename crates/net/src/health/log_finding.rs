@@ -110,8 +110,8 @@ impl<'a> Help<'a> {
                 }
             }
             Self::AcceptLoss { repair_command } => format!(
-                "No other broker holds the partition. Intact records can be read; writes are \
-                 refused. To continue without the lost records, stop the broker and run \
+                "No other broker holds the partition. Writes are refused, and reads of what is \
+                 damaged. To continue without the lost records, stop the broker and run \
                  `{repair_command}`"
             ),
             Self::FindOut => "Intact records can be read; writes are refused. The broker is \

@@ -3,6 +3,7 @@
 //! The header block of a file repeats the record that opened it. A file is taken only if it begins
 //! exactly where the log's files end: others may be left from a compaction or a copy. The log is
 //! damaged all the same, because the lost groups may have truncated what is found.
+//! An adopted log has no other replica and perhaps no journal, so it also takes files after a hole.
 
 use std::path::Path;
 
@@ -68,7 +69,10 @@ impl Rebuilder<'_> {
         for Unnamed { spec, limit } in unnamed.extract_if(.., is_older) {
             let truncated = self.redo_truncation(build, spec);
             truncated.map_err(|error| of_new_file(build, error))?;
-            if (spec.first_index, spec.base_offset) != build.end_of_files() {
+            let follows_hole = build.is_adopted
+                && spec.first_index > build.next_index
+                && spec.base_offset >= build.next_offset;
+            if (spec.first_index, spec.base_offset) != build.end_of_files() && !follows_hole {
                 continue;
             }
             let limit = next.map_or(limit, |next| limit.min(next.first_index));
@@ -81,6 +85,9 @@ impl Rebuilder<'_> {
             let is_compacted = headers.iter().any(|it| it.kind == FrameKind::Filler);
             if sealed.end().next_index > build.next_index && !is_compacted {
                 build.give_up_heads();
+                if follows_hole {
+                    build.miss_until(spec.first_index, spec.base_offset);
+                }
                 build.add_sealed(sealed, spec.start(), headers, limit)?;
             }
         }

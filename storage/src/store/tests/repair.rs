@@ -161,15 +161,41 @@ fn an_adopted_log_has_its_records_and_stays_damaged_until_its_repair() {
 }
 
 #[test]
-fn files_without_the_first_or_without_a_mark_are_kept_and_not_adopted() {
-    for name in ["0000000001.segment", "unclaimed"] {
-        let fs = without_creation();
-        drop(open(&fs));
-        fs.remove_file(&Path::new("topics/t/7").join(name)).unwrap();
-        let files = files_in(&fs, "topics/t/7");
-        assert_eq!(adopting(&fs).unknown_directories, ["topics/t/7"]);
-        assert_eq!(files_in(&fs, "topics/t/7"), files);
-    }
+fn an_adopted_log_keeps_the_files_behind_a_hole() {
+    let fs = without_creation();
+    drop(open(&fs));
+    fs.remove_file(Path::new("topics/t/7/0000000001.segment"))
+        .unwrap();
+    drop(adopting(&fs));
+    let (findings, opened) = repaired(&fs);
+    let [hole] = findings[0].missing[..] else {
+        panic!("{findings:?}");
+    };
+    assert!(
+        hole.from == RaftIndex(1) && hole.to < RaftIndex(90),
+        "{hole:?}"
+    );
+    let kind = |index| {
+        if index < hole.to.0 {
+            FrameKind::Lost
+        } else {
+            FrameKind::Batch
+        }
+    };
+    assert_eq!(
+        kinds(&opened.logs[0].log),
+        Vec::from_iter((1..=90).map(kind))
+    );
+}
+
+#[test]
+fn files_without_a_mark_are_kept_and_not_adopted() {
+    let fs = without_creation();
+    drop(open(&fs));
+    fs.remove_file(Path::new("topics/t/7/unclaimed")).unwrap();
+    let files = files_in(&fs, "topics/t/7");
+    assert_eq!(adopting(&fs).unknown_directories, ["topics/t/7"]);
+    assert_eq!(files_in(&fs, "topics/t/7"), files);
 }
 
 /// Also where the hole ends one full segment and the next begins right behind it, and where it is a

@@ -1,4 +1,3 @@
-
 use highwater_client::schemas::Format;
 use highwater_schema::failover::{SKIPS, skip};
 
