@@ -304,7 +304,8 @@ test("a follower revives versions, unsets levels, takes a subject anew, and doub
 
   await source.boot(1);
   await assert.rejects(target.cli(`${line} --follow`), /was finished/);
-  await target.cli(line);
+  await assert.rejects(target.cli(line), /copy the other way first/);
+  await target.cli(`${line} --resume`);
   await target.cli("schema config a --mode readwrite");
   told = "";
   const again = target.begin(`${line} --follow`.split(" "));
@@ -330,6 +331,7 @@ test("no id is given out twice in two failovers, and the way back keeps what sta
   await assert.rejects(east.cli(`schema export --to ${west.url("")} --follow`), /was finished/);
 
   await east.cli(`schema import --from ${west.url("")}`);
+  await assert.rejects(east.cli(`schema export --to ${west.url("")} --follow`), /would close it/);
   const behind = [await addAt(west, "a", '"float"'), await addAt(west, "a", '"double"')];
   const second = await finish(east);
   assert.ok(second >= first + 10_000, `${first} ${second}`);
@@ -338,7 +340,7 @@ test("no id is given out twice in two failovers, and the way back keeps what sta
     [first + 1, first + 2, second + 1],
   );
 
-  const wrongWay = east.cli(`schema import --from ${west.url("")}`);
+  const wrongWay = east.cli(`schema import --resume --from ${west.url("")}`);
   await assert.rejects(wrongWay, new RegExp(`a:2 has the id ${behind[0]}, in the target 2`));
   await east.cli(`schema export --to ${west.url("")}`);
   assert.equal((await getAt(west, "/subjects/a/versions/latest")).id, 2);
@@ -364,10 +366,30 @@ test("an id that the way back could not see is not given out again", async (t) =
   assert.equal((await getAt(west, `/schemas/ids/${id}`)).schema, '"long"');
 });
 
+test("schemas with references that both sides have registered keep both ids", async (t) => {
+  const [east, west] = [await Cluster.start({ count: 1 }), await Cluster.start({ count: 1 })];
+  t.after(() => Promise.all([east.stop(), west.stop()]));
+  await finish(west);
+  const references = [{ name: "Base", subject: "base", version: 1 }];
+  const user = { schema: record("User", { name: "a", type: "Base" }), references };
+  for (const site of [east, west]) {
+    await addAt(site, "base", record("Base"));
+    await ask("POST /subjects/user/versions", user, 1, site);
+  }
+  await addAt(east, "own", '"int"');
+  const back = east.begin(["schema", "import", "--from", west.url("")]);
+  const told = Buffer.concat(await back.stderr.toArray()).toString();
+  assert.deepEqual(told.match(/(?<=only the target has )\w+:\d/g), ["own:1"]);
+  await west.cli(`schema import --from ${east.url("")}`);
+  const all = "/schemas?deleted=true";
+  assert.deepEqual(await getAt(west, all), await getAt(east, all));
+  assert.deepEqual((await getAt(west, "/schemas/ids/2")).references, references);
+});
+
 test("two registries that have both finished give out different ids, and can be merged", async (t) => {
   const [east, west] = [await Cluster.start({ count: 1 }), await Cluster.start({ count: 1 })];
   t.after(() => Promise.all([east.stop(), west.stop()]));
-  const copy = (from, to) => to.cli(`schema import --from ${from.url("")}`);
+  const copy = (from, to) => to.cli(`schema import --resume --from ${from.url("")}`);
   await addAt(east, "a", '"int"');
   await copy(east, west);
   await Promise.all([finish(west), finish(east)]);

@@ -14,22 +14,24 @@ use crate::registration::{Arrival, MAX_NUMBER};
 
 /// The fewest ids that are left to the other registry, unless they run out.
 const MIN_SKIPPED_IDS: u32 = 10_000;
-/// Beyond those, at most one in so many of the unused ids is skipped: 8 million at first.
-const SKIPPED_SHARE: u32 = 256;
+/// Beyond those, at most one in so many of the unused ids is skipped: 4 million at first.
+const SKIPPED_SHARE: u32 = 512;
 
 impl Decider<'_> {
     /// The id of a new schema.
     pub(crate) fn next_id(&self) -> u32 {
         match self.registry.last_schema.is_imported {
-            true => self.id_after_skip(),
+            true => self.id_after_skips(0),
             false => self.registry.highest_id + 1,
         }
     }
 
-    fn id_after_skip(&self) -> u32 {
+    /// The id after a random skip, which follows `longest` skips of the greatest length.
+    fn id_after_skips(&self, longest: u32) -> u32 {
         let highest = self.registry.highest_id;
         let unused = MAX_NUMBER.saturating_sub(highest);
-        highest + MIN_SKIPPED_IDS.min(unused / 2 + 1) + self.random % (unused / SKIPPED_SHARE + 1)
+        let (least, spread) = (MIN_SKIPPED_IDS.min(unused / 4 + 1), unused / SKIPPED_SHARE);
+        highest + longest * (least + spread) + least + self.random % (spread + 1)
     }
 
     /// Ends an import whose source is lost. Answers with the id above which new schemas get theirs.
@@ -39,7 +41,8 @@ impl Decider<'_> {
     pub fn finish_import(&self) -> Result<Decision<u32>, Error> {
         let registry = self.registry;
         self.writable_mode("")?;
-        let id = self.id_after_skip();
+        // The source may have skipped too, and all that it left behind must lie below.
+        let id = self.id_after_skips(1);
         let definition = failover::skip(registry.highest_id, id);
         let skip = Registered::new(id, guid_of(&definition), definition);
         let arrival = Arrival {

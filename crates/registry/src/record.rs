@@ -115,9 +115,16 @@ impl Record {
     }
 }
 
-/// The GUID of a schema that does not bring one. Equal definitions have the same in any registry.
+/// The digest of a definition, which is its GUID unless it has references or brings one.
 pub(crate) fn guid_of(definition: &Definition) -> Uuid {
-    Uuid::from_bytes(digest(&[&json(definition)]))
+    guid_with(definition, std::iter::empty())
+}
+
+/// The GUID of a schema that refers to those with these GUIDs. The same subject and version may
+/// name another schema in another registry, or after a permanent deletion.
+pub(crate) fn guid_with(definition: &Definition, referred: impl Iterator<Item = Uuid>) -> Uuid {
+    let referred = Vec::from_iter(referred.flat_map(Uuid::into_bytes));
+    Uuid::from_bytes(digest(&[&json(definition), &referred]))
 }
 
 fn digest<const N: usize>(parts: &[&[u8]]) -> [u8; N] {

@@ -102,8 +102,8 @@ impl Decider<'_> {
             definition.metadata = self.inherited_metadata(subject, number);
             check_sizes(&definition)?;
         }
-        let guid = guid_of(&definition);
-        let mut same = self.registry.under(guid);
+        let guid = self.registry.new_guid(&definition);
+        let mut same = self.registry.under(guid_of(&definition));
         let schema = match same.find(|it| it.definition == definition) {
             Some(known) => Registered::clone(known),
             None => Registered::new(self.next_id(), guid, definition),
@@ -130,7 +130,7 @@ impl Decider<'_> {
         definition: Definition,
     ) -> Result<Decision<(Version, Registered)>, Error> {
         let (registry, subject) = (self.registry, &asked.subject);
-        let guid = asked.guid.unwrap_or_else(|| guid_of(&definition));
+        let guid = asked.guid.unwrap_or_else(|| registry.new_guid(&definition));
         let schema = match registry.schema(SchemaId::Number(id)) {
             Ok(known) if known.definition == definition => Registered::clone(known),
             Err(_) if registry.retired.get(&id).is_none_or(|old| *old == guid) => {
@@ -147,6 +147,7 @@ impl Decider<'_> {
                 None => it.id == id && !it.is_deleted,
             });
         let number = match there {
+            Some(it) if it.id != id && self.may_replace(&it, &schema) => it.version,
             Some(it) if it.id != id => {
                 let number = it.version;
                 return Err(Error::Taken(format!("version {number} of {subject:?}")));
@@ -167,6 +168,15 @@ impl Decider<'_> {
                 consequence: "and only in the mode IMPORT can a schema bring its id",
             }),
         }
+    }
+
+    /// Whether a version can get the id of `schema`, with no change for what refers to it, and no
+    /// loss of its old id.
+    fn may_replace(&self, version: &Version, schema: &Registered) -> bool {
+        let old = self.registry.schema(SchemaId::Number(version.id));
+        let mut holders = self.registry.holders(version.id);
+        old.is_ok_and(|old| old.definition == schema.definition)
+            && holders.any(|it| it.subject == version.subject && it.version != version.version)
     }
 
     fn add(

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_schema::{Definition, Import, LATEST, Registered, SchemaId, Settings, Version};
+use highwater_schema::{
+    Definition, Import, LATEST, Reference, Registered, SchemaId, Settings, Version,
+};
 use uuid::Uuid;
 
 use crate::error::{Error, Missing};
-use crate::record::{Key, StoredVersion, Value, Weight, guid_of};
+use crate::record::{Key, StoredVersion, Value, Weight, guid_of, guid_with};
 
 /// Schemas, the versions of subjects, and settings.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +22,7 @@ pub struct Registry {
     pub(crate) versions: BTreeMap<String, BTreeMap<u32, StoredVersion>>,
     /// By subject; those of the registry under the empty name.
     pub(crate) settings: BTreeMap<String, Settings>,
-    /// Each schema under its GUID, and under that of its definition, if it has brought another.
+    /// Each schema under its GUID, and under the digest of its definition.
     by_guid: BTreeSet<(Uuid, u32)>,
     /// The versions that have each schema.
     holders: BTreeMap<u32, BTreeSet<(String, u32)>>,
@@ -111,13 +113,24 @@ impl Registry {
 
     /// The schemas that a definition refers to, also through others, each behind those it needs.
     pub fn imports<'a>(&'a self, definition: &'a Definition) -> Result<Vec<Import<'a>>, Error> {
-        Ok(definition.imports(&|it| {
-            let id = self.versions.get(&it.subject)?.get(&it.version)?.id;
-            Some(&self.schemas.get(&id)?.definition)
-        })?)
+        Ok(definition.imports(&|it| Some(&self.referred(it)?.definition))?)
     }
 
-    /// The schemas with this GUID, or with a definition that would get it.
+    /// The GUID of a schema that does not bring one. Equal schemas have the same in any registry.
+    pub(crate) fn new_guid(&self, definition: &Definition) -> Uuid {
+        let referred = definition
+            .references
+            .iter()
+            .filter_map(|it| self.referred(it));
+        guid_with(definition, referred.map(|it| it.guid))
+    }
+
+    fn referred(&self, to: &Reference) -> Option<&Arc<Registered>> {
+        self.schemas
+            .get(&self.versions.get(&to.subject)?.get(&to.version)?.id)
+    }
+
+    /// The schemas with this GUID, or with a definition that has it as its digest.
     pub(crate) fn under(&self, guid: Uuid) -> impl Iterator<Item = &Arc<Registered>> {
         let ids = self.by_guid.range((guid, 0)..=(guid, u32::MAX));
         ids.filter_map(|(_, id)| self.schemas.get(id))

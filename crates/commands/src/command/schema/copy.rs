@@ -9,11 +9,11 @@ use clap::Args;
 use highwater_client::schemas::{
     Mode, Registered, Registration, SchemaId, Schemas, Setting, Settings, Version,
 };
-use highwater_schema::failover::FINISHED;
+use highwater_schema::failover::{FINISHED, SKIPS};
 use highwater_terminal::{Summary, counted};
 use serde::Serialize;
 
-use super::displacement::Displacement;
+use super::displacement::{Displacement, is_ahead};
 use super::plan::{Contents, Deletion, Plan, Registry, WHAT};
 use super::remote::{RemoteOptions, parse_url};
 use crate::context::CommandContext;
@@ -36,7 +36,7 @@ pub(crate) struct ImportOptions {
     from: Option<String>,
 
     /// After the loss of the source: end the import, and skip the ids that it may have given out
-    #[arg(long, conflicts_with_all = ["from", "follow", "dry_run"])]
+    #[arg(long, conflicts_with_all = ["from", "follow", "dry_run", "resume"])]
     finish: bool,
 
     #[command(flatten)]
@@ -59,6 +59,10 @@ struct Options {
     /// Go on copying what is new, until Ctrl-C; meanwhile the target takes no other schema
     #[arg(long, conflicts_with = "dry_run")]
     follow: bool,
+
+    /// Copy into a target that was finished, from a source that has not imported from it
+    #[arg(long, conflicts_with = "follow")]
+    resume: bool,
 
     /// Only count what would be copied, and report clashes
     #[arg(long)]
@@ -190,8 +194,12 @@ impl Copying<'_> {
             return Ok(());
         }
         let from = from?;
+        if !self.is_importing && !self.options.dry_run && target.is_finished().await? {
+            self.check_may_undo_finish(&from, &to)?;
+        }
         let plan = Plan::of(&from, &to, self.seen.as_ref())?;
         self.note_what_is_odd(&from, &plan);
+        self.note_what_stayed_behind(&from, &to, &plan);
         if self.options.dry_run {
             self.copied.add(&plan);
             self.context.note("dry run: nothing was changed");
@@ -200,11 +208,6 @@ impl Copying<'_> {
         if !self.is_importing && (self.options.follow || !plan.is_empty()) {
             if let Some(mode) = to.mode().filter(|it| *it != Mode::ReadWrite) {
                 return Err(Failure::new(WHAT, format!("the target's mode is {mode}")));
-            }
-            if self.options.follow && target.is_finished().await? {
-                let why = "an import into the target was finished, and a follower would close it";
-                let remedy = "to make it a standby again, copy once without --follow";
-                return Err(Failure::new(WHAT, why).remedy(remedy));
             }
             target.set_mode(Mode::Import).await?;
             self.is_importing = true;
@@ -222,6 +225,36 @@ impl Copying<'_> {
         }
         self.seen = Some(from);
         Ok(())
+    }
+
+    fn check_may_undo_finish(&self, from: &Contents, to: &Contents) -> Result<(), Failure> {
+        let (why, remedy) = match self.options {
+            Options { resume: false, .. } if is_ahead(to, from) => (
+                "the source does not know what has changed there",
+                "copy the other way first. If the source is the one in use, copy once with --resume",
+            ),
+            Options { follow: true, .. } => (
+                "a follower would close it",
+                "to make it a standby again, copy once without --follow",
+            ),
+            _ => return Ok(()),
+        };
+        let why = format!("an import into the target was finished, and {why}");
+        Err(Failure::new(WHAT, why).remedy(remedy))
+    }
+
+    /// On the way back. The source may also have deleted these permanently.
+    fn note_what_stayed_behind(&self, from: &Contents, to: &Contents, plan: &Plan<'_>) {
+        if !is_ahead(from, to) {
+            return;
+        }
+        let own = to.versions().filter(|it| !it.is_deleted && !from.has(it));
+        for it in own.filter(|it| plan.displaced.iter().all(|gone| gone.old != *it)) {
+            self.context.note(&format!(
+                "only the target has {}:{}. It stays, unless you delete it there",
+                it.subject, it.version
+            ));
+        }
     }
 
     fn note_what_is_odd(&self, from: &Contents, plan: &Plan<'_>) {
@@ -273,8 +306,9 @@ fn scope(subject: &str) -> &str {
 
 impl Copied {
     fn add(&mut self, plan: &Plan<'_>) {
-        self.versions += plan.added.len();
-        self.deletions += plan.deleted.len();
+        let count = |all: &[&Version]| all.iter().filter(|it| it.subject != SKIPS).count();
+        self.versions += count(&plan.added);
+        self.deletions += count(&plan.deleted);
         self.settings += plan.settings.len();
     }
 }

@@ -17,6 +17,9 @@ pub(super) struct Displacement<'a> {
     pub(super) old: &'a Version,
     pub(super) new: Version,
     schema: &'a Registered,
+    /// Whether it stays until the source's version, which has the same schema, is written over it.
+    /// One that is referred to cannot be removed first.
+    pub(super) is_overwritten: bool,
 }
 
 impl<'a> Displacement<'a> {
@@ -26,7 +29,7 @@ impl<'a> Displacement<'a> {
         let seen = seen.filter(|seen| from.continues(seen));
         let takeover = takeover(from, to);
         let is_older = |it: &Version| takeover.is_some_and(|skip| it.id < skip.id);
-        let has_missed_it = takeover.is_some_and(|skip| !to.has(skip));
+        let has_missed_it = takeover.is_some() && is_ahead(from, to);
         let is_left_behind = |it: &Version| has_missed_it || is_older(it);
         // A new version may have an old id, that of the same schema in another subject.
         let is_new = |it: &Version| match to.version(&it.subject, it.version) {
@@ -58,18 +61,29 @@ impl<'a> Displacement<'a> {
             ..old.clone()
         };
         let schema = &to.schemas[&old.id];
-        Self { old, new, schema }
+        let is_same = |it: &Version| from.schemas[&it.id].definition == schema.definition;
+        let is_overwritten = from.version(&old.subject, old.version).is_some_and(is_same)
+            && to.referrers(old).next().is_some();
+        Self {
+            old,
+            new,
+            schema,
+            is_overwritten,
+        }
     }
 
     /// The id has a version after each step, and the last step ends the conflict.
     pub(super) async fn carry_out(&self, target: &impl Registry) -> Result<(), Failure> {
-        if !self.old.is_deleted {
+        if !self.old.is_deleted && !self.is_overwritten {
             target.delete(self.old, Deletion::Soft).await?;
         }
         if !target.register(&self.new, self.schema).await? {
             target.delete(&self.new, Deletion::Soft).await?;
         }
-        target.delete(self.old, Deletion::Permanent).await
+        if !self.is_overwritten {
+            target.delete(self.old, Deletion::Permanent).await?;
+        }
+        Ok(())
     }
 }
 
@@ -85,6 +99,11 @@ fn takeover<'a>(from: &'a Contents, to: &Contents) -> Option<&'a Version> {
     skips(from)
         .last()
         .filter(|_| skips(to).last().is_none_or(is_known))
+}
+
+/// Whether `one` knows of a last failover that `other` does not.
+pub(super) fn is_ahead(one: &Contents, other: &Contents) -> bool {
+    skips(one).last().is_some_and(|skip| !other.has(skip))
 }
 
 fn skips(contents: &Contents) -> impl Iterator<Item = &Version> {

@@ -81,13 +81,12 @@ impl Contents {
         seen.versions().any(|it| self.has(it))
     }
 
-    /// The id of a schema that refers to a version.
-    fn referrer(&self, version: &Version) -> Option<u32> {
-        let refers = |it: &&Registered| {
-            let mut references = it.definition.references.iter();
-            references.any(|to| self.referred(to) == Some(version))
-        };
-        self.schemas.values().find(refers).map(|it| it.id)
+    /// The versions that refer to one.
+    pub(super) fn referrers(&self, version: &Version) -> impl Iterator<Item = &Version> {
+        self.versions().filter(move |it| {
+            let mut references = self.schemas[&it.id].definition.references.iter();
+            references.any(|to| to.subject == version.subject && to.version == version.version)
+        })
     }
 
     /// By subject and number.
@@ -182,13 +181,6 @@ impl<'a> Plan<'a> {
             }
         }
         plan.displaced = Displacement::all(from, to, seen);
-        clashes.extend(plan.displaced.iter().filter_map(|it| {
-            let ((subject, number), id) = (key(it.old), to.referrer(it.old)?);
-            Some(format!(
-                "the target's {subject}:{number} is not the source's, and the id {id} refers to it: \
-                 save that one's records with `consume --decode`, and delete it permanently"
-            ))
-        }));
         for version in from.in_order()? {
             let mut there = to.versions.get(&key(version));
             if let Some(other) = there.take_if(|other| other.id != version.id)
@@ -212,6 +204,7 @@ impl<'a> Plan<'a> {
             plan.deleted.extend(gone);
         }
         plan.compare_settings(from, to, seen);
+        clashes.extend(plan.broken_references(to));
         clashes.extend(plan.own_modes(to));
         if clashes.is_empty() {
             return Ok(plan);
@@ -226,6 +219,27 @@ impl<'a> Plan<'a> {
             "check the direction. A version makes way if you soft-delete it in the target. For an \
              id, delete its versions permanently on one side, if no record there needs them",
         ))
+    }
+
+    /// The target refuses to take away what one of its versions needs.
+    fn broken_references(&self, to: &Contents) -> Vec<String> {
+        let name = |it: &Version| format!("{}:{}", it.subject, it.version);
+        let removed = self.displaced.iter().filter(|it| !it.is_overwritten);
+        let mut clashes = Vec::from_iter(removed.filter_map(|it| {
+            let (old, user) = (name(it.old), name(to.referrers(it.old).next()?));
+            Some(format!(
+                "the target's {old} is not the source's, and {user} refers to it: save the records \
+                 of that with `consume --decode`, and delete it permanently"
+            ))
+        }));
+        let displaced = self.displaced.iter().map(|it| &it.old);
+        let going = BTreeSet::from_iter(self.deleted.iter().chain(displaced).map(|it| key(it)));
+        let stays = |it: &&Version| !it.is_deleted && !going.contains(&key(it));
+        clashes.extend(self.deleted.iter().filter(|it| to.has(it)).filter_map(|it| {
+            let (deleted, user) = (name(it), name(to.referrers(it).find(stays)?));
+            Some(format!("{deleted} is deleted, and the target's {user} refers to it: soft-delete that"))
+        }));
+        clashes
     }
 
     /// A subject that is read-only would refuse its changes, whatever the registry's mode.

@@ -110,7 +110,7 @@ fn a_version_that_another_refers_to_is_a_conflict_and_does_not_make_way() {
         contents(&[("a", None), ("b", Some("a"))], "a"),
     );
     let refusal = Plan::of(&from, &to, None).unwrap_err();
-    assert!(refusal.to_string().contains("the id 2 refers to it"));
+    assert!(refusal.to_string().contains("b:1 refers to it"));
 }
 
 #[test]
@@ -157,4 +157,15 @@ fn a_failover_that_did_not_know_of_the_targets_leaves_nothing_behind() {
     from.schemas.get_mut(&19).unwrap().definition = skip(1, 19);
     let refusal = Plan::of(&from, &to, None).unwrap_err();
     assert!(refusal.to_string().contains("a:1 has the id 20"));
+}
+
+#[test]
+fn a_deletion_that_a_version_of_the_target_would_refuse_is_a_conflict() {
+    let to = contents(&[("a", None), ("b", Some("a"))], "");
+    let refusal = Plan::of(&contents(&[("a", None)], "a"), &to, None).unwrap_err();
+    assert!(
+        refusal
+            .to_string()
+            .contains("b:1 refers to it: soft-delete")
+    );
 }
