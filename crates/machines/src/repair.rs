@@ -190,6 +190,25 @@ pub fn latest_image(logs: &[RecoveredLog]) -> Option<ClusterImage> {
     Some(ClusterImage::clone(machine.image()))
 }
 
+/// The same, unless other brokers may have entries that the controller's log here has lost.
+pub fn trusted_image(logs: &[RecoveredLog]) -> Option<ClusterImage> {
+    let found = controller_log(logs)?;
+    let is_whole = found.damage.is_none() && unapplied(found).is_some();
+    latest_image(logs).filter(|_| is_whole || is_alone(found))
+}
+
+/// Whether no other member votes, as far as the log can be read.
+pub fn is_sole_voter(found: &RecoveredLog) -> bool {
+    let conf_state = Members::conf_state_after(&found.applied, readable(found).iter());
+    conf_state.is_ok_and(|conf_state| {
+        let last = AppliedState {
+            conf_state,
+            ..AppliedState::default()
+        };
+        Members::as_of(&last).is_sole_voter(ReplicaId(found.log.id().0))
+    })
+}
+
 fn controller_log(logs: &[RecoveredLog]) -> Option<&RecoveredLog> {
     logs.iter().rfind(|it| is_controller_log(it))
 }
@@ -202,7 +221,7 @@ fn readable(found: &RecoveredLog) -> Vec<Frame> {
 }
 
 /// Whether its group has no other member, as far as the log can be read.
-pub fn is_alone(found: &RecoveredLog) -> bool {
+fn is_alone(found: &RecoveredLog) -> bool {
     state_after(found, &readable(found), Bytes::new()).is_some()
 }
 

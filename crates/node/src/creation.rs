@@ -33,18 +33,18 @@ pub(crate) fn check_can_begin(
     }
     Err(Error::Corrupt {
         path: log_spec(config, start).directory,
-        reason: "the log of the partition's only replica is gone".to_owned(),
+        reason: "the record of this log's creation is lost".to_owned(),
     })
 }
 
-/// Whether nothing else can give the replica its log.
+/// Whether nothing else can give the replica its log. One that is being added cannot.
 fn is_sole(image: &ClusterImage, at: Location) -> bool {
     image
         .backup()
         .restore_of(at.topic_id, at.partition)
         .is_none()
         && (image.partition(at.topic_id, at.partition))
-            .is_some_and(|it| it.everybody().map(|one| one.id).eq([at.replica]))
+            .is_some_and(|it| it.replicas.iter().map(|one| one.id).eq([at.replica]))
 }
 
 /// The only replica of a partition, which has no log and cannot get one from a start.
@@ -59,7 +59,7 @@ pub struct LostLog {
 impl LostLog {
     /// Those of a data directory.
     pub fn all(config: &Config, opened: &Opened) -> Vec<Self> {
-        let image = highwater_machines::latest_image(&opened.logs);
+        let image = highwater_machines::trusted_image(&opened.logs);
         let me = opened.identity.broker_id.and_then(|id| id.try_into().ok());
         let Some((image, me)) = image.zip(me) else {
             return Vec::new();

@@ -145,9 +145,7 @@ pub(crate) fn recover(
     // Recovery can use the reserved space too.
     let pool = Arc::new(Pool::open(Arc::clone(&fs), config.pool_bytes)?);
     let restored = Loaded::read(&*fs)?
-        .adopt(adopted)
-        .replay(&*fs, last_run)?
-        .without_remains(&*fs)?
+        .replay_adopting(&*fs, last_run, adopted)?
         .restore(&fs, &files)?;
     restored.into_store(fs, files, pool, random, config, identity)
 }

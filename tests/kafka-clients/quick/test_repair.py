@@ -156,12 +156,13 @@ def test_the_last_of_three_replicas_goes_on_after_its_creation_is_lost(
         if not has_files:
             shutil.rmtree(directory)
         cluster.start(1)
-        wait_for("the finding", lambda: "is gone" in cluster.attempt("cluster health").stdout)
+        wait_for("the finding", lambda: "is lost" in cluster.attempt("cluster health").stdout)
+        cluster.cli("cluster move t 0 --to 2")
         cluster.stop(1)
         assert "it holds partition 0 of topic t" in repair(tmp_path)
         cluster.start(1)
         cluster.cli("produce t", "second\n")
-        cluster.cli("cluster move t 0 --to 2 --wait")
+        wait_for("the move", lambda: cluster.cli("cluster moves --format json").strip() == "[]")
         cluster.cli("produce t", "third\n")
         assert committed(cluster) == ["first"] * has_files + ["second", "third"]
 
@@ -187,22 +188,47 @@ def test_a_partition_whose_creation_is_lost_keeps_its_records(
         assert committed(broker) == ["first", "second", "third"]
 
 
+def zero_journal_from(data: Path, content: bytes) -> None:
+    for file in (data / "journal").iterdir():
+        whole = file.read_bytes()
+        file.write_bytes(whole.partition(content)[0].ljust(len(whole), b"\0"))
+
+
+def are_zeros_noticed(data: Path, content: bytes) -> bool:
+    """Tries them on a copy of the directory."""
+    copy = data.with_name("copy")
+    shutil.rmtree(copy, ignore_errors=True)
+    if attempt("cp", "-r", "--sparse=always", data, copy).returncode != 0:
+        return False
+    zero_journal_from(copy, content)
+    shown = attempt(binary("highwater-broker"), "inspect", "--data-dir", copy)
+    return "verdict: damaged" in shown.stdout
+
+
+def test_an_outdated_controller_makes_no_replica_the_only_one(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 3, {"cluster.balancing": "off"}) as cluster:
+        cluster.cli("topic create t -r 1")
+        for broker in (2, 1):
+            cluster.cli(f"cluster move t 0 --to {broker} --wait")
+        cluster.cli("produce t", "first\n")
+        cluster.cli("topic alter t -r 3 --wait")
+        data = tmp_path / "data-1"
+        wait_for("the mark", lambda: are_zeros_noticed(data, b"first"))
+        cluster.kill(1)
+        shutil.rmtree(lose_creation(data, b"first"))
+        zero_journal_from(data, b"first")
+        shown = attempt(binary("highwater-broker"), "repair", "--data-dir", data).stdout
+        assert "it has other replicas" in shown
+        assert "its creation is lost" not in shown
+        cluster.start(1)
+        assert committed(cluster) == ["first"]
+
+
 def test_zeros_over_the_end_of_the_journal_are_noticed(tmp_path: Path) -> None:
-    data, copy = tmp_path / "data-1", tmp_path / "copy"
-
-    def is_noticed() -> bool:
-        shutil.rmtree(copy, ignore_errors=True)
-        run("cp", "-r", "--sparse=always", data, copy)
-        for file in (copy / "journal").iterdir():
-            content = file.read_bytes()
-            file.write_bytes(content.partition(b"first")[0].ljust(len(content), b"\0"))
-        shown = attempt(binary("highwater-broker"), "inspect", "--data-dir", copy)
-        return "verdict: damaged" in shown.stdout
-
     with Highwater(tmp_path) as broker:
         broker.cli("topic create t")
         broker.cli("produce t", "first\n")
-        wait_for("the mark", is_noticed)
+        wait_for("the mark", lambda: are_zeros_noticed(tmp_path / "data-1", b"first"))
 
 
 def test_what_must_follow_a_repair_is_said_before_it_begins(tmp_path: Path) -> None:

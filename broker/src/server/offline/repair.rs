@@ -88,7 +88,7 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     // It is said before the question: after a repair that is killed, the next may find nothing.
     let expected = Aftermath::expected(&plan, image.as_ref(), &settlement);
     advise(&expected);
-    warn(&plan, options);
+    warn(&plan, &survey, options);
     if !options.accept_loss {
         anyhow::bail!(
             "nothing was changed; to continue without the lost records, run this again with \
@@ -181,7 +181,13 @@ fn settle(plan: &Repair, committed: &[(LogId, Offset)]) -> anyhow::Result<Settle
     Ok(settlement)
 }
 
-fn warn(plan: &Repair, options: &AcceptLoss) {
+fn warn(plan: &Repair, survey: &Survey<'_>, options: &AcceptLoss) {
+    if survey.adopts() {
+        println!(
+            "where a creation is lost, a damaged file loses all behind its damage: copy the log's \
+             directory first to keep that"
+        );
+    }
     if options.include_replicated && options.logs.is_empty() && plan.findings().len() > 1 {
         eprintln!(
             "warning: this gives up the records of all these logs, also of those that another \

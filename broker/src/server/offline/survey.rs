@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use highwater_config::Config;
-use highwater_machines::is_alone;
+use highwater_machines::is_sole_voter;
 use highwater_node::LostLog;
 use highwater_storage::{Creation, LogId, Opened, RaftIndex, Repair, Store};
 use tracing::subscriber::{NoSubscriber, with_default};
@@ -46,13 +46,13 @@ impl<'a> Survey<'a> {
         };
         for LostLog { name, creation } in lost {
             match trial.iter().find(|it| it.log.id() == creation.log) {
-                Some(found) if found.log.last_index() > RaftIndex(0) && is_alone(found) => {
+                Some(found) if found.log.last_index() > RaftIndex(0) && is_sole_voter(found) => {
                     adopted.push(creation);
                 }
                 Some(_) => unusable.push(format!(
                     "{name} is lost: the files in {} cannot be read, or lack the entries that \
-                     made this its only replica. Move that directory out of the data directory \
-                     and run `repair` again: the partition then begins empty",
+                     made this its only replica. If `highwater topic describe` shows no other, \
+                     move that directory elsewhere and run `repair` again: it then begins empty",
                     creation.spec.directory
                 )),
                 // A crash has undone its creation, and the start repeats that.
