@@ -386,6 +386,28 @@ test("schemas with references that both sides have registered keep both ids", as
   assert.deepEqual((await getAt(west, "/schemas/ids/2")).references, references);
 });
 
+test("what a drill has left is named, and keeps no other schema from a standby", async (t) => {
+  const [east, west] = [await Cluster.start({ count: 1 }), await Cluster.start({ count: 1 })];
+  t.after(() => Promise.all([east.stop(), west.stop()]));
+  const line = `schema import --from ${east.url("")}`;
+  await addAt(east, "first", '"int"');
+  await finish(west);
+  await addAt(west, "a", '"long"');
+  await west.cli(`${line} --resume`);
+  let told = "";
+  west.begin(`${line} --follow`.split(" ")).stderr.on("data", (piece) => {
+    told += piece;
+  });
+  await until("the first round", () => told.includes("versions copied"));
+  assert.match(told, /only the target has a:1\./);
+  const ids = [await addAt(east, "a", '"float"'), await addAt(east, "b", '"bytes"')];
+  const has = async (id) => (await getAt(west, `/schemas/ids/${id}`)) !== 40403;
+  await until("the other subject", () => has(ids[1]));
+  await until("the conflict", () => told.includes("a:1 has the id 2"));
+  await west.cli("schema delete a --yes");
+  await until("its end", () => has(ids[0]));
+});
+
 test("two registries that have both finished give out different ids, and can be merged", async (t) => {
   const [east, west] = [await Cluster.start({ count: 1 }), await Cluster.start({ count: 1 })];
   t.after(() => Promise.all([east.stop(), west.stop()]));

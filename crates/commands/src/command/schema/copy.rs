@@ -1,20 +1,18 @@
 //! `highwater schema import` and `export`: copies that keep ids, so that records stay readable.
 //!
-//! Both registries are read whole and compared, so a copy can be repeated, and nothing is written
+//! Both registries are read whole and compared, so a copy can be repeated, and none begins
 //! if anything clashes. Meanwhile the target is in the mode `IMPORT`, in which it gives out no id.
 
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use highwater_client::schemas::{
-    Mode, Registered, Registration, SchemaId, Schemas, Setting, Settings, Version,
-};
+use highwater_client::schemas::{Mode, Version};
 use highwater_schema::failover::{FINISHED, SKIPS};
 use highwater_terminal::{Summary, counted};
 use serde::Serialize;
 
 use super::displacement::{Displacement, is_ahead};
-use super::plan::{Contents, Deletion, Plan, Registry, WHAT};
+use super::plan::{Contents, MAX_SHOWN, Plan, Registry, WHAT, name};
 use super::remote::{RemoteOptions, parse_url};
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -197,9 +195,18 @@ impl Copying<'_> {
         if !self.is_importing && !self.options.dry_run && target.is_finished().await? {
             self.check_may_undo_finish(&from, &to)?;
         }
-        let plan = Plan::of(&from, &to, self.seen.as_ref())?;
+        let plan = Plan::of(&from, &to, self.seen.as_ref());
+        // Records go on being copied, and a failover must find their schemas.
+        if plan.is_err() && self.seen.as_ref().is_some_and(|seen| from.continues(seen)) {
+            let rest = Plan::beside_conflicts(&from, &to)?;
+            rest.carry_out(&from, target).await?;
+            self.copied.add(&rest);
+        }
+        let plan = plan?;
         self.note_what_is_odd(&from, &plan);
-        self.note_what_stayed_behind(&from, &to, &plan);
+        if self.seen.is_none() {
+            self.note_differences(&from, &to, &plan);
+        }
         if self.options.dry_run {
             self.copied.add(&plan);
             self.context.note("dry run: nothing was changed");
@@ -231,7 +238,7 @@ impl Copying<'_> {
         let (why, remedy) = match self.options {
             Options { resume: false, .. } if is_ahead(to, from) => (
                 "the source does not know what has changed there",
-                "copy the other way first. If the source is the one in use, copy once with --resume",
+                "copy the other way first. If the source is in use, copy once with --resume",
             ),
             Options { follow: true, .. } => (
                 "a follower would close it",
@@ -243,31 +250,38 @@ impl Copying<'_> {
         Err(Failure::new(WHAT, why).remedy(remedy))
     }
 
-    /// On the way back. The source may also have deleted these permanently.
-    fn note_what_stayed_behind(&self, from: &Contents, to: &Contents, plan: &Plan<'_>) {
-        if !is_ahead(from, to) {
-            return;
+    /// What the first round leaves as it is, or undoes.
+    fn note_differences(&self, from: &Contents, to: &Contents, plan: &Plan<'_>) {
+        let note = |text: String| self.context.note(&text);
+        if from.mode() == Some(Mode::Import) {
+            note("the source's mode is IMPORT, as that of a standby: check the direction".into());
+        }
+        if from.in_contexts > 0 {
+            let subjects = counted(from.in_contexts, "subject");
+            note(format!("left out, for their contexts: {subjects}"));
+        }
+        for subject in &plan.differing {
+            note(format!(
+                "{} keeps a setting that only the target has: `schema config` shows and unsets it",
+                scope(subject)
+            ));
         }
         let own = to.versions().filter(|it| !it.is_deleted && !from.has(it));
-        for it in own.filter(|it| plan.displaced.iter().all(|gone| gone.old != *it)) {
-            self.context.note(&format!(
-                "only the target has {}:{}. It stays, unless you delete it there",
-                it.subject, it.version
+        let own = own.filter(|it| plan.displaced.iter().all(|gone| gone.old != *it));
+        if let Some(names) = named(own) {
+            note(format!(
+                "only the target has {names}. Delete there what is not wanted: it can conflict \
+                 with the source's next versions"
+            ));
+        }
+        if let Some(names) = named(plan.added.iter().copied().filter(|it| to.has(it))) {
+            note(format!(
+                "deleted only in the target, and brought back: {names}"
             ));
         }
     }
 
     fn note_what_is_odd(&self, from: &Contents, plan: &Plan<'_>) {
-        if self.seen.is_none() && from.in_contexts > 0 {
-            let subjects = counted(from.in_contexts, "subject");
-            (self.context).note(&format!("left out, for their contexts: {subjects}"));
-        }
-        for subject in plan.differing.iter().filter(|_| self.seen.is_none()) {
-            (self.context).note(&format!(
-                "{} keeps a setting that only the target has",
-                scope(subject)
-            ));
-        }
         let is_new = |it: &&_| {
             self.seen
                 .as_ref()
@@ -297,6 +311,14 @@ impl Copying<'_> {
     }
 }
 
+/// `None` if there are none.
+fn named<'a>(mut versions: impl Iterator<Item = &'a Version>) -> Option<String> {
+    let mut names = Vec::from_iter(versions.by_ref().take(MAX_SHOWN).map(name));
+    let more = versions.count();
+    names.extend((more > 0).then(|| format!("and {more} more")));
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
 fn scope(subject: &str) -> &str {
     match subject {
         "" => "the registry",
@@ -310,85 +332,5 @@ impl Copied {
         self.versions += count(&plan.added);
         self.deletions += count(&plan.deleted);
         self.settings += plan.settings.len();
-    }
-}
-
-impl Registry for Schemas {
-    async fn read(&self) -> Result<Contents, Failure> {
-        let (failed, mut contents) = (|error| explain(WHAT, &error), Contents::default());
-        let (_, of_all) = self.settings(None).await.map_err(failed)?;
-        let normalize = of_all.normalize.filter(|it| *it);
-        (contents.settings).insert(
-            String::new(),
-            Settings {
-                normalize,
-                ..of_all
-            },
-        );
-        for version in self.versions(None).await.map_err(failed)? {
-            if !contents.settings.contains_key(&version.subject) {
-                let (own, _) = self
-                    .settings(Some(&version.subject))
-                    .await
-                    .map_err(failed)?;
-                contents.settings.insert(version.subject.clone(), own);
-            }
-            let schema = self.schema(SchemaId::Number(version.id)).await;
-            contents.add(version, schema.map_err(failed)?);
-        }
-        Ok(contents)
-    }
-
-    async fn register(&self, version: &Version, schema: &Registered) -> Result<bool, Failure> {
-        let options = Registration {
-            version: Some(version.version),
-            id: Some(schema.id),
-            guid: Some(schema.guid).filter(|guid| !guid.is_nil()),
-            normalize: false,
-            is_deleted: version.is_deleted,
-        };
-        let registering = self.register_with(&version.subject, &schema.definition, options);
-        let what = format!("cannot copy {}:{}", version.subject, version.version);
-        (registering.await.map(|it| it.version.is_deleted)).map_err(|error| explain(what, &error))
-    }
-
-    async fn delete(&self, version: &Version, deletion: Deletion) -> Result<(), Failure> {
-        let (subject, number) = (&version.subject, Some(version.version));
-        let deleted = match deletion {
-            Deletion::Soft => Self::delete(self, subject, number).await,
-            Deletion::Permanent => self.delete_permanently(subject, number).await,
-        };
-        deleted.map(drop).map_err(|error| explain(WHAT, &error))
-    }
-
-    async fn is_finished(&self) -> Result<bool, Failure> {
-        let settings = self.settings(Some(FINISHED)).await;
-        let (own, _) = settings.map_err(|error| explain(WHAT, &error))?;
-        Ok(own.normalize == Some(true))
-    }
-
-    async fn configure(&self, subject: &str, settings: Settings) -> Result<(), Failure> {
-        let subject = Some(subject).filter(|it| !it.is_empty());
-        let altered = self.alter_settings(subject, settings, &[], true).await;
-        altered.map_err(|error| explain(WHAT, &error))
-    }
-
-    async fn reset(&self, subject: &str) -> Result<(), Failure> {
-        let subject = Some(subject).filter(|it| !it.is_empty());
-        let unset = [Setting::Compatibility, Setting::Normalize];
-        let altered = self.alter_settings(subject, Settings::default(), &unset, false);
-        altered.await.map_err(|error| explain(WHAT, &error))
-    }
-
-    async fn set_mode(&self, mode: Mode) -> Result<(), Failure> {
-        let mode = Some(mode);
-        self.configure(
-            "",
-            Settings {
-                mode,
-                ..Settings::default()
-            },
-        )
-        .await
     }
 }

@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use highwater_client::schemas::{Registered, Version};
+use highwater_client::schemas::{Mode, Registered, Version};
 use highwater_schema::failover::{self, SKIPS};
 
 use super::plan::{Contents, Deletion, Registry};
@@ -42,17 +42,25 @@ impl<'a> Displacement<'a> {
             None if old.is_deleted || !is_left_behind(old) => false,
             None => from.versions_below(&old.subject, old.version).any(is_new),
         };
-        let olds = to.versions().filter(makes_way);
-        let mut all = Vec::from_iter(olds.map(|old| Self::of(old, from, to)));
+        let mut all = Vec::new();
+        for old in to.versions().filter(makes_way) {
+            all.push(Self::of(old, from, to, &all));
+        }
         all.sort_by_key(|it| Reverse(it.old.version));
         all
     }
 
-    fn of(old: &'a Version, from: &Contents, to: &'a Contents) -> Self {
+    fn of(old: &'a Version, from: &Contents, to: &'a Contents, others: &[Self]) -> Self {
         // A copy that was interrupted has put it there already.
         let is_free = |number: &u32| {
             let there = [from, to].map(|it| it.version(&old.subject, *number));
-            there.into_iter().flatten().all(|it| it.id == old.id)
+            let coming = others.iter().map(|it| &it.new);
+            let coming = coming.filter(|it| it.version == *number && it.subject == old.subject);
+            there
+                .into_iter()
+                .flatten()
+                .chain(coming)
+                .all(|it| it.id == old.id)
         };
         let mut numbers = (old.version..=u32::MAX).step_by(DISTANCE).skip(1);
         let new = Version {
@@ -88,7 +96,7 @@ impl<'a> Displacement<'a> {
 }
 
 /// The skip of the last failover that the source knows. `None` unless that follows from the
-/// target's last one: nothing then tells which of the two is in use.
+/// target's last one, or if the source is a standby: nothing then tells that it is in use.
 fn takeover<'a>(from: &'a Contents, to: &Contents) -> Option<&'a Version> {
     let is_known = |own: &Version| {
         let later = skips(from).filter(|it| it.id > own.id);
@@ -98,7 +106,7 @@ fn takeover<'a>(from: &'a Contents, to: &Contents) -> Option<&'a Version> {
     };
     skips(from)
         .last()
-        .filter(|_| skips(to).last().is_none_or(is_known))
+        .filter(|_| from.mode() != Some(Mode::Import) && skips(to).last().is_none_or(is_known))
 }
 
 /// Whether `one` knows of a last failover that `other` does not.

@@ -4,6 +4,7 @@ mod config;
 mod copy;
 mod displacement;
 mod file;
+mod own;
 mod plan;
 mod remote;
 mod show;

@@ -11,7 +11,8 @@ use super::displacement::Displacement;
 use crate::failure::Failure;
 
 pub(super) const WHAT: &str = "cannot copy the schemas";
-const MAX_CLASHES_SHOWN: usize = 50;
+/// The most conflicts or versions in one message.
+pub(super) const MAX_SHOWN: usize = 50;
 
 /// One side of a copy. The empty subject stands for the registry.
 pub(super) trait Registry {
@@ -106,6 +107,22 @@ impl Contents {
         Ok(Schema::parse(schema.format, &schema.text, &imports?)?.normalized_text())
     }
 
+    /// Why one of its schemas cannot be copied.
+    fn clash(&self, id: u32, target: &Self) -> Option<String> {
+        let (ours, theirs) = (&self.schemas[&id].definition, target.schemas.get(&id));
+        if theirs.is_some_and(|theirs| !self.is_same(ours, target, &theirs.definition)) {
+            return Some(format!("the id {id} names another schema in the target"));
+        }
+        (ours.text.len() > MAX_SCHEMA_BYTES)
+            .then(|| format!("the schema {id} has more than {MAX_SCHEMA_BYTES} bytes"))
+    }
+
+    /// The subject's own mode, if that refuses changes.
+    fn read_only_mode(&self, subject: &str) -> Option<Mode> {
+        let mode = self.settings.get(subject)?.mode;
+        mode.filter(|it| matches!(it, Mode::ReadOnly | Mode::ReadOnlyOverride))
+    }
+
     fn is_same(&self, ours: &Definition, other: &Self, theirs: &Definition) -> bool {
         let [own, others] =
             [ours, theirs].map(|it| (it.format, BTreeSet::from_iter(&it.references)));
@@ -141,6 +158,10 @@ impl Contents {
     }
 }
 
+pub(super) fn name(version: &Version) -> String {
+    format!("{}:{}", version.subject, version.version)
+}
+
 fn key(version: &Version) -> (String, u32) {
     (version.subject.clone(), version.version)
 }
@@ -165,21 +186,8 @@ impl<'a> Plan<'a> {
         to: &'a Contents,
         seen: Option<&Contents>,
     ) -> Result<Self, Failure> {
-        let (mut plan, mut clashes) = (Self::default(), Vec::new());
-        for (id, schema) in &from.schemas {
-            let (ours, theirs) = (
-                &schema.definition,
-                to.schemas.get(id).map(|it| &it.definition),
-            );
-            if theirs.is_some_and(|theirs| !from.is_same(ours, to, theirs)) {
-                clashes.push(format!("the id {id} names another schema in the target"));
-            }
-            if ours.text.len() > MAX_SCHEMA_BYTES {
-                clashes.push(format!(
-                    "the schema {id} has more than {MAX_SCHEMA_BYTES} bytes"
-                ));
-            }
-        }
+        let mut plan = Self::default();
+        let mut clashes = Vec::from_iter(from.schemas.keys().filter_map(|id| from.clash(*id, to)));
         plan.displaced = Displacement::all(from, to, seen);
         for version in from.in_order()? {
             let mut there = to.versions.get(&key(version));
@@ -209,11 +217,12 @@ impl<'a> Plan<'a> {
         if clashes.is_empty() {
             return Ok(plan);
         }
-        let why = format!(
-            "{}; nothing was copied",
-            counted(clashes.len() as u64, "conflict")
-        );
-        let shown = clashes.into_iter().take(MAX_CLASHES_SHOWN);
+        let outcome = match seen.is_some_and(|seen| from.continues(seen)) {
+            true => "only new versions beside them are copied",
+            false => "nothing was copied",
+        };
+        let why = format!("{}; {outcome}", counted(clashes.len() as u64, "conflict"));
+        let shown = clashes.into_iter().take(MAX_SHOWN);
         let failure = shown.fold(Failure::new(WHAT, why), Failure::remedy);
         Err(failure.remedy(
             "check the direction. A version makes way if you soft-delete it in the target. For an \
@@ -221,9 +230,28 @@ impl<'a> Plan<'a> {
         ))
     }
 
+    /// Adds the versions that neither have a conflict nor refer to one, and changes nothing else.
+    pub(super) fn beside_conflicts(from: &'a Contents, to: &Contents) -> Result<Self, Failure> {
+        let (mut plan, mut shared) = (Self::default(), BTreeSet::new());
+        for version in from.in_order()? {
+            let mut references = from.schemas[&version.id].definition.references.iter();
+            let is_new = to.version(&version.subject, version.version).is_none()
+                && to.read_only_mode(&version.subject).is_none();
+            if (is_new || to.has(version))
+                && from.clash(version.id, to).is_none()
+                && references.all(|it| shared.contains(&(it.subject.clone(), it.version)))
+            {
+                shared.insert(key(version));
+                plan.added.extend(is_new.then_some(version));
+                plan.deleted
+                    .extend((is_new && version.is_deleted).then_some(version));
+            }
+        }
+        Ok(plan)
+    }
+
     /// The target refuses to take away what one of its versions needs.
     fn broken_references(&self, to: &Contents) -> Vec<String> {
-        let name = |it: &Version| format!("{}:{}", it.subject, it.version);
         let removed = self.displaced.iter().filter(|it| !it.is_overwritten);
         let mut clashes = Vec::from_iter(removed.filter_map(|it| {
             let (old, user) = (name(it.old), name(to.referrers(it.old).next()?));
@@ -235,9 +263,12 @@ impl<'a> Plan<'a> {
         let displaced = self.displaced.iter().map(|it| &it.old);
         let going = BTreeSet::from_iter(self.deleted.iter().chain(displaced).map(|it| key(it)));
         let stays = |it: &&Version| !it.is_deleted && !going.contains(&key(it));
-        clashes.extend(self.deleted.iter().filter(|it| to.has(it)).filter_map(|it| {
+        let deleted = self.deleted.iter().filter(|it| to.has(it));
+        clashes.extend(deleted.filter_map(|it| {
             let (deleted, user) = (name(it), name(to.referrers(it).find(stays)?));
-            Some(format!("{deleted} is deleted, and the target's {user} refers to it: soft-delete that"))
+            Some(format!(
+                "{deleted} is deleted, and the target's {user} refers to it: delete that"
+            ))
         }));
         clashes
     }
@@ -245,11 +276,7 @@ impl<'a> Plan<'a> {
     /// A subject that is read-only would refuse its changes, whatever the registry's mode.
     fn own_modes(&self, to: &Contents) -> BTreeSet<String> {
         let clash = |subject: &str| {
-            let mode = to
-                .settings
-                .get(subject)?
-                .mode
-                .filter(|it| matches!(it, Mode::ReadOnly | Mode::ReadOnlyOverride))?;
+            let mode = to.read_only_mode(subject)?;
             Some(format!(
                 "{subject} has the mode {mode} in the target: unset it there with `highwater \
                  schema config SUBJECT --unset mode`"

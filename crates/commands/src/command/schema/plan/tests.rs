@@ -60,8 +60,13 @@ fn listed(versions: &str) -> Contents {
 
 #[test]
 fn only_soft_deleted_versions_and_those_left_behind_by_a_failover_make_way() {
-    let cases: [(_, _, Option<&[_]>); 15] = [
+    let cases: [(_, _, Option<&[_]>); 16] = [
         ("a:1=2", "a:1=1", None),
+        (
+            "a:1=3 a:10001=4",
+            "-a:1=1 -a:10001=2",
+            Some(&[30_001, 20_001]),
+        ),
         ("a:1=3", "-a:1=1 a:2=2", Some(&[10_001])),
         ("a:1=3", "-a:1=2 -a:10001=1", Some(&[20_001])),
         ("a:1=2", "-a:1=1 a:10001=1", Some(&[10_001])),
@@ -166,6 +171,28 @@ fn a_deletion_that_a_version_of_the_target_would_refuse_is_a_conflict() {
     assert!(
         refusal
             .to_string()
-            .contains("b:1 refers to it: soft-delete")
+            .contains("b:1 refers to it: delete that")
     );
+}
+
+#[test]
+fn nothing_makes_way_for_a_standby() {
+    let mut from = listed("-skip:9=9 a:1=10");
+    from.settings.entry(String::new()).or_default().mode = Some(Mode::Import);
+    let refusal = Plan::of(&from, &listed("a:1=1"), None).unwrap_err();
+    assert!(refusal.to_string().contains("a:1 has the id 10"));
+}
+
+#[test]
+fn what_refers_to_a_conflict_is_not_copied_beside_it() {
+    let subjects = [
+        ("a", None),
+        ("b", Some("a")),
+        ("c", None),
+        ("d", Some("c")),
+        ("e", None),
+    ];
+    let from = contents(&subjects, "");
+    let plan = Plan::beside_conflicts(&from, &listed("a:1=9 other:1=5")).unwrap();
+    assert!(plan.added.iter().map(|it| &it.subject).eq(["c", "d"]));
 }
