@@ -80,7 +80,11 @@ impl Rebuilder<'_> {
         // younger than the segments that follow it.
         segments.sort_by_key(|segment| segment.spec.first_index);
         let reserved: Vec<_> = segments.iter().filter_map(reservation).collect();
-        let mut unnamed = self.find_unnamed(&replay, &mut build)?;
+        let mut unnamed = self.find_unnamed(&replay, &segments, &mut build)?;
+        if replay.is_adopted && self.has_compacted(&build, &unnamed)? {
+            // It comes out empty, so that a dry run shows its files to be of no use.
+            (segments, unnamed) = (vec![], vec![]);
+        }
         for segment in segments {
             self.salvage(&mut build, &mut unnamed, Some(&segment.spec))?;
             let reach = if segment.spec.is_head() {

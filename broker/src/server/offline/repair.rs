@@ -136,7 +136,10 @@ fn show(plan: &Repair, spared: &[Finding], image: Option<&ClusterImage>) {
         println!("  it has other replicas, so it is not repaired here");
     }
     for directory in plan.unknown_directories() {
-        println!("{directory} belongs to no log, and is kept as it is");
+        println!(
+            "{directory} belongs to no log, and is kept. If its partition is down, `highwater \
+             cluster health` says what helps"
+        );
     }
     plan.findings().iter().for_each(show);
 }

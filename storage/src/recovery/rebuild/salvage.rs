@@ -10,10 +10,11 @@ use std::path::Path;
 use super::{Bypassed, Rebuilder, of_new_file};
 use crate::checkpoint::NO_LIMIT;
 use crate::error::Result;
+use crate::frame::{self, Decoded, FrameHeader};
 use crate::fs::{self, Fs};
 use crate::recovery::bounds;
 use crate::recovery::build::Build;
-use crate::recovery::replay::LogReplay;
+use crate::recovery::replay::{LogReplay, SegmentReplay};
 use crate::segment::{self, SegmentSpec, header, path_of};
 use crate::{FrameKind, RaftIndex};
 
@@ -28,6 +29,7 @@ impl Rebuilder<'_> {
     pub(super) fn find_unnamed(
         &self,
         replay: &LogReplay,
+        named: &[SegmentReplay],
         build: &mut Build,
     ) -> Result<Vec<Unnamed>> {
         let mut unnamed = vec![];
@@ -38,20 +40,85 @@ impl Rebuilder<'_> {
             Err(error) if error.is_not_found() => vec![],
             entries => entries?,
         };
+        let mut specs = vec![];
         for entry in entries.iter().filter(|entry| !entry.is_dir) {
-            if let Some(spec) = read_spec(self.fs, build, &build.directory.join(&entry.name))?
-                && let Some(limit) = replay.limit_of_unnamed(spec.generation)
-            {
-                // No file that this start creates may take its name.
-                build.next_generation = build.next_generation.max(spec.generation.next());
+            specs.extend(read_spec(
+                self.fs,
+                build,
+                &build.directory.join(&entry.name),
+            )?);
+        }
+        specs.sort_by_key(|spec| spec.generation);
+        let mut older = vec![];
+        for spec in specs {
+            let Some(limit) = replay.limit_of_unnamed(spec.generation) else {
+                older.extend(named.iter().map(|it| it.spec).find(|it| *it == spec));
+                continue;
+            };
+            // No file that this start creates may take its name.
+            build.next_generation = build.next_generation.max(spec.generation.next());
+            if !self.is_redundant(build, spec, &older)? {
                 unnamed.push(Unnamed { spec, limit });
+                older.push(spec);
             }
         }
-        unnamed.sort_by_key(|file| file.spec.generation);
         for at in 0..unnamed.len() {
             unnamed[at].limit = successor(&unnamed, &unnamed[at].spec).min(unnamed[at].limit);
         }
         Ok(unnamed)
+    }
+
+    /// Whether the `older` files have the last entry of this one, and so all of them. The output of
+    /// a compaction begins inside the log too, and must not be taken for a truncation.
+    fn is_redundant(
+        &self,
+        build: &Build,
+        spec: SegmentSpec,
+        older: &[SegmentSpec],
+    ) -> Result<bool> {
+        let Some(last) = self.walk_until(build, spec, |_| false)? else {
+            return Ok(true);
+        };
+        let before = older.iter().filter(|it| it.first_index <= last.index);
+        let Some(original) = before.max_by_key(|it| it.first_index) else {
+            return Ok(false);
+        };
+        let found = self.walk_until(build, *original, |it| it.index >= last.index)?;
+        Ok(found.is_some_and(|it| it.index >= last.index && it.term == last.term))
+    }
+
+    /// Whether one of the files is the copy of a compacted one. No state can be rebuilt from that.
+    pub(super) fn has_compacted(&self, build: &Build, unnamed: &[Unnamed]) -> Result<bool> {
+        let is_filler = |it: &FrameHeader| it.kind == FrameKind::Filler;
+        for file in unnamed {
+            let found = self.walk_until(build, file.spec, is_filler)?;
+            if found.as_ref().is_some_and(is_filler) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The first frame of a file that `is_wanted`, or else the last whose header can be read.
+    fn walk_until(
+        &self,
+        build: &Build,
+        spec: SegmentSpec,
+        is_wanted: impl Fn(&FrameHeader) -> bool,
+    ) -> Result<Option<FrameHeader>> {
+        let file = self.fs.open(&path_of(&build.directory, spec.generation))?;
+        let (mut position, mut bytes) = (spec.start().position, [0; frame::HEADER_BYTES]);
+        let mut last = None;
+        while !last.as_ref().is_some_and(&is_wanted) && position + bytes.len() as u64 <= file.len()
+        {
+            file.read_exact_at(&mut bytes, position)?;
+            let Ok(Decoded::Header(header)) = frame::decode_header(&bytes, spec.salt) else {
+                break;
+            };
+            position += header.frame_bytes();
+            last = Some(header);
+        }
+        Ok(last)
     }
 
     /// Adds the files that continue the log, as far as its `next` known segment.

@@ -131,7 +131,7 @@ fn without_creation() -> SimFs {
     fs
 }
 
-fn adopting(fs: &SimFs) -> Opened {
+pub(super) fn adopting(fs: &SimFs) -> Opened {
     let creation = Creation {
         log: LogId(7),
         spec: spec("t/7"),

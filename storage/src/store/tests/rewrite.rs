@@ -241,3 +241,36 @@ fn a_damaged_filler_and_a_missing_compacted_file_can_be_repaired() {
         assert_eq!(kept.count(), if is_missing { 0 } else { 3 });
     }
 }
+
+/// A store whose journal has lost the creation of its compacted log.
+fn compacted_without_creation(of: u64) -> (SimFs, Vec<String>) {
+    let fs = SimFs::new(1);
+    let (store, mut log) = filled(&fs);
+    let originals = fs.files().into_keys().filter(|it| it.starts_with("topics"));
+    clean(&mut log, of);
+    append_synced(&store, &mut log, &[batch(LAST + 1, 3, 100)]);
+    drop((store, log));
+    super::damage::flip_in_journal(&fs, b"topics/t/7");
+    assert!(open(&fs).logs.is_empty());
+    (fs, originals.collect())
+}
+
+#[test]
+fn copies_that_nothing_names_cut_off_no_original() {
+    for of in [1, 2, 4] {
+        let (fs, originals) = compacted_without_creation(of);
+        let log = &super::repair::adopting(&fs).logs[0].log;
+        assert_eq!((batches(log), log.last_index().0), (multiples(1), LAST + 1));
+        assert!(originals.iter().all(|it| fs.files().contains_key(it)));
+    }
+}
+
+#[test]
+fn copies_without_their_originals_are_not_adopted_in_part() {
+    let (fs, originals) = compacted_without_creation(4);
+    for path in originals {
+        fs.remove_file(Path::new(&path)).unwrap();
+    }
+    let log = &super::repair::adopting(&fs).logs[0].log;
+    assert_eq!(log.last_index(), RaftIndex(0));
+}
