@@ -328,9 +328,18 @@ async fn a_disk_that_runs_short_evicts_and_refuses_records_only_while_the_bucket
     assert!(offset_at(&mut client, EARLIEST_LOCAL).await.0 > 0);
 
     relink(&link, &link);
+    // A chunk, because all earlier ones may be uploaded.
+    for _ in 0..4 {
+        client.append(batch.clone()).await.unwrap();
+    }
     finding(&broker, "REMOTE_BEHIND").await;
-    while client.append(batch.clone()).await.is_ok() {}
-    finding(&broker, "DISK_FULL").await;
+    // A checkpoint may still free the room of what was evicted.
+    let admin = Client::of(&broker);
+    until("the full disk", async || {
+        while client.append(batch.clone()).await.is_ok() {}
+        (admin.findings().await.iter()).any(|it| it.reason == "DISK_FULL")
+    })
+    .await;
     until("the time until the disk is full", async || {
         let message = finding(&broker, "REMOTE_BEHIND").await.message;
         message.contains("is full in about")
