@@ -253,23 +253,7 @@ impl Reconciler {
         }
         let jobs: Vec<_> = starts
             .into_iter()
-            .map(|start| {
-                let (
-                    at,
-                    Parts {
-                        config, recovered, ..
-                    },
-                ) = (start.location, &self.parts);
-                let checked = match recovered.contains_key(&LogId(at.replica.0)) {
-                    true => Ok(()),
-                    false => check_can_begin(config, image, &start),
-                };
-                let job = checked.map(|()| self.start_one(start));
-                async move {
-                    job.map_err(|error| (at, raft::Error::Storage(error)))?
-                        .await
-                }
-            })
+            .map(|start| self.start_one(image, start))
             .collect();
         let mut jobs = futures::stream::iter(jobs).buffer_unordered(OPERATIONS_AT_ONCE);
         let mut started = Vec::new();
@@ -318,30 +302,32 @@ impl Reconciler {
 
     /// Starts one replica, from its recovered log or with a new one.
     fn start_one(
-        &mut self,
+        &self,
+        image: &ClusterImage,
         start: StartReplica,
     ) -> impl Future<Output = Result<(Location, Running), (Location, raft::Error)>> + use<> {
-        let StartReplica {
-            location,
-            topic_name,
-            founders,
-            ..
-        } = &start;
-        let log = LogId(location.replica.0);
-        let origin = match self.parts.recovered.get(&log) {
-            Some(found) => LogSource::Recovered(found.clone()),
-            None => LogSource::New {
-                spec: log_spec(&self.parts.config, &start),
-                members: Members::of_voters(founders.iter().copied()),
-                snapshot: Bytes::new(),
-                // A replica that joins later must not unseat the leader.
-                term: match founders.contains(&location.replica) {
-                    true => self.parts.leaders.last_term_of_deleted(topic_name),
-                    false => Term(0),
-                },
-            },
+        let location = start.location;
+        let origin = match self.parts.recovered.get(&LogId(location.replica.0)) {
+            Some(found) => Ok(LogSource::Recovered(found.clone())),
+            None => check_can_begin(&self.parts.config, image, &start)
+                .map(|()| self.new_log(&start))
+                .map_err(|error| (location, raft::Error::Storage(error))),
         };
-        self.start_from(start, origin)
+        let job = origin.map(|origin| self.start_from(start, origin));
+        async move { job?.await }
+    }
+
+    fn new_log(&self, start: &StartReplica) -> LogSource {
+        LogSource::New {
+            spec: log_spec(&self.parts.config, start),
+            members: Members::of_voters(start.founders.iter().copied()),
+            snapshot: Bytes::new(),
+            // A replica that joins later must not unseat the leader.
+            term: match start.founders.contains(&start.location.replica) {
+                true => self.parts.leaders.last_term_of_deleted(&start.topic_name),
+                false => Term(0),
+            },
+        }
     }
 
     /// Starts one replica from `origin`.

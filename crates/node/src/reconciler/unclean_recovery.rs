@@ -32,12 +32,9 @@ impl Reconciler {
         if let Some(old) = running {
             self.release(location, old).await?;
         }
-        let started = match self.parts.recovered.get(&log).cloned() {
-            Some(found) => {
-                let starting = self.start_from(start, LogSource::UncleanRecovery(found));
-                starting.await
-            }
-            None if self.begins_without_log(location) => self.start_one(start).await,
+        let origin = match self.parts.recovered.get(&log).cloned() {
+            Some(found) => LogSource::UncleanRecovery(found),
+            None if self.begins_without_log(location) => self.new_log(&start),
             None => {
                 let reason = "it was chosen to recover its partition, but its log is missing";
                 return Err(raft::Error::Damaged {
@@ -46,6 +43,7 @@ impl Reconciler {
                 });
             }
         };
+        let started = self.start_from(start, origin).await;
         let (location, running) = started.map_err(|(_, error)| error)?;
         self.note_running(location, running);
         self.elect_if_intact(location, group).await?;
