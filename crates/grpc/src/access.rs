@@ -35,10 +35,11 @@ impl Access {
             true => self.0.users_with_keys(&caller, name).await?.encode(),
             false => self.0.users(&caller, name).await?.encode(),
         };
-        let super_users = Vec::from_iter(self.0.config.auth.super_users().map(String::from));
+        // Every user may ask about itself.
+        let super_users = self.0.config.auth.super_users().filter(|_| name.is_none());
         Ok(Response::new(v1::DescribeUsersResponse {
             users,
-            super_users,
+            super_users: Vec::from_iter(super_users.map(String::from)),
         }))
     }
 

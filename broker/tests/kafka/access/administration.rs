@@ -143,6 +143,18 @@ async fn a_salted_password_creates_a_user_that_can_log_in() {
 }
 
 #[tokio::test]
+async fn a_user_who_asks_about_itself_learns_of_no_super_user() {
+    let builder = builder().configure(|it| it.auth.super_users = "User:root;Group:ops".into());
+    let broker = start_closed(builder).await;
+    let request = of_ada(message!(v1::DescribeUsersRequest {
+        name: "ada".to_owned()
+    }));
+    let mut access = AccessServiceClient::new(grpc(&broker));
+    let answer = access.describe_users(request).await.unwrap().into_inner();
+    assert_eq!((answer.users.len(), answer.super_users.len()), (1, 0));
+}
+
+#[tokio::test]
 async fn a_user_without_rights_sees_itself_and_changes_only_its_own_password() {
     let broker = start_closed(builder()).await;
     let mut access = AccessServiceClient::new(grpc(&broker));
