@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use highwater_broker::Broker;
-use highwater_client::schemas::{Definition, Format, SchemaId};
+use highwater_client::schemas::{Definition, Format, Mode, Registration, SchemaId, Settings};
 use highwater_client::{
     Client, Compression, ConfigChanges, Error, Header, NewTopic, Reason, Record, StartOffset,
 };
@@ -90,6 +90,36 @@ async fn values_of_each_format_come_back_exactly() {
         let null = consumer.recv().await.unwrap();
         assert_eq!(decoder.value::<Option<Order>>(&null).await.unwrap(), None);
     }
+    broker.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_guid_with_two_ids_passes_while_the_subject_has_one_of_them() {
+    let (broker, client) = started().await;
+    let (id, schemas) = (
+        create(&client, "orders", Format::Avro, "id").await,
+        client.schemas(),
+    );
+    let old = schemas.schema(SchemaId::Number(id)).await.unwrap();
+    schemas.delete("orders-value", Some(1)).await.unwrap();
+    let importing = Settings {
+        mode: Some(Mode::Import),
+        ..Settings::default()
+    };
+    schemas
+        .alter_settings(None, importing, &[], true)
+        .await
+        .unwrap();
+    let again = Registration {
+        id: Some(id + 1),
+        ..Registration::default()
+    };
+    let registering = schemas.register_with("orders-value", &old.definition, again);
+    registering.await.unwrap();
+    let guid = [&[1], &old.guid.as_bytes()[..]].concat();
+    let header = [Header::new("__value_schema_id", guid)];
+    let record = Record::to("orders").value(&[2, 0][..]).headers(&header);
+    send(&client, record, Compression::None).await.unwrap();
     broker.shutdown().await;
 }
 

@@ -235,6 +235,21 @@ test("a finish of schemas counts from hidden subjects too, and every user sees i
   assert.equal(purge.status, REFUSED);
 });
 
+test("a GUID with two ids is read by the one that the user may see", async (t) => {
+  const own = await Cluster.start({ count: 1, logins: true });
+  t.after(() => own.stop());
+  await own.cli(`user create op --new-password-file ${own.passwordFile}`);
+  await own.cli("grant op describe topic shown");
+  await own.cli("schema config --mode import");
+  const add = (subject, id) =>
+    own.registry(`POST /subjects/${subject}/versions`, { body: { schema: '"int"', id } });
+  const { guid } = (await add("hidden", 1)).json;
+  const read = () => own.registry(`GET /schemas/guids/${guid}`, { user: "op" });
+  assert.equal((await read()).status, REFUSED);
+  await add("shown", 2);
+  assert.equal((await read()).json.id, 2);
+});
+
 test("a reader deletes nothing, and one who may only describe reads nothing", async () => {
   for (const path of ["/topics/secret", "/groups/secret"]) {
     assert.equal((await cluster.ask(`DELETE ${path}`, { user: "reader" })).status, REFUSED);

@@ -116,11 +116,10 @@ impl Schemas {
         wanted: SchemaDetails,
     ) -> Result<DescribedSchema, ApiError> {
         let readable = |registry: &Registry| {
-            let schema = registry.schema(id).map_err(Error::from)?;
-            let is_used = registry.is_used_in(vec![schema.id], |it| can_read(caller, it));
-            is_used
-                .then(|| Arc::clone(schema))
-                .ok_or_else(|| unreadable(caller, id))
+            registry.schema(id).map_err(Error::from)?;
+            let is_used = |id| registry.is_used_in(vec![id], |it| can_read(caller, it));
+            let schema = registry.schema_where(id, is_used).cloned();
+            schema.ok_or_else(|| unreadable(caller, id))
         };
         check_rule_age(caller)?;
         // So that a deletion holds soon, also on a broker that is asked for nothing else.

@@ -42,11 +42,21 @@ pub(crate) struct LastSchema {
 impl Registry {
     /// A schema, also if all versions that have it are soft-deleted.
     pub fn schema(&self, id: SchemaId) -> Result<&Arc<Registered>, Missing> {
-        let found = match id {
-            SchemaId::Number(id) => self.schemas.get(&id),
-            SchemaId::Guid(guid) => self.under(guid).find(|schema| schema.guid == guid),
-        };
-        found.ok_or(Missing::Schema(id))
+        self.schema_where(id, |_| true).ok_or(Missing::Schema(id))
+    }
+
+    /// The same, if its number `is_wanted`. A GUID has several if two registries gave it one.
+    pub fn schema_where(
+        &self,
+        id: SchemaId,
+        is_wanted: impl Fn(u32) -> bool,
+    ) -> Option<&Arc<Registered>> {
+        match id {
+            SchemaId::Number(id) => self.schemas.get(&id).filter(|_| is_wanted(id)),
+            SchemaId::Guid(guid) => {
+                (self.under(guid)).find(|it| it.guid == guid && is_wanted(it.id))
+            }
+        }
     }
 
     /// A version of a subject, which may be [`LATEST`].

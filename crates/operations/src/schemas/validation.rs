@@ -175,8 +175,7 @@ impl PartCheck {
         let framed = framed.ok_or(Problem::Unframed)?;
         let id = framed.schema;
         if self.last.as_ref().is_none_or(|(last, _)| *last != id) {
-            let schema = registry.schema(id).ok();
-            let schema = schema.filter(|it| registry.holds(&self.subject, it.id));
+            let schema = registry.schema_where(id, |it| registry.holds(&self.subject, it));
             let schema = schema.ok_or(Problem::UnknownSchema(id))?;
             let model =
                 (self.validation == Validation::Full).then(|| store.models.of(registry, schema));
