@@ -395,7 +395,8 @@ test("what a drill has left is named, and keeps no other schema from a standby",
   await addAt(west, "a", '"long"');
   await west.cli(`${line} --resume`);
   let told = "";
-  west.begin(`${line} --follow`.split(" ")).stderr.on("data", (piece) => {
+  const follower = west.begin(`${line} --follow`.split(" "));
+  follower.stderr.on("data", (piece) => {
     told += piece;
   });
   await until("the first round", () => told.includes("versions copied"));
@@ -404,8 +405,25 @@ test("what a drill has left is named, and keeps no other schema from a standby",
   const has = async (id) => (await getAt(west, `/schemas/ids/${id}`)) !== 40403;
   await until("the other subject", () => has(ids[1]));
   await until("the conflict", () => told.includes("a:1 has the id 2"));
+  follower.kill("SIGKILL");
+  await once(follower, "exit");
+  const later = await addAt(east, "c", '"double"');
+  west.begin(`${line} --follow`.split(" ")).stderr.resume();
+  await until("the next follower", () => has(later));
   await west.cli("schema delete a --yes");
   await until("its end", () => has(ids[0]));
+});
+
+test("a subject that the target refuses keeps no other from being copied", async (t) => {
+  const settings = () => ({ "schemas.max_versions": 1 });
+  const east = await Cluster.start({ count: 1 });
+  const west = await Cluster.start({ count: 1, settings });
+  t.after(() => Promise.all([east.stop(), west.stop()]));
+  await addAt(east, "a", record("Order", ID));
+  await addAt(east, "a", record("Order", ID, NOTE));
+  await addAt(east, "b", '"int"');
+  await assert.rejects(west.cli(`schema import --from ${east.url("")}`), /cannot copy a:2/);
+  assert.deepEqual(await getAt(west, "/subjects"), ["a", "b"]);
 });
 
 test("two registries that have both finished give out different ids, and can be merged", async (t) => {

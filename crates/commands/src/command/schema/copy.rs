@@ -195,16 +195,21 @@ impl Copying<'_> {
         if !self.is_importing && !self.options.dry_run && target.is_finished().await? {
             self.check_may_undo_finish(&from, &to)?;
         }
+        let is_first = self.seen.is_none();
+        // A follower that is started again goes on where the last one was.
+        if is_first && self.options.follow && self.is_importing {
+            self.seen = from.shared_with(&to);
+        }
         let plan = Plan::of(&from, &to, self.seen.as_ref());
         // Records go on being copied, and a failover must find their schemas.
         if plan.is_err() && self.seen.as_ref().is_some_and(|seen| from.continues(seen)) {
-            let rest = Plan::beside_conflicts(&from, &to)?;
+            let rest = Plan::beside_conflicts(&from, &to);
             rest.carry_out(&from, target).await?;
             self.copied.add(&rest);
         }
         let plan = plan?;
         self.note_what_is_odd(&from, &plan);
-        if self.seen.is_none() {
+        if is_first {
             self.note_differences(&from, &to, &plan);
         }
         if self.options.dry_run {
@@ -220,11 +225,11 @@ impl Copying<'_> {
             self.is_importing = true;
         }
         plan.carry_out(&from, target).await?;
-        for it in plan.deleted.iter().filter(|_| self.seen.is_some()) {
+        for it in plan.deleted.iter().filter(|_| !is_first) {
             (self.context).note(&format!("{}:{} is deleted", it.subject, it.version));
         }
         self.copied.add(&plan);
-        if self.options.follow && (self.seen.is_none() || !plan.is_empty()) {
+        if self.options.follow && (is_first || !plan.is_empty()) {
             let versions = counted(self.copied.versions as u64, "version");
             (self.context).note(&format!(
                 "{versions} copied; Ctrl-C copies what is left, and ends"

@@ -82,6 +82,16 @@ impl Contents {
         seen.versions().any(|it| self.has(it))
     }
 
+    /// The versions that both have, unless an id names different schemas in them.
+    pub(super) fn shared_with(&self, target: &Self) -> Option<Self> {
+        let mut shared = Self::default();
+        for version in target.versions().filter(|it| self.has(it)) {
+            shared.add(version.clone(), target.schemas[&version.id].clone());
+        }
+        let fits = (self.schemas.keys()).all(|id| self.clash(*id, target).is_none());
+        (fits && self.continues(&shared)).then_some(shared)
+    }
+
     /// The versions that refer to one.
     pub(super) fn referrers(&self, version: &Version) -> impl Iterator<Item = &Version> {
         self.versions().filter(move |it| {
@@ -131,12 +141,12 @@ impl Contents {
                 && (self.normalized(ours)).is_ok_and(|it| Ok(it) == other.normalized(theirs))
     }
 
-    /// Its versions, each behind those that it refers to.
-    fn in_order(&self) -> Result<Vec<&Version>, Failure> {
+    /// Its versions, each behind those that it refers to; and apart, those that lack one.
+    fn in_order(&self) -> (Vec<&Version>, Vec<&Version>) {
         let mut waiting = Vec::from_iter(self.versions.values());
         waiting.sort_by_key(|it| it.id);
         let (mut ordered, mut placed) = (Vec::new(), BTreeSet::new());
-        while let Some(&first) = waiting.first() {
+        loop {
             let count = waiting.len();
             waiting.retain(|version| {
                 let mut references = self.schemas[&version.id].definition.references.iter();
@@ -149,12 +159,9 @@ impl Contents {
                 waits
             });
             if waiting.len() == count {
-                let (subject, version) = key(first);
-                let why = format!("{subject}:{version} refers to a version that the source lacks");
-                return Err(Failure::new(WHAT, why).remedy("delete it there permanently"));
+                return (ordered, waiting);
             }
         }
-        Ok(ordered)
     }
 }
 
@@ -189,7 +196,14 @@ impl<'a> Plan<'a> {
         let mut plan = Self::default();
         let mut clashes = Vec::from_iter(from.schemas.keys().filter_map(|id| from.clash(*id, to)));
         plan.displaced = Displacement::all(from, to, seen);
-        for version in from.in_order()? {
+        let (ordered, incomplete) = from.in_order();
+        clashes.extend(incomplete.into_iter().map(name).map(|it| {
+            format!(
+                "{it} needs a version that the source has not listed: copy again if that is new, \
+                 and check that the user may describe its subject there"
+            )
+        }));
+        for version in ordered {
             let mut there = to.versions.get(&key(version));
             if let Some(other) = there.take_if(|other| other.id != version.id)
                 && plan.displaced.iter().all(|it| it.old != other)
@@ -231,9 +245,9 @@ impl<'a> Plan<'a> {
     }
 
     /// Adds the versions that neither have a conflict nor refer to one, and changes nothing else.
-    pub(super) fn beside_conflicts(from: &'a Contents, to: &Contents) -> Result<Self, Failure> {
+    pub(super) fn beside_conflicts(from: &'a Contents, to: &Contents) -> Self {
         let (mut plan, mut shared) = (Self::default(), BTreeSet::new());
-        for version in from.in_order()? {
+        for version in from.in_order().0 {
             let mut references = from.schemas[&version.id].definition.references.iter();
             let is_new = to.version(&version.subject, version.version).is_none()
                 && to.read_only_mode(&version.subject).is_none();
@@ -247,7 +261,7 @@ impl<'a> Plan<'a> {
                     .extend((is_new && version.is_deleted).then_some(version));
             }
         }
-        Ok(plan)
+        plan
     }
 
     /// The target refuses to take away what one of its versions needs.
@@ -256,8 +270,9 @@ impl<'a> Plan<'a> {
         let mut clashes = Vec::from_iter(removed.filter_map(|it| {
             let (old, user) = (name(it.old), name(to.referrers(it.old).next()?));
             Some(format!(
-                "the target's {old} is not the source's, and {user} refers to it: save the records \
-                 of that with `consume --decode`, and delete it permanently"
+                "the target's {old} is not the source's, and {user} refers to it: on the side \
+                 whose versions are not wanted, save their records with `consume --decode`, and \
+                 delete them permanently"
             ))
         }));
         let displaced = self.displaced.iter().map(|it| &it.old);
@@ -298,7 +313,7 @@ impl<'a> Plan<'a> {
         seen: &Contents,
     ) -> Result<Vec<&'a Version>, Failure> {
         let mut gone = Vec::new();
-        for version in seen.in_order()? {
+        for version in seen.in_order().0 {
             let now = from.versions.get(&key(version));
             let there = to.versions.get(&key(version)).filter(|it| !it.is_deleted);
             gone.extend(there.filter(|_| now.is_none()));
@@ -341,17 +356,7 @@ impl<'a> Plan<'a> {
         for displacement in &self.displaced {
             displacement.carry_out(target).await?;
         }
-        let progress = Progress::of_items(self.added.len() as u64);
-        let mut born_deleted = BTreeSet::new();
-        for version in &self.added {
-            let registered = target.register(version, &from.schemas[&version.id]).await;
-            if registered.inspect_err(|_| progress.finish())? {
-                born_deleted.insert(key(version));
-            }
-            progress.advance(1);
-            progress.draw("versions");
-        }
-        progress.finish();
+        let born_deleted = self.add_versions(from, target).await?;
         for version in self.deleted.iter().rev() {
             if !born_deleted.contains(&key(version)) {
                 target.delete(version, Deletion::Soft).await?;
@@ -366,6 +371,37 @@ impl<'a> Plan<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Returns those that are soft-deleted already. A subject that refuses holds up no other.
+    async fn add_versions(
+        &self,
+        from: &Contents,
+        target: &impl Registry,
+    ) -> Result<BTreeSet<(String, u32)>, Failure> {
+        let progress = Progress::of_items(self.added.len() as u64);
+        let (mut born_deleted, mut refusing) = (BTreeSet::new(), BTreeSet::new());
+        let mut first_failure = None;
+        for version in &self.added {
+            if refusing.contains(&version.subject) {
+                continue;
+            }
+            match target.register(version, &from.schemas[&version.id]).await {
+                Ok(is_deleted) => born_deleted.extend(is_deleted.then(|| key(version))),
+                Err(failure) => {
+                    let concerns_all = failure.cause().is_retriable;
+                    first_failure.get_or_insert(failure);
+                    refusing.insert(&version.subject);
+                    if concerns_all {
+                        break;
+                    }
+                }
+            }
+            progress.advance(1);
+            progress.draw("versions");
+        }
+        progress.finish();
+        first_failure.map_or(Ok(born_deleted), Err)
     }
 }
 

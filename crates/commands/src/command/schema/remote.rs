@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
 use highwater_auth::tls;
+use highwater_client::Reason;
 use highwater_client::schemas::{Mode, Registered, Settings, Version};
 use highwater_schema::failover::FINISHED;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -138,7 +139,8 @@ impl Remote {
             Ok::<_, ureq::Error>((response.status(), body))
         });
         let answer = calling.await.map_err(|why| failed(&why))?;
-        let (status, body) = answer.map_err(|why| failed(&why))?;
+        let (status, body) =
+            answer.map_err(|why| failed(&why).because(Reason::NetworkException))?;
         let said = || serde_json::from_slice::<Value>(&body).unwrap_or_default();
         match status.as_u16() {
             200 => serde_json::from_slice(&body).map(Some).map_err(|why| {
@@ -152,6 +154,7 @@ impl Remote {
                 let failure = failed(&format!("it answered {status} {message:.500}"));
                 Err(match code {
                     401 => failure.remedy("see --registry-user"),
+                    500.. => failure.because(Reason::NetworkException),
                     _ => failure,
                 })
             }

@@ -193,6 +193,26 @@ fn what_refers_to_a_conflict_is_not_copied_beside_it() {
         ("e", None),
     ];
     let from = contents(&subjects, "");
-    let plan = Plan::beside_conflicts(&from, &listed("a:1=9 other:1=5")).unwrap();
+    let plan = Plan::beside_conflicts(&from, &listed("a:1=9 other:1=5"));
     assert!(plan.added.iter().map(|it| &it.subject).eq(["c", "d"]));
+}
+
+#[test]
+fn a_reference_that_the_source_hides_holds_up_only_what_needs_it() {
+    let from = contents(&[("a", Some("hidden")), ("b", Some("a")), ("c", None)], "");
+    let to = Contents::default();
+    let refusal = Plan::of(&from, &to, None).unwrap_err().to_string();
+    assert!(refusal.contains("a:1 needs a version that the source has not listed: copy again"));
+    let plan = Plan::beside_conflicts(&from, &to);
+    assert!(plan.added.iter().map(|it| &it.subject).eq(["c"]));
+}
+
+#[test]
+fn a_follower_goes_on_only_from_a_source_whose_ids_fit() {
+    let (mut from, to) = (listed("a:1=1 b:1=2"), listed("a:1=1 b:1=3"));
+    let shared = from.shared_with(&to).unwrap();
+    assert!(shared.versions().map(name).eq(["a:1"]));
+    assert!(listed("c:1=4").shared_with(&to).is_none());
+    from.schemas.get_mut(&1).unwrap().definition = skip(1, 2);
+    assert!(from.shared_with(&to).is_none());
 }
