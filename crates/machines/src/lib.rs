@@ -26,8 +26,8 @@ pub use hosted::{
     no_topic, unknown_topic, unknown_topic_id,
 };
 pub use repair::{
-    Aftermath, Settlement, accept_loss, is_sole_voter, latest_image, log_names, replicated_logs,
-    trusted_image,
+    Aftermath, Replicated, Settlement, accept_loss, is_sole_voter, latest_image, log_names,
+    replicated_logs, trusted_image,
 };
 pub use scrub::scrub_step;
 use tokio::time::Instant;

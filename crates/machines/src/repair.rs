@@ -10,7 +10,7 @@ mod transactions;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-pub use damaged_log::replicated_logs;
+pub use damaged_log::{Replicated, replicated_logs};
 use highwater_consensus::machine::{CommittedEntry, EntryKind};
 use highwater_consensus::{Members, ReplicaId};
 use highwater_controller::{

@@ -76,11 +76,16 @@ impl ControllerMembership {
                     answer,
                 });
         match tokio::time::timeout(CHANGE_TIMEOUT, changing).await {
-            Ok(Ok(members)) => info!(
-                voters = ?members.voters.iter().map(|id| id.0).collect::<Vec<_>>(),
-                learners = ?members.learners.iter().map(|id| id.0).collect::<Vec<_>>(),
-                "the controller group's members changed"
-            ),
+            Ok(Ok(members)) => {
+                if let ([_], [_]) = (&members.voters[..], &members.learners[..]) {
+                    self.note_second_member().await;
+                }
+                info!(
+                    voters = ?members.voters.iter().map(|id| id.0).collect::<Vec<_>>(),
+                    learners = ?members.learners.iter().map(|id| id.0).collect::<Vec<_>>(),
+                    "the controller group's members changed"
+                );
+            }
             Ok(Err(error)) => {
                 warn!(%error, ?changes, "the controller group's members cannot be changed now");
             }
@@ -88,6 +93,15 @@ impl ControllerMembership {
                 ?changes,
                 "the controller group's members are not changed yet: too few of its voters answer"
             ),
+        }
+    }
+
+    /// If only the journal knew of it, damage there would make this broker seem to be the whole
+    /// cluster. After a repair it would then go on beside the voters that came later.
+    async fn note_second_member(&self) {
+        let checkpointed = tokio::time::timeout(CHANGE_TIMEOUT, self.shards.checkpointed()).await;
+        if checkpointed != Ok(true) {
+            warn!("the controller group has a second member, but no checkpoint records that yet");
         }
     }
 

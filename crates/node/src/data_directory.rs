@@ -108,7 +108,8 @@ fn findings(opened: &Opened, data_dir: &str) -> Vec<HealthFinding> {
             FindingReason::JournalDamaged,
             format!(
                 "the journal in {data_dir} is damaged: {damage}. Separate findings say what each \
-                 log may lack. A partition that was created in the lost part does not start"
+                 log may lack. A partition that was created in the lost part does not start. \
+                 Check the disk. This stays until the next start"
             ),
         ));
     }

@@ -4,6 +4,7 @@ import itertools
 import re
 import shutil
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -222,6 +223,57 @@ def test_an_outdated_controller_makes_no_replica_the_only_one(tmp_path: Path) ->
         assert "its creation is lost" not in shown
         cluster.start(1)
         assert committed(cluster) == ["first"]
+
+
+def test_a_log_that_has_lost_the_arrival_of_other_replicas_is_not_repaired(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 3, {"cluster.balancing": "off"}) as cluster:
+        cluster.cli("topic create t -r 1")
+        cluster.cli("cluster move t 0 --to 1 --wait")
+        cluster.cli("produce t", "first\n")
+        cluster.stop(1)
+        cluster.start(1)
+        cluster.cli("cluster health --wait")
+        cluster.cli("topic create in-one-entry -r 3")
+        cluster.cli("topic alter t -r 3 --wait")
+        data = tmp_path / "data-1"
+        wait_for("the mark", lambda: are_zeros_noticed(data, b"in-one-entry"))
+        cluster.kill(1)
+        zero_journal_from(data, b"in-one-entry")
+        command = [binary("highwater-broker"), "repair", "--data-dir", data]
+        shown = attempt(*command, "--accept-loss", "--yes").stdout
+        assert re.search(r"of topic t\n  it may have got other replicas", shown), shown
+        cluster.start(1)
+        cluster.cli("produce t", "second\n")
+        assert committed(cluster) == ["first", "second"]
+
+
+def test_a_founder_that_has_lost_its_journal_still_knows_of_other_brokers(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        cluster = stack.push(Highwater(tmp_path, 3, seeds=1))
+        cluster.start(1)
+        cluster.stop(1)
+        cluster.start(1)
+        cluster.start(2, 3)
+        cluster.process(1).wait_for_output("learners=[]")
+        cluster.cli("topic create later -r 3")
+        data = tmp_path / "data-1"
+        wait_for("the mark", lambda: are_zeros_noticed(data, b"later"))
+        cluster.kill(1)
+        for content in (b"rack-2", b"rack-3", b"later"):
+            zero_journal_from(data, content)
+        cluster.start(1)
+        shown = run(binary("highwater"), "--brokers", cluster.address("client", 1), "topic", "list")
+        assert "later" in shown
+
+
+def test_a_single_broker_starts_with_a_damaged_count_of_its_starts(tmp_path: Path) -> None:
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        broker.cli("produce t", "first\n")
+        broker.stop(1)
+        (tmp_path / "data-1" / "starts").write_bytes(b"!")
+        broker.start(1)
+        assert committed(broker) == ["first"]
 
 
 def test_zeros_over_the_end_of_the_journal_are_noticed(tmp_path: Path) -> None:

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use highwater_controller::ClusterImage;
-use highwater_machines::{Aftermath, Settlement};
+use highwater_machines::{Aftermath, Replicated, Settlement};
 use highwater_storage::{Finding, LogId, Offset, Repair};
 
 use super::survey::{Access, Survey};
@@ -36,7 +36,7 @@ impl AcceptLoss {
     }
 
     /// Leaves only what is to be repaired. Returns the chosen logs that other replicas rebuild.
-    fn narrow(&self, plan: &mut Repair) -> anyhow::Result<Vec<Finding>> {
+    fn narrow(&self, plan: &mut Repair) -> anyhow::Result<Vec<(Finding, Replicated)>> {
         for named in &self.logs {
             anyhow::ensure!(
                 plan.findings().iter().any(|one| one.log.0 == *named),
@@ -46,7 +46,9 @@ impl AcceptLoss {
         }
         plan.spare(|log, _| !self.is_chosen(log));
         let replicated = highwater_machines::replicated_logs(plan);
-        Ok(plan.spare(|log, _| !self.include_replicated && replicated.contains(&log)))
+        let spared = plan.spare(|log, _| !self.include_replicated && replicated.contains_key(&log));
+        let why = Vec::from_iter(spared.iter().map(|it| replicated[&it.log]));
+        Ok(spared.into_iter().zip(why).collect())
     }
 }
 
@@ -125,15 +127,23 @@ fn reopen(shown: Repair, survey: &Survey<'_>, options: &AcceptLoss) -> anyhow::R
     Ok(plan)
 }
 
-fn show(plan: &Repair, spared: &[Finding], image: Option<&ClusterImage>) {
+fn show(plan: &Repair, spared: &[(Finding, Replicated)], image: Option<&ClusterImage>) {
     let names = image.map(highwater_machines::log_names);
     let show = |finding: &Finding| match names.as_ref().and_then(|it| it.get(&finding.log)) {
         Some(name) => println!("{finding}\n  it holds {name}"),
         None => println!("{finding}"),
     };
-    for finding in spared {
+    for (finding, replicated) in spared {
         show(finding);
-        println!("  it has other replicas, so it is not repaired here");
+        match replicated {
+            Replicated::Certainly => {
+                println!("  it has other replicas, so it is not repaired here")
+            }
+            Replicated::Perhaps => println!(
+                "  it may have got other replicas, so it is not repaired yet. The next start finds \
+                 that out"
+            ),
+        }
     }
     for directory in plan.unknown_directories() {
         println!(

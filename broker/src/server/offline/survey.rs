@@ -50,10 +50,10 @@ impl<'a> Survey<'a> {
                     adopted.push(creation);
                 }
                 Some(_) => unusable.push(format!(
-                    "{name} is lost: the files in {} cannot be read, are compacted, or lack a \
-                     change of its replicas. If `highwater topic describe` shows no other replica, \
-                     move that directory elsewhere for good and run `repair` again: the partition \
-                     then begins empty",
+                    "{name} is lost: the files in {} cannot be read, are compacted, or do not \
+                     show which replicas it had, as after a recovery or a restore. If `highwater \
+                     topic describe` shows no other replica, move that directory elsewhere for \
+                     good and run `repair` again: the partition then begins empty",
                     creation.spec.directory
                 )),
                 // A crash has undone its creation, and the start repeats that.

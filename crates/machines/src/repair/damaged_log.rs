@@ -1,25 +1,52 @@
 //! What a damaged log holds after its applied state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use highwater_consensus::{Members, ReplicaId};
+use highwater_controller::{ClusterImage, is_controller_log};
 use highwater_partition::LogPart;
 use highwater_storage::{
     AppliedState, Finding, LogId, MissingFrames, RaftIndex, RecoveredLog, Repair,
 };
+
+use super::{controller_log, trusted_image};
 
 pub(super) struct DamagedLog<'a> {
     pub(super) found: &'a RecoveredLog,
     pub(super) parts: Vec<LogPart>,
 }
 
-/// The damaged logs that have other voters at their end. The last checkpoint may not know them.
-pub fn replicated_logs(repair: &Repair) -> BTreeSet<LogId> {
+/// Whether a damaged log has other replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replicated {
+    /// The log says so, or the controller.
+    Certainly,
+    /// Entries that added them may be lost, in the controller's log too.
+    Perhaps,
+}
+
+/// The damaged logs that may have other voters at their end. The last checkpoint may not know them,
+/// and neither may the entries that are left.
+pub fn replicated_logs(repair: &Repair) -> BTreeMap<LogId, Replicated> {
+    let shared = trusted_image(repair.logs()).as_ref().map(shared_logs);
+    let has_controller = controller_log(repair.logs()).is_some();
+    let judge = |log: &DamagedLog<'_>| match &shared {
+        _ if log.has_other_voters() => Some(Replicated::Certainly),
+        _ if !log.has_lost_entries() || is_controller_log(log.found) => None,
+        Some(shared) => (shared.contains(&log.found.log.id())).then_some(Replicated::Certainly),
+        None => has_controller.then_some(Replicated::Perhaps),
+    };
     let all = repair.damaged_logs();
-    let replicated =
-        all.filter(|(finding, found)| DamagedLog::read(finding, found).has_other_voters());
-    replicated.map(|(finding, _)| finding.log).collect()
+    all.filter_map(|(it, found)| Some((it.log, judge(&DamagedLog::read(it, found))?)))
+        .collect()
+}
+
+/// The logs of the partitions that have several replicas.
+fn shared_logs(image: &ClusterImage) -> BTreeSet<LogId> {
+    let partitions = image.topics().flat_map(|it| &it.partitions);
+    let shared = partitions.filter(|it| it.replicas.len() > 1);
+    BTreeSet::from_iter(shared.flat_map(|it| &it.replicas).map(|it| LogId(it.id.0)))
 }
 
 impl<'a> DamagedLog<'a> {
@@ -69,6 +96,10 @@ impl<'a> DamagedLog<'a> {
             snapshot,
             conf_state: self.conf_state_at(index)?,
         })
+    }
+
+    fn has_lost_entries(&self) -> bool {
+        self.parts.iter().any(|it| matches!(it, LogPart::Lost(_)))
     }
 
     fn has_other_voters(&self) -> bool {

@@ -305,6 +305,12 @@ impl ControllerStart<'_> {
                         self.await_majority_without(own).await?;
                         (replica, "another replica took its place".to_owned())
                     }
+                    // Only its own log can know of that start, so the counter was damaged.
+                    Registered::SupersededBy(known) if self.seeds().is_empty() => {
+                        self.me.start.number = known.saturating_add(1);
+                        self.write_starts().await?;
+                        continue;
+                    }
                     Registered::SupersededBy(known) => {
                         self.note_stale_directory(known).await?;
                         (own, STALE_DIRECTORY.to_owned())
