@@ -189,10 +189,18 @@ def test_a_partition_whose_creation_is_lost_keeps_its_records(
         assert committed(broker) == ["first", "second", "third"]
 
 
+def zero_from(file: Path, content: bytes) -> None:
+    whole = file.read_bytes()
+    file.write_bytes(whole.partition(content)[0].ljust(len(whole), b"\0"))
+
+
 def zero_journal_from(data: Path, content: bytes) -> None:
     for file in (data / "journal").iterdir():
-        whole = file.read_bytes()
-        file.write_bytes(whole.partition(content)[0].ljust(len(whole), b"\0"))
+        zero_from(file, content)
+
+
+def is_stored(data: Path, content: bytes) -> bool:
+    return any(content in file.read_bytes() for file in (data / "journal").iterdir())
 
 
 def are_zeros_noticed(data: Path, content: bytes) -> bool:
@@ -225,25 +233,56 @@ def test_an_outdated_controller_makes_no_replica_the_only_one(tmp_path: Path) ->
         assert committed(cluster) == ["first"]
 
 
-def test_a_log_that_has_lost_the_arrival_of_other_replicas_is_not_repaired(tmp_path: Path) -> None:
-    with Highwater(tmp_path, 3, {"cluster.balancing": "off"}) as cluster:
-        cluster.cli("topic create t -r 1")
-        cluster.cli("cluster move t 0 --to 1 --wait")
-        cluster.cli("produce t", "first\n")
-        cluster.stop(1)
-        cluster.start(1)
-        cluster.cli("cluster health --wait")
-        cluster.cli("topic create in-one-entry -r 3")
-        cluster.cli("topic alter t -r 3 --wait")
+def lose_arrival_of_replicas(cluster: Highwater, data: Path, alter: Callable[[], object]) -> None:
+    """Kills broker 1, whose journal then lacks that the topic t got replicas beside its own."""
+    cluster.cli("topic create t -r 1")
+    cluster.cli("cluster move t 0 --to 1 --wait")
+    cluster.cli("produce t", "first\n")
+    cluster.stop(1)
+    cluster.start(1)
+    cluster.cli("cluster health --wait")
+    cluster.cli("topic create in-one-entry -r 2")
+    alter()
+    wait_for("the mark", lambda: are_zeros_noticed(data, b"in-one-entry"))
+    cluster.kill(1)
+    zero_journal_from(data, b"in-one-entry")
+
+
+@pytest.mark.parametrize("size", [2, 3])
+def test_a_log_that_has_lost_the_arrival_of_other_replicas_is_not_repaired(
+    tmp_path: Path, size: int
+) -> None:
+    with Highwater(tmp_path, size, {"cluster.balancing": "off"}) as cluster:
         data = tmp_path / "data-1"
-        wait_for("the mark", lambda: are_zeros_noticed(data, b"in-one-entry"))
-        cluster.kill(1)
-        zero_journal_from(data, b"in-one-entry")
+        alter = f"topic alter t -r {size} --wait"
+        lose_arrival_of_replicas(cluster, data, lambda: cluster.cli(alter))
         command = [binary("highwater-broker"), "repair", "--data-dir", data]
-        shown = attempt(*command, "--accept-loss", "--yes").stdout
-        assert re.search(r"of topic t\n  it may have got other replicas", shown), shown
+        for _ in range(2):
+            shown = attempt(*command, "--accept-loss", "--yes").stdout
+            assert re.search(r"of topic t\n  it may have got other replicas", shown), shown
+
+
+def test_a_learner_that_has_what_a_repair_gave_up_gets_no_vote(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 3, {"cluster.balancing": "off"}) as cluster:
+
+        def fill_only_one() -> None:
+            cluster.kill(3)
+            cluster.cli("topic alter t -r 3")
+            for value in ("given up", "committed behind it"):
+                cluster.cli("produce t --compression none", f"{value}\n")
+            wait_for("the learner", lambda: is_stored(tmp_path / "data-2", b"behind it"))
+
+        lose_arrival_of_replicas(cluster, tmp_path / "data-1", fill_only_one)
+        for segment in tmp_path.glob("data-1/topics/**/*.segment"):
+            zero_from(segment, b"given up")
+        cluster.start(3, 1)
+        cluster.stop(1)
+        repair(tmp_path)
         cluster.start(1)
         cluster.cli("produce t", "second\n")
+        wait_for("the move", lambda: cluster.cli("cluster moves --format json").strip() == "[]")
+        cluster.cli("topic alter t -r 3 --wait")
+        cluster.cli("cluster transfer-leader t 0 --to 2")
         assert committed(cluster) == ["first", "second"]
 
 

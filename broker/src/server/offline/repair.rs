@@ -140,8 +140,8 @@ fn show(plan: &Repair, spared: &[(Finding, Replicated)], image: Option<&ClusterI
                 println!("  it has other replicas, so it is not repaired here")
             }
             Replicated::Perhaps => println!(
-                "  it may have got other replicas, so it is not repaired yet. The next start finds \
-                 that out"
+                "  it may have got other replicas, which the damaged controller's log cannot \
+                 tell: start the broker first"
             ),
         }
     }

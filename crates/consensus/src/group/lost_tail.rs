@@ -77,11 +77,12 @@ impl Group {
     }
 
     /// Fails if a leader lacks entries that this replica has committed. Learners are not asked in
-    /// an election, so one may hold what all voters have lost.
+    /// an election, so one may hold what all voters have lost: with the page cache, or in a repair.
     pub(super) fn check_committed(&self, message: &Message) -> Result<(), Ignored> {
         let raft = &self.node.raft;
         let is_append = message.get_msg_type() == MessageType::MsgAppend;
-        if !(self.log().write_caching() && is_append && message.term >= raft.term) {
+        let may_be_ahead = self.log().write_caching() || !raft.promotable();
+        if !(may_be_ahead && is_append && message.term >= raft.term) {
             return Ok(());
         }
         let entries = message.entries.iter();
@@ -94,8 +95,7 @@ impl Group {
         };
         match committed.last().filter(differs) {
             Some((index, _)) => Err(Ignored::LostLog(format!(
-                "it has committed entry {index}, which its leader, replica {}, lost with the page \
-                 cache",
+                "it has committed entry {index}, which its leader, replica {}, has lost",
                 message.from
             ))),
             None => Ok(()),

@@ -10,7 +10,7 @@ use highwater_storage::{
     AppliedState, Finding, LogId, MissingFrames, RaftIndex, RecoveredLog, Repair,
 };
 
-use super::{controller_log, trusted_image};
+use super::{controller_log, is_alone, trusted_image};
 
 pub(super) struct DamagedLog<'a> {
     pub(super) found: &'a RecoveredLog,
@@ -33,7 +33,11 @@ pub fn replicated_logs(repair: &Repair) -> BTreeMap<LogId, Replicated> {
     let has_controller = controller_log(repair.logs()).is_some();
     let judge = |log: &DamagedLog<'_>| match &shared {
         _ if log.has_other_voters() => Some(Replicated::Certainly),
-        _ if !log.has_lost_entries() || is_controller_log(log.found) => None,
+        _ if !log.has_lost_entries() => None,
+        // Its learners may have become voters. Repaired, it would pass for a whole one.
+        _ if is_controller_log(log.found) => {
+            (!is_alone(log.found)).then_some(Replicated::Certainly)
+        }
         Some(shared) => (shared.contains(&log.found.log.id())).then_some(Replicated::Certainly),
         None => has_controller.then_some(Replicated::Perhaps),
     };
