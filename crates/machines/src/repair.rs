@@ -194,7 +194,10 @@ pub fn latest_image(logs: &[RecoveredLog]) -> Option<ClusterImage> {
 pub fn trusted_image(logs: &[RecoveredLog]) -> Option<ClusterImage> {
     let found = controller_log(logs)?;
     let is_whole = found.damage.is_none() && unapplied(found).is_some();
-    latest_image(logs).filter(|_| is_whole || is_alone(found))
+    // A replacement is behind until it has the entry that registers it.
+    let own = ReplicaId(found.log.id().0);
+    let is_filled = |image: &ClusterImage| image.controller_replicas().any(|at| at.id == own);
+    latest_image(logs).filter(|image| is_whole && is_filled(image) || is_alone(found))
 }
 
 /// Whether no other member votes, as far as the log can be read.
@@ -256,4 +259,48 @@ fn state_after(found: &RecoveredLog, frames: &[Frame], snapshot: Bytes) -> Optio
     applied.snapshot = snapshot;
     let is_alone = Members::as_of(&applied).is_alone(ReplicaId(found.log.id().0));
     is_alone.then_some(applied)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use highwater_controller::{DIRECTORY, FOUNDING_REPLICA};
+    use highwater_storage::fs::SimFs;
+    use highwater_storage::{Config, LogSpec, Store};
+
+    use super::*;
+
+    #[test]
+    fn a_replica_of_the_controller_that_is_not_filled_yet_is_not_trusted() {
+        let config = Config {
+            journal_file_bytes: 64 << 10,
+            min_free_bytes: 0,
+            reserve_bytes: 0,
+            ..Config::default()
+        };
+        let opened = Store::open(Arc::new(SimFs::new(1)), Box::new(|| 1), config);
+        let store = opened.unwrap().store;
+        for (id, is_trusted) in [(FOUNDING_REPLICA.0, true), (9, false)] {
+            let spec = LogSpec {
+                directory: format!("{DIRECTORY}{id}"),
+                max_segment_bytes: 64 << 10,
+                write_caching: false,
+            };
+            let applied = AppliedState {
+                conf_state: Members::of_voters([FOUNDING_REPLICA]).encode().unwrap(),
+                ..AppliedState::default()
+            };
+            let mut turn = store.turn();
+            let log = store.create_log(&mut turn, LogId(id), spec, applied.clone());
+            store.submit(turn);
+            let logs = [RecoveredLog {
+                log: log.unwrap(),
+                applied,
+                damage: None,
+            }];
+            assert!(latest_image(&logs).is_some());
+            assert_eq!(trusted_image(&logs).is_some(), is_trusted);
+        }
+    }
 }

@@ -286,6 +286,21 @@ def test_a_learner_that_has_what_a_repair_gave_up_gets_no_vote(tmp_path: Path) -
         assert committed(cluster) == ["first", "second"]
 
 
+def test_a_broker_that_follows_a_recovery_must_start_before_a_repair(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 2) as cluster:
+        cluster.stop(2)
+        cluster.stop(1)
+        program, data = binary("highwater-broker"), tmp_path / "data-2"
+        first = tmp_path / "data-1"
+        chosen = run(program, "recover", "--data-dir", first, "--accept-loss", "--yes")
+        [uuid, *_] = re.findall(r"--follow (\S{36})", chosen)
+        run(program, "recover", "--data-dir", data, "--follow", uuid, "--yes")
+        assert "Start the broker first" in attempt(program, "repair", "--data-dir", data).stderr
+        cluster.start(1, 2)
+        cluster.stop(2)
+        assert "nothing is lost" in run(program, "repair", "--data-dir", data)
+
+
 def test_a_founder_that_has_lost_its_journal_still_knows_of_other_brokers(tmp_path: Path) -> None:
     with ExitStack() as stack:
         cluster = stack.push(Highwater(tmp_path, 3, seeds=1))

@@ -64,6 +64,11 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     let config = options.stopped.config()?;
     let survey = Survey::of(&config, |log| options.is_chosen(log))?;
     anyhow::ensure!(
+        !survey.follows,
+        "nothing was changed: this directory follows a recovery, and only the recovered cluster \
+         knows which logs have other replicas. Start the broker first"
+    );
+    anyhow::ensure!(
         survey.unusable.is_empty(),
         "nothing was changed: {}",
         survey.unusable.join("\n")

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use highwater_config::Config;
 use highwater_machines::is_sole_voter;
 use highwater_node::LostLog;
-use highwater_storage::{Creation, LogId, Opened, RaftIndex, Repair, Store};
+use highwater_storage::{Creation, LogId, Opened, Part, RaftIndex, Repair, Store};
 use tracing::subscriber::{NoSubscriber, with_default};
 
 use super::open_directory;
@@ -23,6 +23,8 @@ pub(super) struct Survey<'a> {
     adopted: Vec<Creation>,
     /// A sentence about each whose files cannot be taken over.
     pub(super) unusable: Vec<String>,
+    /// Whether the next start follows a recovery, so that the controller's log here is outdated.
+    pub(super) follows: bool,
 }
 
 impl<'a> Survey<'a> {
@@ -37,7 +39,10 @@ impl<'a> Survey<'a> {
                 open(config, Access::DryRun, adopted)
             })
         };
-        let mut lost = LostLog::all(config, &look(Vec::new())?);
+        let opened = look(Vec::new())?;
+        let follows = (opened.store.new_cluster_id()?).is_some_and(|it| it.part == Part::Follows);
+        let mut lost = LostLog::all(config, &opened);
+        drop(opened);
         lost.retain(|it| is_chosen(it.creation.log));
         let (mut adopted, mut unusable) = (Vec::new(), Vec::new());
         let trial = match lost.is_empty() {
@@ -64,6 +69,7 @@ impl<'a> Survey<'a> {
             config,
             adopted,
             unusable,
+            follows,
         })
     }
 
