@@ -260,6 +260,11 @@ def test_a_log_that_has_lost_the_arrival_of_other_replicas_is_not_repaired(
         for _ in range(2):
             shown = attempt(*command, "--accept-loss", "--yes").stdout
             assert re.search(r"of topic t\n  it may have got other replicas", shown), shown
+        # Of two brokers, this one is the controller's only voter, and needs a recovery first.
+        if size == 3:
+            cluster.start(1)
+            cluster.cli("produce t", "second\n")
+            assert committed(cluster) == ["first", "second"]
 
 
 def test_a_learner_that_has_what_a_repair_gave_up_gets_no_vote(tmp_path: Path) -> None:
