@@ -76,13 +76,13 @@ impl Group {
         }
     }
 
-    /// Fails if a leader lacks entries that this replica has committed. Learners are not asked in
-    /// an election, so one may hold what all voters have lost: with the page cache, or in a repair.
+    /// Fails if a leader lacks entries that this replica has committed. It was not asked in the
+    /// election: it is a learner, or the entry that gave it a vote is among those that the leader
+    /// has lost, with the page cache or in a repair.
     pub(super) fn check_committed(&self, message: &Message) -> Result<(), Ignored> {
         let raft = &self.node.raft;
         let is_append = message.get_msg_type() == MessageType::MsgAppend;
-        let may_be_ahead = self.log().write_caching() || !raft.promotable();
-        if !(may_be_ahead && is_append && message.term >= raft.term) {
+        if !is_append || message.term < raft.term {
             return Ok(());
         }
         let entries = message.entries.iter();
