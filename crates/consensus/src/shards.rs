@@ -312,6 +312,11 @@ impl<M: Machine> Shards<M> {
         self.checkpoints.make().await
     }
 
+    /// The same, and false also when that takes longer than `patience`.
+    pub async fn checkpointed_within(&self, patience: Duration) -> bool {
+        tokio::time::timeout(patience, self.checkpointed()).await == Ok(true)
+    }
+
     /// Asks for a checkpoint, which is made some time later.
     pub fn request_checkpoint(&self) {
         self.checkpoints.request();

@@ -99,8 +99,7 @@ impl ControllerMembership {
     /// If only the journal knew of it, damage there would make this broker seem to be the whole
     /// cluster. After a repair it would then go on beside the voters that came later.
     async fn note_second_member(&self) {
-        let checkpointed = tokio::time::timeout(CHANGE_TIMEOUT, self.shards.checkpointed()).await;
-        if checkpointed != Ok(true) {
+        if !self.shards.checkpointed_within(CHANGE_TIMEOUT).await {
             warn!("the controller group has a second member, but no checkpoint records that yet");
         }
     }

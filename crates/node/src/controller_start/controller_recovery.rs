@@ -60,9 +60,7 @@ impl ControllerStart<'_> {
         };
         let succeeded = self.controller.execute_here(command);
         succeeded.await.map_err(Error::Join)?;
-        let checkpointed = self.shards.checkpointed();
-        let checkpointed = tokio::time::timeout(CHECKPOINT_PATIENCE, checkpointed).await;
-        if checkpointed != Ok(true) {
+        if !self.shards.checkpointed_within(CHECKPOINT_PATIENCE).await {
             return Err(
                 self.unusable("the recovery is not in a checkpoint yet: restart the broker")
             );

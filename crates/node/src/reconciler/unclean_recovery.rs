@@ -100,9 +100,8 @@ impl Reconciler {
         if begun.is_empty() {
             return true;
         }
-        let checkpointed = self.parts.shards.checkpointed();
-        let checkpointed = tokio::time::timeout(CHECKPOINT_PATIENCE, checkpointed).await;
-        if checkpointed != Ok(true) {
+        let shards = &self.parts.shards;
+        if !shards.checkpointed_within(CHECKPOINT_PATIENCE).await {
             error!("partitions were recovered, but no checkpoint records that yet");
             return false;
         }
