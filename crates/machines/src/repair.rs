@@ -117,7 +117,12 @@ pub fn accept_loss(
             };
             match amended {
                 Some(applied) => found.applied = applied,
-                None => needs_recovery |= is_controller,
+                // Otherwise it would pass for whole until the recovery.
+                None if is_controller => {
+                    found.log.note_lost_events();
+                    needs_recovery = true;
+                }
+                None => {}
             }
         }
     })?;
@@ -193,11 +198,18 @@ pub fn latest_image(logs: &[RecoveredLog]) -> Option<ClusterImage> {
 /// The same, unless other brokers may have entries that the controller's log here has lost.
 pub fn trusted_image(logs: &[RecoveredLog]) -> Option<ClusterImage> {
     let found = controller_log(logs)?;
-    let is_whole = found.damage.is_none() && unapplied(found).is_some();
     // A replacement is behind until it has the entry that registers it.
     let own = ReplicaId(found.log.id().0);
     let is_filled = |image: &ClusterImage| image.controller_replicas().any(|at| at.id == own);
-    latest_image(logs).filter(|image| is_whole && is_filled(image) || is_alone(found))
+    latest_image(logs).filter(|image| is_whole(found) && is_filled(image) || is_alone(found))
+}
+
+/// Whether a log of events has lost none, also not in a repair that is over or was killed.
+fn is_whole(found: &RecoveredLog) -> bool {
+    let has_all = |frames: Vec<Frame>| frames.iter().all(|it| it.kind != FrameKind::Lost);
+    found.damage.is_none()
+        && found.log.lost_tail().is_none()
+        && unapplied(found).is_some_and(has_all)
 }
 
 /// Whether no other member votes, as far as the log can be read.

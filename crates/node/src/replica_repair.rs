@@ -385,9 +385,9 @@ fn tell(
         _ => Trouble::Failed(reason),
     };
     let log = LogId(patient.replica.0);
+    let is_moving = patient.partition.adding().next().is_some();
     // Until its recovery is durable, the log names the replicas that were given up.
-    let recovery = patient.partition.recovery.as_ref();
-    let repair_command = &match recovery.is_some_and(|recovery| !recovery.has_begun) {
+    let repair_command = &match is_moving || patient.partition.is_in_unclean_recovery() {
         true => format!("{repair_command} --include-replicated --log {log}"),
         false => repair_command.to_owned(),
     };
@@ -395,6 +395,7 @@ fn tell(
         RepairPlan::Rebuild => Help::Rebuild,
         RepairPlan::AwaitChange => Help::RebuildLater,
         RepairPlan::AwaitMajority => restore_majority(patient.topic, patient.partition),
+        RepairPlan::AcceptLoss if is_moving => Help::AwaitMove { repair_command },
         RepairPlan::AcceptLoss => Help::AcceptLoss { repair_command },
         RepairPlan::ReplaceDisk => Help::CheckDisk,
         RepairPlan::Investigate => Help::Report,

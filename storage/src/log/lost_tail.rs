@@ -92,6 +92,17 @@ impl Log {
         self.lost_tail
     }
 
+    /// Notes that a log without offsets may have lost frames at its end. The next checkpoint makes
+    /// that durable.
+    pub fn note_lost_events(&mut self) {
+        self.lost_tail.get_or_insert(LostTail {
+            from_offset: self.next_offset,
+            to_offset: self.next_offset,
+        });
+        self.shared.note_change();
+        self.show();
+    }
+
     /// Notes that the lost frames are back, or that their offsets were skipped. The next checkpoint
     /// makes that durable.
     pub fn forget_lost_tail(&mut self) {

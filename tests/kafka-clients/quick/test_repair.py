@@ -143,6 +143,18 @@ def test_the_files_of_a_lost_creation_count_behind_a_hole_and_stay_until_a_yes(
         assert committed(broker) == [it for it in values if not it.startswith(lost)]
 
 
+def repair_while_moving(cluster: Highwater, folder: Path) -> str:
+    """Stops broker 1, and repairs it as health says. Without that flag it is refused."""
+    wait_for("the advice", lambda: "being moved" in cluster.attempt("cluster health").stdout)
+    advice = cluster.attempt("cluster health").stdout
+    [flags] = re.findall(r"--include-replicated --log \d+", advice)
+    cluster.stop(1)
+    command = [binary("highwater-broker"), "repair", "--data-dir", folder / "data-1"]
+    refused = attempt(*command, "--accept-loss", "--yes")
+    assert (refused.returncode, "may have taken over" in refused.stdout) == (1, True), refused
+    return repair(folder, *flags.split())
+
+
 @pytest.mark.parametrize("has_files", [True, False])
 def test_the_last_of_three_replicas_goes_on_after_its_creation_is_lost(
     tmp_path: Path, has_files: bool
@@ -159,8 +171,7 @@ def test_the_last_of_three_replicas_goes_on_after_its_creation_is_lost(
         cluster.start(1)
         wait_for("the finding", lambda: "is lost" in cluster.attempt("cluster health").stdout)
         cluster.cli("cluster move t 0 --to 2")
-        cluster.stop(1)
-        assert "it holds partition 0 of topic t" in repair(tmp_path)
+        assert "it holds partition 0 of topic t" in repair_while_moving(cluster, tmp_path)
         cluster.start(1)
         cluster.cli("produce t", "second\n")
         wait_for("the move", lambda: cluster.cli("cluster moves --format json").strip() == "[]")
@@ -267,6 +278,17 @@ def test_a_log_that_has_lost_the_arrival_of_other_replicas_is_not_repaired(
             assert committed(cluster) == ["first", "second"]
 
 
+def test_a_controller_that_is_repaired_beside_others_is_not_believed(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 3, {"cluster.balancing": "off"}) as cluster:
+        data = tmp_path / "data-1"
+        lose_arrival_of_replicas(cluster, data, lambda: cluster.cli("topic alter t -r 3 --wait"))
+        command = [binary("highwater-broker"), "repair", "--data-dir", data]
+        [log] = re.findall(r"log (\d+) \(controller/", attempt(*command).stdout)
+        assert "go on with" in repair(tmp_path, "--include-replicated", "--log", log)
+        shown = attempt(*command, "--accept-loss", "--yes").stdout
+        assert re.search(r"of topic t\n  it may have got other replicas", shown), shown
+
+
 def test_a_learner_that_has_what_a_repair_gave_up_gets_no_vote(tmp_path: Path) -> None:
     with Highwater(tmp_path, 3, {"cluster.balancing": "off"}) as cluster:
 
@@ -281,8 +303,7 @@ def test_a_learner_that_has_what_a_repair_gave_up_gets_no_vote(tmp_path: Path) -
         for segment in tmp_path.glob("data-1/topics/**/*.segment"):
             zero_from(segment, b"given up")
         cluster.start(3, 1)
-        cluster.stop(1)
-        repair(tmp_path)
+        repair_while_moving(cluster, tmp_path)
         cluster.start(1)
         cluster.cli("produce t", "second\n")
         wait_for("the move", lambda: cluster.cli("cluster moves --format json").strip() == "[]")

@@ -144,9 +144,13 @@ fn show(plan: &Repair, spared: &[(Finding, Replicated)], image: Option<&ClusterI
             Replicated::Certainly => {
                 println!("  it has other replicas, so it is not repaired here")
             }
+            Replicated::Moving => println!(
+                "  it is being moved, and the new replicas may have taken over: start their \
+                 brokers and this one first"
+            ),
             Replicated::Perhaps => println!(
-                "  it may have got other replicas, which the damaged controller's log cannot \
-                 tell: start the broker first"
+                "  it may have got other replicas, and the controller's log here lacks the \
+                 entries that would tell: start the broker first"
             ),
         }
     }

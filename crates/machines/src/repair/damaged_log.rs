@@ -1,6 +1,6 @@
 //! What a damaged log holds after its applied state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use highwater_consensus::{Members, ReplicaId};
@@ -22,6 +22,8 @@ pub(super) struct DamagedLog<'a> {
 pub enum Replicated {
     /// The log says so, or the controller.
     Certainly,
+    /// A move adds some, and the entry that gave them a vote may be lost.
+    Moving,
     /// Entries that added them may be lost, in the controller's log too.
     Perhaps,
 }
@@ -38,7 +40,7 @@ pub fn replicated_logs(repair: &Repair) -> BTreeMap<LogId, Replicated> {
         _ if is_controller_log(log.found) => {
             (!is_alone(log.found)).then_some(Replicated::Certainly)
         }
-        Some(shared) => (shared.contains(&log.found.log.id())).then_some(Replicated::Certainly),
+        Some(shared) => shared.get(&log.found.log.id()).copied(),
         None => has_controller.then_some(Replicated::Perhaps),
     };
     let all = repair.damaged_logs();
@@ -46,11 +48,18 @@ pub fn replicated_logs(repair: &Repair) -> BTreeMap<LogId, Replicated> {
         .collect()
 }
 
-/// The logs of the partitions that have several replicas.
-fn shared_logs(image: &ClusterImage) -> BTreeSet<LogId> {
-    let partitions = image.topics().flat_map(|it| &it.partitions);
-    let shared = partitions.filter(|it| it.replicas.len() > 1);
-    BTreeSet::from_iter(shared.flat_map(|it| &it.replicas).map(|it| LogId(it.id.0)))
+/// The logs of the partitions that have several replicas, or are getting them.
+fn shared_logs(image: &ClusterImage) -> BTreeMap<LogId, Replicated> {
+    let mut shared = BTreeMap::new();
+    for partition in image.topics().flat_map(|it| &it.partitions) {
+        let replicated = match partition.replicas.len() {
+            2.. => Replicated::Certainly,
+            _ if partition.adding().next().is_some() => Replicated::Moving,
+            _ => continue,
+        };
+        shared.extend((partition.everybody()).map(|it| (LogId(it.id.0), replicated)));
+    }
+    shared
 }
 
 impl<'a> DamagedLog<'a> {
