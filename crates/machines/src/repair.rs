@@ -5,6 +5,7 @@
 //! stored with the repair, and no entry records it: that is right only for a group's only member.
 
 mod damaged_log;
+mod members;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use highwater_partition::{self as partition, PartitionMachine};
 use highwater_storage::{
     AppliedState, Frame, FrameKind, LogId, Offset, RaftIndex, RecoveredLog, Repair,
 };
+pub use members::is_sole_voter;
 pub use transactions::Settlement;
 
 /// What the operator has to see to after a repair.
@@ -106,9 +108,15 @@ pub fn accept_loss(
         .filter(|it| !is_shortened(&plan, it.log.id()));
     states.extend(early.filter_map(|found| Some((found.log.id(), fence(found)?))));
     plan.advance(states)?;
+    let repaired = BTreeSet::from_iter(plan.findings().iter().map(|it| it.log));
     let mut needs_recovery = false;
     plan.execute_with(applied_offset, |logs| {
         for found in logs {
+            if repaired.contains(&found.log.id())
+                && let Some(index) = members::last_committed_change(found)
+            {
+                found.log.restore_commit(index);
+            }
             let is_controller = due.controller == Some(found.log.id());
             let amended = if is_controller {
                 skip_ids(found)
@@ -210,18 +218,6 @@ fn is_whole(found: &RecoveredLog) -> bool {
     found.damage.is_none()
         && found.log.lost_tail().is_none()
         && unapplied(found).is_some_and(has_all)
-}
-
-/// Whether no other member votes, as far as the log can be read.
-pub fn is_sole_voter(found: &RecoveredLog) -> bool {
-    let conf_state = Members::conf_state_after(&found.applied, readable(found).iter());
-    conf_state.is_ok_and(|conf_state| {
-        let last = AppliedState {
-            conf_state,
-            ..AppliedState::default()
-        };
-        Members::as_of(&last).is_sole_voter(ReplicaId(found.log.id().0))
-    })
 }
 
 fn controller_log(logs: &[RecoveredLog]) -> Option<&RecoveredLog> {

@@ -98,6 +98,13 @@ impl Log {
         Ok(())
     }
 
+    /// Notes in a repair that the entry at `index` is committed, although the record of that is
+    /// lost. The next checkpoint makes that durable.
+    pub fn restore_commit(&mut self, index: RaftIndex) {
+        self.hard_state.commit = self.hard_state.commit.max(index);
+        self.shared.note_change();
+    }
+
     /// The first entry after `applied` from which on none can be applied, even after a repair.
     ///
     /// # Errors
