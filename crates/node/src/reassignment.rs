@@ -33,6 +33,8 @@ use tracing::{debug, info, warn};
 const INTERVAL: Duration = Duration::from_millis(250);
 /// How long to wait for one membership change or report before checking the group again.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a report waits for a checkpoint. A move must also end on a disk that is slow or full.
+const CHECKPOINT_PATIENCE: Duration = Duration::from_secs(10);
 /// Maximum number of groups that take a step concurrently.
 const STEPS_AT_ONCE: usize = 32;
 
@@ -179,8 +181,24 @@ impl Reassigner {
                 return Err(led);
             }
         }
+        let leaves_one = (partition.reassignment.as_ref()).is_some_and(|it| it.target.len() == 1);
+        if step == Step::Report && leaves_one {
+            self.note_only_replica(led).await;
+        }
         self.make(led, partition.epoch, step).await;
         Ok(())
+    }
+
+    /// The report lets the other replicas be deleted. If only the journal knew that they have
+    /// left, damage there would make this one wait for their votes for ever.
+    async fn note_only_replica(&self, led: Led) {
+        if !self.shards.checkpointed_within(CHECKPOINT_PATIENCE).await {
+            warn!(
+                topic = %led.topic_id,
+                partition = %led.partition,
+                "a partition is left with one replica, but no checkpoint records that yet"
+            );
+        }
     }
 
     /// Whether the answers of these brokers let the other voters leave.

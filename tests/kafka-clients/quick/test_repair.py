@@ -119,6 +119,11 @@ def lose_creation(data: Path, content: bytes) -> Path:
     return directory
 
 
+def lose_last_checkpoint(data: Path) -> None:
+    """The one that ends a move to a single replica."""
+    max(data.glob("checkpoint/*.checkpoint")).write_bytes(b"!")
+
+
 @pytest.mark.parametrize("lost", ["first", "second"])
 def test_the_files_of_a_lost_creation_count_behind_a_hole_and_stay_until_a_yes(
     tmp_path: Path, lost: str
@@ -165,6 +170,7 @@ def test_the_last_of_three_replicas_goes_on_after_its_creation_is_lost(
         cluster.cli("topic alter t -r 1 --wait")
         cluster.cli("cluster move t 0 --to 1 --wait")
         cluster.kill(1)
+        lose_last_checkpoint(tmp_path / "data-1")
         directory = lose_creation(tmp_path / "data-1", b"first")
         if not has_files:
             shutil.rmtree(directory)
@@ -235,6 +241,7 @@ def test_an_outdated_controller_makes_no_replica_the_only_one(tmp_path: Path) ->
         data = tmp_path / "data-1"
         wait_for("the mark", lambda: are_zeros_noticed(data, b"first"))
         cluster.kill(1)
+        lose_last_checkpoint(data)
         shutil.rmtree(lose_creation(data, b"first"))
         zero_journal_from(data, b"first")
         shown = attempt(binary("highwater-broker"), "repair", "--data-dir", data).stdout
@@ -276,6 +283,48 @@ def test_a_log_that_has_lost_the_arrival_of_other_replicas_is_not_repaired(
             cluster.start(1)
             cluster.cli("produce t", "second\n")
             assert committed(cluster) == ["first", "second"]
+
+
+@pytest.mark.parametrize("size", [2, 3])
+def test_a_repaired_log_keeps_to_the_voters_that_it_has_added(tmp_path: Path, size: int) -> None:
+    with Highwater(tmp_path, 3, {"cluster.balancing": "off"}) as cluster:
+
+        def write_to_more() -> None:
+            cluster.cli(f"topic alter t -r {size} --wait")
+            cluster.cli("produce t --compression none", "on-the-other\n")
+            wait_for("this replica", lambda: is_stored(data, b"on-the-other"))
+
+        data = tmp_path / "data-1"
+        lose_arrival_of_replicas(cluster, data, write_to_more)
+        segment = segment_with(data, b"on-the-other")
+        zero_from(segment, b"on-the-other")
+        repair(tmp_path, "--include-replicated", "--log", segment.parent.name.split("-")[-1])
+        cluster.start(1)
+        cluster.cli("produce t", "third\n")
+        assert committed(cluster) == ["first", "on-the-other", "third"]
+
+
+def test_the_last_replica_does_not_forget_that_the_others_have_left(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 3, {"cluster.balancing": "off"}) as cluster:
+        cluster.cli("topic create t -r 3")
+        cluster.stop(1)
+        cluster.start(1)
+        cluster.cli("cluster health --wait")
+        cluster.cli("produce t --compression none", "first\n")
+        cluster.cli("cluster move t 0 --to 1,2,3 --wait")
+        cluster.cli("topic alter t -r 1 --wait")
+        cluster.cli("produce t --compression none", "second\n")
+        data = tmp_path / "data-1"
+        wait_for("the mark", lambda: are_zeros_noticed(data, b"second"))
+        cluster.kill(1)
+        zero_journal_from(data, b"first")
+        zero_from(segment_with(data, b"first"), b"first")
+        cluster.start(1)
+        cluster.stop(1)
+        repair(tmp_path)
+        cluster.start(1)
+        cluster.cli("produce t", "third\n")
+        assert committed(cluster)[-1:] == ["third"]
 
 
 def test_a_controller_that_is_repaired_beside_others_is_not_believed(tmp_path: Path) -> None:
