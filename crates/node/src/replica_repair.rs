@@ -395,7 +395,11 @@ fn tell(
         RepairPlan::Rebuild => Help::Rebuild,
         RepairPlan::AwaitChange => Help::RebuildLater,
         RepairPlan::AwaitMajority => restore_majority(patient.topic, patient.partition),
-        RepairPlan::AcceptLoss if is_moving => Help::AwaitMove { repair_command },
+        RepairPlan::AcceptLoss if is_moving => Help::AwaitMove {
+            topic: &patient.topic.name,
+            index: patient.index,
+            repair_command,
+        },
         RepairPlan::AcceptLoss => Help::AcceptLoss { repair_command },
         RepairPlan::ReplaceDisk => Help::CheckDisk,
         RepairPlan::Investigate => Help::Report,

@@ -148,11 +148,18 @@ def test_the_files_of_a_lost_creation_count_behind_a_hole_and_stay_until_a_yes(
         assert committed(broker) == [it for it in values if not it.startswith(lost)]
 
 
+def moves_at_first_broker(cluster: Highwater) -> str:
+    return run(binary("highwater"), "--brokers", cluster.address("client", 1), "cluster", "moves")
+
+
 def repair_while_moving(cluster: Highwater, folder: Path) -> str:
-    """Stops broker 1, and repairs it as health says. Without that flag it is refused."""
+    """Cancels the move, and repairs broker 1 as health says. Without that flag it is refused."""
     wait_for("the advice", lambda: "being moved" in cluster.attempt("cluster health").stdout)
     advice = cluster.attempt("cluster health").stdout
     [flags] = re.findall(r"--include-replicated --log \d+", advice)
+    [cancel] = re.findall(r"`highwater (cluster cancel t 0)`", advice)
+    cluster.attempt(cancel)
+    wait_for("the cancellation", lambda: "being undone" in moves_at_first_broker(cluster))
     cluster.stop(1)
     command = [binary("highwater-broker"), "repair", "--data-dir", folder / "data-1"]
     refused = attempt(*command, "--accept-loss", "--yes")
@@ -336,6 +343,26 @@ def test_a_controller_that_is_repaired_beside_others_is_not_believed(tmp_path: P
         assert "go on with" in repair(tmp_path, "--include-replicated", "--log", log)
         shown = attempt(*command, "--accept-loss", "--yes").stdout
         assert re.search(r"of topic t\n  it may have got other replicas", shown), shown
+        for other in (2, 3):
+            cluster.kill(other)
+        run(binary("highwater-broker"), "recover", "--data-dir", data, "--accept-loss", "--yes")
+        cluster.start(1)
+
+
+def test_no_hole_is_accepted_while_a_move_has_copied_its_records(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 3, {"cluster.balancing": "off"}) as cluster:
+        cluster.cli("topic create t -r 1")
+        cluster.cli("cluster move t 0 --to 1 --wait")
+        cluster.kill(3)
+        cluster.cli("topic alter t -r 3")
+        for value in ("first", "second", "third"):
+            cluster.cli("produce t --compression none", f"{value}\n")
+        wait_for("the learner", lambda: is_stored(tmp_path / "data-2", b"third"))
+        cluster.stop(1)
+        damage(tmp_path, b"second")
+        command = [binary("highwater-broker"), "repair", "--data-dir", tmp_path / "data-1"]
+        refused = attempt(*command, "--accept-loss", "--yes", "--include-replicated")
+        assert (refused.returncode, "it is being moved" in refused.stdout) == (1, True), refused
 
 
 def test_a_learner_that_has_what_a_repair_gave_up_gets_no_vote(tmp_path: Path) -> None:

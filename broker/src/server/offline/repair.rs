@@ -46,7 +46,8 @@ impl AcceptLoss {
         }
         plan.spare(|log, _| !self.is_chosen(log));
         let replicated = highwater_machines::replicated_logs(plan);
-        let spared = plan.spare(|log, _| !self.include_replicated && replicated.contains_key(&log));
+        let is_spared = |why: &Replicated| !self.include_replicated || *why == Replicated::Moving;
+        let spared = plan.spare(|log, _| replicated.get(&log).is_some_and(is_spared));
         let why = Vec::from_iter(spared.iter().map(|it| replicated[&it.log]));
         Ok(spared.into_iter().zip(why).collect())
     }
@@ -145,8 +146,13 @@ fn show(plan: &Repair, spared: &[(Finding, Replicated)], image: Option<&ClusterI
                 println!("  it has other replicas, so it is not repaired here")
             }
             Replicated::Moving => println!(
-                "  it is being moved, and the new replicas may have taken over: start their \
-                 brokers and this one first"
+                "  it is being moved, so it is not repaired, whatever the flags: the new replicas \
+                 may have what is lost. Start their brokers and this one. If that does not mend \
+                 it, run `highwater cluster cancel` for the partition, and then this again"
+            ),
+            Replicated::CancelledMove => println!(
+                "  its move is cancelled, but the new replicas may have taken over before: start \
+                 their brokers and this one first"
             ),
             Replicated::Perhaps => println!(
                 "  it may have got other replicas, and the controller's log here lacks the \

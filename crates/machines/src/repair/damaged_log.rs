@@ -22,26 +22,32 @@ pub(super) struct DamagedLog<'a> {
 pub enum Replicated {
     /// The log says so, or the controller.
     Certainly,
-    /// A move adds some, and the entry that gave them a vote may be lost.
+    /// A move adds some. Until it is cancelled, they would keep what a repair gives up.
     Moving,
-    /// Entries that added them may be lost, in the controller's log too.
+    /// That move is cancelled, but the entry that gave them a vote may be lost.
+    CancelledMove,
+    /// The controller's log cannot tell, because it has lost entries too.
     Perhaps,
 }
 
-/// The damaged logs that may have other voters at their end. The last checkpoint may not know them,
-/// and neither may the entries that are left.
+/// The damaged logs that may have other replicas at their end. The last checkpoint may not know
+/// them, and neither may the entries that are left.
 pub fn replicated_logs(repair: &Repair) -> BTreeMap<LogId, Replicated> {
     let shared = trusted_image(repair.logs()).as_ref().map(shared_logs);
-    let has_controller = controller_log(repair.logs()).is_some();
-    let judge = |log: &DamagedLog<'_>| match &shared {
-        _ if log.has_other_voters() => Some(Replicated::Certainly),
-        _ if !log.has_lost_entries() => None,
-        // Its learners may have become voters. Repaired, it would pass for a whole one.
-        _ if is_controller_log(log.found) => {
-            (!is_alone(log.found)).then_some(Replicated::Certainly)
+    let unknown = controller_log(repair.logs()).map(|_| Replicated::Perhaps);
+    let judge = |log: &DamagedLog<'_>| {
+        let told = (shared.as_ref()).map_or(unknown, |it| it.get(&log.found.log.id()).copied());
+        match (log.has_lost_entries(), !is_alone(log.found)) {
+            _ if log.has_other_voters() => Some(Replicated::Certainly),
+            // Its learners may have become voters. Repaired, it would pass for a whole one.
+            (has_lost, has_learners) if is_controller_log(log.found) => {
+                (has_lost && has_learners).then_some(Replicated::Certainly)
+            }
+            (true, _) => told,
+            // Its members are known, and those of a cancelled move are deleted.
+            (false, true) => told.filter(|it| *it != Replicated::CancelledMove),
+            (false, false) => None,
         }
-        Some(shared) => shared.get(&log.found.log.id()).copied(),
-        None => has_controller.then_some(Replicated::Perhaps),
     };
     let all = repair.damaged_logs();
     all.filter_map(|(it, found)| Some((it.log, judge(&DamagedLog::read(it, found))?)))
@@ -52,10 +58,11 @@ pub fn replicated_logs(repair: &Repair) -> BTreeMap<LogId, Replicated> {
 fn shared_logs(image: &ClusterImage) -> BTreeMap<LogId, Replicated> {
     let mut shared = BTreeMap::new();
     for partition in image.topics().flat_map(|it| &it.partitions) {
-        let replicated = match partition.replicas.len() {
-            2.. => Replicated::Certainly,
-            _ if partition.adding().next().is_some() => Replicated::Moving,
-            _ => continue,
+        let replicated = match &partition.reassignment {
+            _ if partition.replicas.len() > 1 => Replicated::Certainly,
+            _ if partition.adding().next().is_none() => continue,
+            Some(moving) if moving.is_cancelled => Replicated::CancelledMove,
+            _ => Replicated::Moving,
         };
         shared.extend((partition.everybody()).map(|it| (LogId(it.id.0), replicated)));
     }

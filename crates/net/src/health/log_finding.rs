@@ -55,7 +55,11 @@ pub enum Help<'a> {
     /// No other replica has the data: an operator must accept the loss with this command.
     AcceptLoss { repair_command: &'a str },
     /// The same, unless the replicas that a move adds have taken over.
-    AwaitMove { repair_command: &'a str },
+    AwaitMove {
+        topic: &'a str,
+        index: PartitionIndex,
+        repair_command: &'a str,
+    },
     /// Whether others hold the data is not known yet.
     FindOut,
     /// The disk rejects writes.
@@ -116,10 +120,16 @@ impl<'a> Help<'a> {
                  damaged. To continue without the lost records, stop the broker and run \
                  `{repair_command}`"
             ),
-            Self::AwaitMove { repair_command } => format!(
+            Self::AwaitMove {
+                topic,
+                index,
+                repair_command,
+            } => format!(
                 "The partition is being moved, and its new replicas may be able to take over: \
                  keep their brokers running. If the move does not end within a minute, give up \
-                 the lost records and those copies: stop this broker and run `{repair_command}`"
+                 the lost records and those copies: run `highwater cluster cancel {topic} \
+                 {index}`, which takes effect after the repair. Then stop this broker and run \
+                 `{repair_command}`"
             ),
             Self::FindOut => "Intact records can be read; writes are refused. The broker is \
                 finding out which others hold the partition: look again in a moment"
