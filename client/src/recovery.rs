@@ -245,10 +245,11 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
     };
     let replicas = election.replicas.clone();
     let votes = |broker: &u32| election.standing(*broker) == Standing::Votes;
+    // Also those that a move has just removed: they are whole up to that entry.
     let well = replicas.iter().filter(|broker| votes(broker));
     let well = well.filter_map(|broker| {
         let (_, at) = known.iter().find(|(by, _)| by == broker)?;
-        Some((*broker, *at, at.replica.as_ref().filter(|it| it.is_voter)?))
+        Some((*broker, *at, at.replica.as_ref()?))
     });
     let well: Vec<_> = well.collect();
     let end = |state: &v1::ReplicaState| (state.last_term, state.last_index);
@@ -462,6 +463,28 @@ mod tests {
         assert_eq!(survivor(&known), None);
         let why = elections(&known).pop_first().unwrap().1.why_stuck("t");
         assert!(why.unwrap().contains("bring brokers 3, 4 back"));
+    }
+
+    #[test]
+    fn a_replica_that_a_move_has_removed_is_kept_if_the_one_that_stays_has_failed() {
+        let state = |last_index, failure: &str| {
+            holds(3, last_index).map(|state| v1::ReplicaState {
+                is_voter: !failure.is_empty(),
+                voter_broker_ids: vec![1],
+                failure: failure.to_owned(),
+                ..state
+            })
+        };
+        let states = [
+            (1, state(9, "the journal is damaged")),
+            (2, state(7, "")),
+            (3, state(8, "")),
+        ];
+        for (placed, kept) in [(&[1, 2, 3][..], 3), (&[1, 2], 2)] {
+            let known = answers(placed, &states[..placed.len()]);
+            assert_eq!(survivor(&known), Some((kept, vec![1])));
+            assert!(!plan(&known)[0].is_lossless);
+        }
     }
 
     #[test]
