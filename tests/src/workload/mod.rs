@@ -53,6 +53,8 @@ const PACE: Duration = Duration::from_millis(500);
 const SWING: Duration = Duration::from_millis(200);
 /// How long stopped writers keep trying to learn the outcome of their batches.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the last reader takes empty answers: it gets them while a slow bucket is asked.
+const LOADING_TIMEOUT: Duration = Duration::from_secs(20);
 /// Number of the reader that reads everything at the end.
 const AUDITOR: u32 = u32::MAX;
 
@@ -406,6 +408,7 @@ pub async fn read_from(
     history: &History,
 ) -> Result<FinalLog> {
     let mut deadline = Instant::now() + PATIENCE;
+    let mut advanced_at = Instant::now();
     let mut log: Option<FinalLog> = None;
     loop {
         ensure!(Instant::now() < deadline, "reading {place} takes too long");
@@ -435,11 +438,17 @@ pub async fn read_from(
         });
         deadline = Instant::now() + PATIENCE;
         log.high_watermark = page.high_watermark;
-        let stuck = page.next_offset == from;
+        let is_empty = page.next_offset == from;
+        if !is_empty {
+            advanced_at = Instant::now();
+        }
         from = page.next_offset;
         log.records.extend(page.records);
-        if from >= log.high_watermark || stuck {
+        if from >= log.high_watermark || advanced_at.elapsed() > LOADING_TIMEOUT {
             return Ok(expired_dropped(log.clone(), page.log_start));
+        }
+        if is_empty {
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 }
