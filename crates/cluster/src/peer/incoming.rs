@@ -198,14 +198,18 @@ impl Incoming {
     }
 
     fn take_messages(&self, sender: &Sender, messages: impl IntoIterator<Item = RaftMessage>) {
+        let is_up = self.shared.up.borrow().contains(&sender.broker);
         let mut taken = 0;
         for message in messages {
             match wire::decode(message, &self.shared.message_limits) {
                 Err(refused) => self.refuse(refused.label()),
-                Ok(message) => match self.admit(sender, &message) {
+                Ok(mut message) => match self.admit(sender, &message) {
                     Err(cause) => self.refuse(cause),
                     Ok(()) => {
                         taken += 1;
+                        if !is_up {
+                            message.keep_awake();
+                        }
                         self.groups.deliver(message);
                     }
                 },

@@ -12,6 +12,9 @@
 //! others. A quiescent leader may not know that it was deposed, but neither may an active one: it
 //! acknowledges nothing without a majority.
 //!
+//! A broker is reported down once. One that counts as down may still send, and its death would
+//! then be no news, so a follower quiesces only under a leader whose broker counts as up.
+//!
 //! Voters whose brokers are down need not agree or be up to date. The group wakes when they return:
 //! either it learns of their return, or they campaign because they know no leader. A learner never
 //! campaigns, so the group stays active until each learner is up to date.
@@ -23,7 +26,7 @@ use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 
 use super::Group;
-use crate::ReplicaId;
+use crate::{PeerMessage, ReplicaId};
 
 /// The context prefix of a heartbeat that asks to quiesce; the attempt number follows. The contexts
 /// of reads are shorter.
@@ -35,8 +38,10 @@ pub(super) struct Quiescence {
     state: State,
     /// Numbers the attempts of a leader.
     attempt: u64,
-    /// Members whose brokers were reported down.
+    /// Members whose brokers were reported down, and that have sent nothing since.
     gone: Vec<ReplicaId>,
+    /// Members that have sent something since, although their brokers were not reported back.
+    suspected: Vec<ReplicaId>,
 }
 
 #[derive(Debug)]
@@ -57,6 +62,20 @@ impl Default for State {
     fn default() -> Self {
         Self::Active { idle_ticks: 0 }
     }
+}
+
+impl PeerMessage {
+    /// Lets the message put no replica to sleep. For one whose sender's broker does not count as
+    /// up: replicas that started after it went down were never told so.
+    pub fn keep_awake(&mut self) {
+        if asks_to_quiesce(&self.message) {
+            self.message.context = Bytes::new();
+        }
+    }
+}
+
+fn asks_to_quiesce(message: &Message) -> bool {
+    message.get_msg_type() == MessageType::MsgHeartbeat && message.context.starts_with(MARK)
 }
 
 impl Group {
@@ -90,6 +109,7 @@ impl Group {
         for id in self.members.all() {
             if lost.contains(&id) && !self.quiescence.gone.contains(&id) {
                 self.quiescence.gone.push(id);
+                self.quiescence.suspected.retain(|other| *other != id);
             }
         }
         if self.is_quiescent() && !self.has_quorum_up() {
@@ -101,6 +121,7 @@ impl Group {
     /// leader, so the leader contacts them. Waking a follower here would make it time out on a
     /// leader that is merely quiescent.
     pub(super) fn members_back(&mut self, back: &HashSet<ReplicaId>) {
+        self.quiescence.suspected.retain(|id| !back.contains(id));
         let gone_before = self.quiescence.gone.len();
         self.quiescence.gone.retain(|id| !back.contains(id));
         let is_news = self.quiescence.gone.len() < gone_before;
@@ -125,10 +146,11 @@ impl Group {
             // Its broker is back, or is still up and may restart unnoticed, so it must be asked
             // again whether it is quiescent.
             self.quiescence.gone.retain(|id| id.0 != message.from);
+            self.quiescence.suspected.push(ReplicaId(message.from));
             self.wake_all();
         }
         match message.get_msg_type() {
-            MessageType::MsgHeartbeat if message.context.starts_with(MARK) => {
+            _ if asks_to_quiesce(message) => {
                 if self.may_quiesce_as_follower(message) {
                     return true;
                 }
@@ -246,6 +268,7 @@ impl Group {
             && message.commit == last
             && raft.raft_log.persisted == last
             && self.unsynced.is_empty()
+            && !self.quiescence.suspected.contains(&ReplicaId(message.from))
     }
 
     /// Whether the brokers of a quorum of voters are up.

@@ -222,6 +222,9 @@ impl Run {
                 self.play(&format!("restart {node}"));
             }
             self.play(&format!("unstick {node}"));
+            for other in (1..=NODES).filter(|other| *other != node) {
+                self.play(&format!("members-back {node} {other}"));
+            }
         }
         for _ in 0..60 {
             for node in 1..=NODES {

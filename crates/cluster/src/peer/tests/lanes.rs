@@ -46,6 +46,20 @@ async fn messages_of_many_groups_arrive_in_both_directions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_a_broker_that_is_up_puts_replicas_to_sleep() {
+    let (a, b) = pair().await;
+    let mut asking = a.messages_to(b.id(), MessageType::MsgHeartbeat).remove(0);
+    asking.message.context = Bytes::from_static(b"sleep\0\0\0\0\0\0\0\x01");
+    b.sees_up(&[1]).await;
+    a.send(vec![asking.clone()]);
+    assert_eq!(b.receives(1).await[0], asking);
+    a.groups.pulse.lock().unwrap().sync_age_ms = 1_000_000;
+    b.sees_up(&[]).await;
+    a.send(vec![asking]);
+    assert_eq!(b.receives(2).await[1].message.context, Bytes::new());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn appends_arrive_in_the_order_in_which_they_were_sent() {
     let (a, b) = pair().await;
     b.sees_up(&[1]).await;
