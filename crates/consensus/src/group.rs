@@ -87,6 +87,8 @@ pub(super) struct Group {
     quiescence: quiescence::Quiescence,
     /// Whether the disk has not finished a sync for too long.
     is_disk_stalled: bool,
+    /// Whether it is the sole voter, and was asked to campaign when it could not.
+    is_campaign_put_off: bool,
     /// Messages that are ready to send.
     outbox: Vec<Message>,
     /// Whether a snapshot is all that a replica of the group needs; the others need the entries
@@ -163,6 +165,7 @@ impl Group {
             waivers: Vec::new(),
             quiescence: quiescence::Quiescence::default(),
             is_disk_stalled: false,
+            is_campaign_put_off: false,
             outbox: Vec::new(),
             takes_snapshots,
             restoring: None,
@@ -427,6 +430,7 @@ impl Group {
 
     /// Housekeeping that runs after every event.
     fn settle(&mut self) {
+        self.resume_campaign();
         self.clock.observe(&mut self.node.raft);
         self.settle_lost_tails();
         let raft = &self.node.raft;

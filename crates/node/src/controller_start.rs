@@ -299,23 +299,13 @@ impl ControllerStart<'_> {
                 answer,
             });
         started.await?;
-        self.elect_if_needed()
-    }
-
-    fn elect_if_needed(&self) -> Result<(), Error> {
-        let group = CONTROLLER_GROUP;
-        Ok((self.shards).operate(group, ShardOperation::ElectIfNeeded { group })?)
-    }
-
-    /// A sole voter does not campaign while it has something to store, such as the new term of a
-    /// repaired log, and does not try again by itself.
-    async fn keep_electing(&self) -> Error {
-        loop {
-            tokio::time::sleep(VOTERS_PAUSE).await;
-            if let Err(error) = self.elect_if_needed() {
-                return error;
-            }
-        }
+        self.shards.operate(
+            CONTROLLER_GROUP,
+            ShardOperation::ElectIfNeeded {
+                group: CONTROLLER_GROUP,
+            },
+        )?;
+        Ok(())
     }
 
     async fn is_sole_voter(&self, replica: ReplicaId) -> Result<bool, Error> {
@@ -343,11 +333,7 @@ impl ControllerStart<'_> {
                 Some(Role::Leader { serving: true, .. } | Role::Quarantined)
             )
         });
-        let settled = tokio::select! {
-            error = self.keep_electing() => return Err(error),
-            settled = tokio::time::timeout(ELECTION_TIMEOUT, settled) => settled,
-        };
-        match settled {
+        match tokio::time::timeout(ELECTION_TIMEOUT, settled).await {
             Ok(Ok(role)) if *role == Some(Role::Quarantined) => {
                 Err(self.unusable("it failed; the log of this process says more"))
             }

@@ -21,7 +21,7 @@ impl Group {
             let is_alone = self.members.is_alone(self.replica);
             !(is_alone || self.is_sole_voter() && self.is_idle())
         } else if raft.promotable() {
-            !self.is_sole_voter() || self.members_since > self.opened_at
+            !self.is_sole_voter() || self.is_campaign_put_off || self.members_since > self.opened_at
         } else {
             let has_leader = raft.leader_id != raft::INVALID_ID;
             has_leader && raft.election_elapsed < self.config.election_ticks as usize

@@ -15,6 +15,7 @@ impl Group {
             return Ok(());
         }
         if !raft.promotable() || !self.may_campaign() {
+            self.is_campaign_put_off = self.is_sole_voter();
             return Err(Ignored::NotNow);
         }
         if raft.vote == 0 && raft.raft_log.last_index() == 0 && !self.is_sole_voter() {
@@ -22,6 +23,14 @@ impl Group {
             self.clock.hurry(&mut self.node.raft, 0);
         }
         self.node.campaign().map_err(|_| Ignored::NotNow)
+    }
+
+    /// A sole voter has no election timeout, so it makes up for a campaign that it had to put off.
+    pub(super) fn resume_campaign(&mut self) {
+        if std::mem::take(&mut self.is_campaign_put_off) && self.is_sole_voter() {
+            // If it is still too early, it is put off again.
+            self.campaign().ok();
+        }
     }
 
     /// A replica that cannot persist its vote must not campaign. A sole voter wins immediately and
