@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 pub use damaged_log::{Replicated, replicated_logs};
+use highwater_consensus::Members;
 use highwater_consensus::machine::{CommittedEntry, EntryKind};
-use highwater_consensus::{Members, ReplicaId};
 use highwater_controller::{
     self as controller, ClusterImage, ControllerMachine, is_controller_log,
 };
@@ -23,6 +23,7 @@ use highwater_storage::{
     AppliedState, Frame, FrameKind, LogId, Offset, RaftIndex, RecoveredLog, Repair,
 };
 pub use members::is_sole_voter;
+use members::{is_alone, replica_of};
 pub use transactions::Settlement;
 
 /// What the operator has to see to after a repair.
@@ -207,7 +208,7 @@ pub fn latest_image(logs: &[RecoveredLog]) -> Option<ClusterImage> {
 pub fn trusted_image(logs: &[RecoveredLog]) -> Option<ClusterImage> {
     let found = controller_log(logs)?;
     // A replacement is behind until it has the entry that registers it.
-    let own = ReplicaId(found.log.id().0);
+    let own = replica_of(found);
     let is_filled = |image: &ClusterImage| image.controller_replicas().any(|at| at.id == own);
     latest_image(logs).filter(|image| is_whole(found) && is_filled(image) || is_alone(found))
 }
@@ -229,11 +230,6 @@ fn readable(found: &RecoveredLog) -> Vec<Frame> {
     let indexes = (found.applied.index.next().0..=found.log.last_index().0).map(RaftIndex);
     let frames = indexes.filter_map(|at| found.log.frames(at..at.next()).next()?.ok());
     frames.collect()
-}
-
-/// Whether its group has no other member, as far as the log can be read.
-fn is_alone(found: &RecoveredLog) -> bool {
-    state_after(found, &readable(found), Bytes::new()).is_some()
 }
 
 fn controller_of(found: &RecoveredLog) -> Option<ControllerMachine> {
@@ -265,7 +261,7 @@ fn state_after(found: &RecoveredLog, frames: &[Frame], snapshot: Bytes) -> Optio
         (applied.index, applied.term) = (last.index, last.term);
     }
     applied.snapshot = snapshot;
-    let is_alone = Members::as_of(&applied).is_alone(ReplicaId(found.log.id().0));
+    let is_alone = Members::as_of(&applied).is_alone(replica_of(found));
     is_alone.then_some(applied)
 }
 

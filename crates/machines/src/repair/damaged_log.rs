@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use highwater_consensus::{Members, ReplicaId};
+use highwater_consensus::Members;
 use highwater_controller::{ClusterImage, is_controller_log};
 use highwater_partition::LogPart;
 use highwater_storage::{
-    AppliedState, Finding, LogId, MissingFrames, RaftIndex, RecoveredLog, Repair,
+    AppliedState, Finding, Frame, LogId, MissingFrames, RaftIndex, RecoveredLog, Repair,
 };
 
-use super::{controller_log, is_alone, trusted_image};
+use super::members::{is_alone, members_after, replica_of};
+use super::{controller_log, trusted_image};
 
 pub(super) struct DamagedLog<'a> {
     pub(super) found: &'a RecoveredLog,
@@ -123,24 +124,21 @@ impl<'a> DamagedLog<'a> {
     }
 
     fn has_other_voters(&self) -> bool {
-        let (log, mut last) = (&self.found.log, self.found.applied.clone());
-        last.conf_state = self
-            .conf_state_at(log.last_index())
-            .unwrap_or(last.conf_state);
-        let Members {
-            voters, outgoing, ..
-        } = Members::as_of(&last);
-        voters
-            .iter()
-            .chain(&outgoing)
-            .any(|it| *it != ReplicaId(log.id().0))
+        let members = members_after(self.found, self.frames());
+        let members = members.unwrap_or_else(|| Members::as_of(&self.found.applied));
+        let mut voters = members.voters.iter().chain(&members.outgoing);
+        voters.any(|it| *it != replica_of(self.found))
     }
 
     fn conf_state_at(&self, index: RaftIndex) -> Option<Bytes> {
-        let frames = self.parts.iter().filter_map(|part| match part {
-            LogPart::Kept(frame) if frame.index <= index => Some(frame),
-            _ => None,
-        });
+        let frames = self.frames().filter(|frame| frame.index <= index);
         Members::conf_state_after(&self.found.applied, frames).ok()
+    }
+
+    fn frames(&self) -> impl Iterator<Item = &Frame> {
+        self.parts.iter().filter_map(|part| match part {
+            LogPart::Kept(frame) => Some(frame),
+            LogPart::Lost(_) => None,
+        })
     }
 }

@@ -10,6 +10,11 @@ pub fn is_sole_voter(found: &RecoveredLog) -> bool {
     is_sole_voter_after(found, &changes(found))
 }
 
+/// Whether its group has no other member, as far as the log can be read.
+pub(super) fn is_alone(found: &RecoveredLog) -> bool {
+    members_after(found, changes(found).iter()).is_some_and(|it| it.is_alone(replica_of(found)))
+}
+
 /// The last change of members that must be committed, whatever the log's commit index says: one
 /// that a sole voter has made, or that another one follows.
 ///
@@ -31,11 +36,20 @@ fn changes(found: &RecoveredLog) -> Vec<Frame> {
 }
 
 fn is_sole_voter_after(found: &RecoveredLog, changes: &[Frame]) -> bool {
-    Members::conf_state_after(&found.applied, changes.iter()).is_ok_and(|conf_state| {
-        let last = AppliedState {
-            conf_state,
-            ..AppliedState::default()
-        };
-        Members::as_of(&last).is_sole_voter(ReplicaId(found.log.id().0))
-    })
+    members_after(found, changes.iter()).is_some_and(|it| it.is_sole_voter(replica_of(found)))
+}
+
+/// The members after the applied state and these frames; `None` if a change does not fit.
+pub(super) fn members_after<'a>(
+    found: &RecoveredLog,
+    frames: impl Iterator<Item = &'a Frame>,
+) -> Option<Members> {
+    Some(Members::as_of(&AppliedState {
+        conf_state: Members::conf_state_after(&found.applied, frames).ok()?,
+        ..AppliedState::default()
+    }))
+}
+
+pub(super) fn replica_of(found: &RecoveredLog) -> ReplicaId {
+    ReplicaId(found.log.id().0)
 }
