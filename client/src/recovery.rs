@@ -251,7 +251,11 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
         let (_, at) = known.iter().find(|(by, _)| by == broker)?;
         Some((*broker, *at, at.replica.as_ref()?))
     });
-    let well: Vec<_> = well.collect();
+    let mut well: Vec<_> = well.collect();
+    let is_from_added = well.is_empty();
+    if is_from_added {
+        well = caught_up(known, &replicas);
+    }
     let end = |state: &v1::ReplicaState| (state.last_term, state.last_index);
     // Among replicas with the same end an undamaged one wins, and then the preferred broker.
     let rank = |state: &v1::ReplicaState| (end(state), !state.is_damaged);
@@ -268,9 +272,16 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
     lost.retain(|at| well.iter().all(|(broker, ..)| broker != at));
     let added = lack.missing.keys().filter(|at| !replicas.contains(at));
     lost.extend(added.filter(|_| !is_behind));
+    if is_from_added && best.is_some() {
+        // They may have got their votes, and gone on without the kept one.
+        let silent = known.iter().flat_map(|(_, at)| &at.silent);
+        let mut silent = BTreeSet::from_iter(silent.map(|it| it.broker_id));
+        silent.retain(|at| !lost.contains(at) && known.iter().all(|(by, _)| by != at));
+        lost.extend(silent);
+    }
     // Half of the replicas have a member in every majority.
     let whole = well.iter().filter(|(.., state)| !state.has_lost_cache);
-    let is_lossless = !is_damaged
+    let is_lossless = !(is_damaged || is_from_added)
         && whole.count() * 2 >= replicas.len()
         && well.iter().any(|(.., state)| {
             state.is_placement_binding && newest.is_some_and(|(term, _)| term == state.last_term)
@@ -304,6 +315,22 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
         replicas,
         request,
     })
+}
+
+/// The replicas that a move adds and that are as far as each failed one. A repair of that keeps
+/// more than any other has.
+fn caught_up<'a>(
+    known: &[Report<'a>],
+    placed: &[u32],
+) -> Vec<(u32, &'a v1::LeaderlessPartition, &'a v1::ReplicaState)> {
+    let states = known
+        .iter()
+        .filter_map(|(broker, at)| Some((*broker, *at, at.replica.as_ref()?)));
+    let (old, mut added): (Vec<_>, Vec<_>) = states.partition(|(by, ..)| placed.contains(by));
+    let needed = old.iter().map(|(.., state)| state.last_index);
+    let needed = needed.fold(1, u64::max);
+    added.retain(|(.., state)| state.failure.is_empty() && state.last_index >= needed);
+    added
 }
 
 /// The lost brokers that report a failure of their own replica.
@@ -485,6 +512,38 @@ mod tests {
             assert_eq!(survivor(&known), Some((kept, vec![1])));
             assert!(!plan(&known)[0].is_lossless);
         }
+    }
+
+    #[test]
+    fn a_replica_that_a_move_adds_is_kept_if_no_other_is_left_and_no_repair_keeps_more() {
+        let state = |last_index, failure: &str| {
+            holds(3, last_index).map(|state| v1::ReplicaState {
+                is_voter: !failure.is_empty(),
+                voter_broker_ids: vec![1],
+                failure: failure.to_owned(),
+                is_placement_binding: true,
+                ..state
+            })
+        };
+        let (damaged, added) = (|end| (1, state(end, "zeros")), |end| (2, state(end, "")));
+        for (states, kept) in [
+            (vec![damaged(7), added(9), (3, state(8, ""))], 2),
+            (vec![damaged(9), added(9)], 2),
+            (vec![added(9)], 2),
+            (vec![damaged(9), added(8)], 0),
+            (vec![added(0)], 0),
+            (vec![(2, state(9, "zeros"))], 0),
+        ] {
+            let known = answers(&[1], &states);
+            assert_eq!(survivor(&known), Some((kept, vec![1])), "{states:?}");
+            assert!(!plan(&known)[0].is_lossless);
+        }
+        let mut known = answers(&[1], &[added(9)]);
+        known[0].1.partitions[0].silent = Vec::from([1, 3].map(|broker_id| v1::SilentBroker {
+            broker_id,
+            ..v1::SilentBroker::default()
+        }));
+        assert_eq!(survivor(&known), Some((2, vec![1, 3])));
     }
 
     #[test]

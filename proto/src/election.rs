@@ -102,7 +102,9 @@ impl Election {
         let may_vote = |broker| votes(broker) || self.standing(broker) == Standing::Down;
         let remedy = if quorums().all(|voters| self.has_quorum(voters, may_vote)) {
             Remedy::Restart
-        } else if self.replicas.iter().copied().any(may_vote) {
+        } else if self.replicas.iter().copied().any(may_vote)
+            || self.standings.keys().copied().any(votes)
+        {
             Remedy::Recover
         } else {
             Remedy::NothingLeft

@@ -365,7 +365,8 @@ impl Recovery {
 
     /// Checks what the controller cannot know if a majority of the placed replicas remains: that a
     /// reassigned partition lacks a majority of the voters that it has now, as its new replicas
-    /// count only once they are promoted, or that a cached one elects nobody.
+    /// count only once they are promoted, or that a cached one elects nobody. The first also if a
+    /// new replica is to be kept: the new ones may be about to elect a leader.
     async fn check_voters(
         &self,
         recover: &RecoverPartition,
@@ -374,7 +375,8 @@ impl Recovery {
     ) -> Result<(), ApiError> {
         let index = recover.partition;
         let is_in_doubt = (partition.reassignment.is_some() || topic.config.write_caching)
-            && partition.keeps_majority(&partition.replicas, &recover.lost);
+            && partition.keeps_majority(&partition.replicas, &recover.lost)
+            || partition.adding().any(|at| at.id == recover.survivor);
         let here = self
             .partitions
             .hosted

@@ -365,19 +365,44 @@ def test_no_hole_is_accepted_while_a_move_has_copied_its_records(tmp_path: Path)
         assert (refused.returncode, "it is being moved" in refused.stdout) == (1, True), refused
 
 
+def lose_what_a_learner_has(cluster: Highwater, folder: Path) -> None:
+    """The only replica of t loses its last two records during a move. Broker 2 has them."""
+
+    def fill_only_one() -> None:
+        cluster.kill(3)
+        cluster.cli("topic alter t -r 3")
+        for value in ("copied", "copied-too"):
+            cluster.cli("produce t --compression none", f"{value}\n")
+        wait_for("the learner", lambda: is_stored(folder / "data-2", b"copied-too"))
+
+    lose_arrival_of_replicas(cluster, folder / "data-1", fill_only_one)
+    for segment in folder.glob("data-1/topics/**/*.segment"):
+        zero_from(segment, b"copied")
+
+
+@pytest.mark.parametrize("is_disk_lost", [False, True])
+def test_a_partition_is_recovered_from_the_replica_that_a_move_was_adding(
+    tmp_path: Path, is_disk_lost: bool
+) -> None:
+    with Highwater(tmp_path, 3, {"cluster.balancing": "off"}) as cluster:
+        lose_what_a_learner_has(cluster, tmp_path)
+        cluster.start(3)
+        if is_disk_lost:
+            cluster.cli("cluster replace 1")
+            shutil.rmtree(tmp_path / "data-1")
+        cluster.start(1)
+        wait_for("the advice", lambda: "recover t`" in cluster.attempt("topic explain t").stdout)
+        [recovered] = cluster.cli_json("cluster recover t --yes")
+        assert (recovered["survivor"], recovered["log_end_offset"]) == (2, 3)
+        cluster.cli("produce t", "last\n")
+        wait_for("the move", lambda: cluster.attempt("topic alter t -r 3 --wait").returncode == 0)
+        cluster.cli("cluster transfer-leader t 0 --to 3")
+        assert committed(cluster) == ["first", "copied", "copied-too", "last"]
+
+
 def test_a_learner_that_has_what_a_repair_gave_up_gets_no_vote(tmp_path: Path) -> None:
     with Highwater(tmp_path, 3, {"cluster.balancing": "off"}) as cluster:
-
-        def fill_only_one() -> None:
-            cluster.kill(3)
-            cluster.cli("topic alter t -r 3")
-            for value in ("given up", "committed behind it"):
-                cluster.cli("produce t --compression none", f"{value}\n")
-            wait_for("the learner", lambda: is_stored(tmp_path / "data-2", b"behind it"))
-
-        lose_arrival_of_replicas(cluster, tmp_path / "data-1", fill_only_one)
-        for segment in tmp_path.glob("data-1/topics/**/*.segment"):
-            zero_from(segment, b"given up")
+        lose_what_a_learner_has(cluster, tmp_path)
         cluster.start(3, 1)
         repair_while_moving(cluster, tmp_path)
         cluster.start(1)

@@ -148,7 +148,7 @@ fn show(plan: &Repair, spared: &[(Finding, Replicated)], image: Option<&ClusterI
             Replicated::Moving => println!(
                 "  it is being moved, so it is not repaired, whatever the flags: the new replicas \
                  may have what is lost. Start their brokers and this one. If that does not mend \
-                 it, run `highwater cluster cancel` for the partition, and then this again"
+                 it, `highwater cluster health` says what does"
             ),
             Replicated::CancelledMove => println!(
                 "  its move is cancelled, but the new replicas may have taken over before: start \

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_consensus::machine::Decision;
-use highwater_proto::BrokerId;
+use highwater_proto::{BrokerId, PartitionIndex, TopicId};
 
 use super::{ControllerMachine, Decided, propose};
 use crate::command::{RecoverPartition, RecoveryReport, Response, Trace};
 use crate::error::Error;
 use crate::event::Event;
-use crate::image::{Broker, BrokerState, ClusterImage};
+use crate::image::{Broker, BrokerState, ClusterImage, Topic};
 use crate::partition::{Partition, Recovery, ReplicaAssignment};
 
 /// A broker unreachable for this long counts as lost. Longer than a restart or a machine migration.
@@ -96,8 +96,7 @@ impl ControllerMachine {
                 "its replicas changed since it was inspected: inspect it again".to_owned(),
             );
         }
-        let mut replicas = partition.replicas.iter();
-        let Some(survivor) = replicas.find(|at| at.id == command.survivor) else {
+        let Some(survivor) = partition.everybody().find(|at| at.id == command.survivor) else {
             return cannot(format!(
                 "replica {} does not belong to this partition",
                 command.survivor.0
@@ -112,24 +111,10 @@ impl ControllerMachine {
         if let Some(stranger) = command.lost.difference(&held_by).next() {
             return cannot(format!("broker {stranger} holds no replica of it"));
         }
-        let is_left = |at: &&ReplicaAssignment| partition.keeps(at, &command.lost);
-        let left = partition.replicas.iter().filter(is_left).count();
-        // While its voters change, it needs a majority of the new ones too. Only the survivor knows
-        // whether they vote yet, and its broker has checked that.
-        let keeps_majority = |replicas| partition.keeps_majority(replicas, &command.lost);
-        let moving = partition.reassignment.as_ref();
-        let lacks_target = moving.is_some_and(|moving| !keeps_majority(&moving.target));
-        // After a power loss a cached partition may need all its replicas. The survivor's broker
-        // has checked that it elects nobody.
-        let lacks_cached = topic.config.write_caching && left < partition.replicas.len();
-        if keeps_majority(&partition.replicas) && !lacks_target && !lacks_cached {
-            return cannot(format!(
-                "{left} of {} replicas remain. That is a majority, so no recovery is needed",
-                partition.replicas.len()
-            ));
-        }
-        let seeded = view.check_seeded(topic, command);
-        if let Err(problem) = seeded.and_then(|()| view.check_lost(partition, command)) {
+        let checked = check_needed(topic, partition, command)
+            .and_then(|()| view.check_seeded(topic, command))
+            .and_then(|()| view.check_lost(partition, command));
+        if let Err(problem) = checked {
             return cannot(problem);
         }
         let mut lost = command.lost.clone();
@@ -137,7 +122,11 @@ impl ControllerMachine {
             // So its broker knows that it is to begin without a log.
             lost.insert(survivor.broker);
         }
-        let recovered = Event::PartitionRecovered {
+        let mut events = match partition.replicas.contains(survivor) {
+            true => Vec::new(),
+            false => end_move(topic.id, index, partition),
+        };
+        events.push(Event::PartitionRecovered {
             topic_id: topic.id,
             partition: index,
             group: view.next.group,
@@ -147,8 +136,8 @@ impl ControllerMachine {
                 log_end_offset: command.log_end_offset,
                 has_begun: false,
             },
-        };
-        Ok(propose(&[recovered], Response::Done))
+        });
+        Ok(propose(&events, Response::Done))
     }
 
     /// A report may be repeated or stale.
@@ -166,4 +155,51 @@ impl ControllerMachine {
         };
         propose(&[reported], Response::Done)
     }
+}
+
+/// Checks that the partition cannot go on without a recovery from this survivor.
+fn check_needed(
+    topic: &Topic,
+    partition: &Partition,
+    command: &RecoverPartition,
+) -> Result<(), String> {
+    let is_left = |at: &&ReplicaAssignment| partition.keeps(at, &command.lost);
+    let (left, all) = (
+        partition.replicas.iter().filter(is_left).count(),
+        partition.replicas.len(),
+    );
+    if left > 0 && partition.adding().any(|at| at.id == command.survivor) {
+        return Err(format!(
+            "replica {} is only being added, and {left} of its {all} replicas remain: recover it \
+             from one of those",
+            command.survivor.0
+        ));
+    }
+    // While its voters change, it needs a majority of the new ones too. Only the survivor knows
+    // whether they vote yet, and its broker has checked that.
+    let keeps_majority = |replicas| partition.keeps_majority(replicas, &command.lost);
+    let moving = partition.reassignment.as_ref();
+    let lacks_target = moving.is_some_and(|moving| !keeps_majority(&moving.target));
+    // After a power loss a cached partition may need all its replicas. The survivor's broker has
+    // checked that it elects nobody.
+    let lacks_cached = topic.config.write_caching && left < all;
+    if keeps_majority(&partition.replicas) && !lacks_target && !lacks_cached {
+        return Err(format!(
+            "{left} of {all} replicas remain. That is a majority, so no recovery is needed"
+        ));
+    }
+    Ok(())
+}
+
+/// Makes the replicas that a move adds the partition's own, so that one can be the survivor for
+/// brokers of any version. Those that leave count as removed at once, so that nobody deletes them.
+fn end_move(topic_id: TopicId, index: PartitionIndex, partition: &Partition) -> Vec<Event> {
+    let ended = Event::ReassignmentEnded {
+        topic_id,
+        partition: index,
+        is_done: true,
+    };
+    let leaving = partition.removing();
+    let forgotten = leaving.map(|at| Event::ReplicaRemovalReported { replica: at.id });
+    std::iter::once(ended).chain(forgotten).collect()
 }

@@ -126,10 +126,11 @@ impl<'a> Help<'a> {
                 repair_command,
             } => format!(
                 "The partition is being moved, and its new replicas may be able to take over: \
-                 keep their brokers running. If the move does not end within a minute, give up \
-                 the lost records and those copies: run `highwater cluster cancel {topic} \
-                 {index}`, which takes effect after the repair. Then stop this broker and run \
-                 `{repair_command}`"
+                 keep their brokers running. If the move does not end within a minute, \
+                 `highwater cluster recover {topic}` continues with a new replica that has caught \
+                 up. If there is none, give up the lost records and those copies: run `highwater \
+                 cluster cancel {topic} {index}`, which takes effect after the repair. Then stop \
+                 this broker and run `{repair_command}`"
             ),
             Self::FindOut => "Intact records can be read; writes are refused. The broker is \
                 finding out which others hold the partition: look again in a moment"

@@ -30,7 +30,7 @@ fn only(controller: &Controller) -> Partition {
 /// Gives up the replicas on these brokers.
 fn recover(controller: &Controller, lost: &[u32]) -> RecoverPartition {
     let partition = only(controller);
-    let mut replicas = partition.replicas.iter();
+    let mut replicas = partition.everybody();
     let survivor = replicas.find(|at| !lost.contains(&at.broker.0)).unwrap();
     RecoverPartition {
         topic: "a".to_owned(),
@@ -136,6 +136,30 @@ fn the_lost_target_of_a_move_can_be_given_up() {
     }));
     let after = only(&controller);
     assert_eq!((after.replicas[0].broker.0, after.reassignment), (1, None));
+}
+
+#[test]
+fn a_replica_that_a_move_adds_is_kept_only_if_no_other_is_left() {
+    for target in [&[3][..], &[3, 4], &[1, 2, 3]] {
+        let mut controller = with_topic(2);
+        for id in [3, 4] {
+            controller.done(Command::RegisterBroker(broker(id)));
+        }
+        controller.done(move_to("a", 0, target));
+        let command = recover(&controller, &[1, 2]);
+        let early = RecoverPartition {
+            survivor: command.survivor,
+            ..recover(&controller, &[1])
+        };
+        let refused = controller.handle(Command::RecoverPartition(early));
+        assert!(refused.unwrap_err().to_string().contains("being added"));
+        let added = *only(&controller).replica_on(BrokerId(3)).unwrap();
+        controller.done(Command::RecoverPartition(command));
+        let after = only(&controller);
+        assert!(after.is_in_unclean_recovery());
+        assert_eq!((after.replicas, after.reassignment), (vec![added], None));
+        assert_eq!(controller.image().removed_replicas().len(), 0);
+    }
 }
 
 #[test]
