@@ -251,29 +251,31 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
         let (_, at) = known.iter().find(|(by, _)| by == broker)?;
         Some((*broker, *at, at.replica.as_ref()?))
     });
-    let mut well: Vec<_> = well.collect();
-    let is_from_added = well.is_empty();
-    if is_from_added {
-        well = caught_up(known, &replicas);
-    }
+    let well: Vec<_> = well.collect();
+    let added = known.iter().filter_map(|(broker, at)| {
+        let state = at.replica.as_ref().filter(|it| it.last_index > 0)?;
+        (!replicas.contains(broker) && votes(broker)).then_some((*broker, *at, state))
+    });
     let end = |state: &v1::ReplicaState| (state.last_term, state.last_index);
-    // Among replicas with the same end an undamaged one wins, and then the preferred broker.
+    // Among replicas with the same end an undamaged one wins, and then the preferred broker. Those
+    // that a move adds come last.
     let rank = |state: &v1::ReplicaState| (end(state), !state.is_damaged);
-    let best = well.iter().rev().max_by_key(|(.., state)| rank(state));
+    let all = well.iter().copied().chain(added);
+    let best = all.rev().max_by_key(|(.., state)| rank(state));
     let is_damaged = best.is_some_and(|(.., state)| state.is_damaged);
     let newest = best.map(|(.., state)| end(state));
     let mut answering = known.iter().filter_map(|(_, at)| at.replica.as_ref());
     let is_behind = answering.any(|state| state.failure.is_empty() && Some(end(state)) > newest);
-    // A recovery would abandon the records of a replica that the move has added.
+    // A recovery would abandon the records of a replica that the move has rebuilt.
     if lack.is_of_move && is_behind {
         return None;
     }
     let mut lost = replicas.clone();
     lost.retain(|at| well.iter().all(|(broker, ..)| broker != at));
-    let added = lack.missing.keys().filter(|at| !replicas.contains(at));
-    lost.extend(added.filter(|_| !is_behind));
-    if is_from_added && best.is_some() {
-        // They may have got their votes, and gone on without the kept one.
+    let missing = lack.missing.keys().filter(|at| !replicas.contains(at));
+    lost.extend(missing.filter(|_| !is_behind));
+    if best.is_some_and(|(broker, ..)| !replicas.contains(&broker)) {
+        // The other new ones may have got their votes, and gone on without the kept one.
         let silent = known.iter().flat_map(|(_, at)| &at.silent);
         let mut silent = BTreeSet::from_iter(silent.map(|it| it.broker_id));
         silent.retain(|at| !lost.contains(at) && known.iter().all(|(by, _)| by != at));
@@ -281,7 +283,7 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
     }
     // Half of the replicas have a member in every majority.
     let whole = well.iter().filter(|(.., state)| !state.has_lost_cache);
-    let is_lossless = !(is_damaged || is_from_added)
+    let is_lossless = !is_damaged
         && whole.count() * 2 >= replicas.len()
         && well.iter().any(|(.., state)| {
             state.is_placement_binding && newest.is_some_and(|(term, _)| term == state.last_term)
@@ -293,7 +295,7 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
         lost_broker_ids: lost.clone(),
         log_end_offset: best.map_or(0, |(.., state)| state.log_end_offset),
     };
-    let left = best.map(|(_, at, _)| *at);
+    let left = best.map(|(_, at, _)| at);
     let transactions = left.into_iter().flat_map(|at| &at.transactions);
     Some(OfflinePartition {
         topic: key.topic.to_string(),
@@ -307,7 +309,7 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
         transactions: transactions.map(Into::into).collect(),
         lost,
         survivor: best.map(|(broker, _, state)| RemainingReplica {
-            broker: *broker,
+            broker,
             log_start_offset: state.log_start_offset,
             log_end_offset: state.log_end_offset,
             high_watermark: state.high_watermark,
@@ -315,22 +317,6 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
         replicas,
         request,
     })
-}
-
-/// The replicas that a move adds and that are as far as each failed one. A repair of that keeps
-/// more than any other has.
-fn caught_up<'a>(
-    known: &[Report<'a>],
-    placed: &[u32],
-) -> Vec<(u32, &'a v1::LeaderlessPartition, &'a v1::ReplicaState)> {
-    let states = known
-        .iter()
-        .filter_map(|(broker, at)| Some((*broker, *at, at.replica.as_ref()?)));
-    let (old, mut added): (Vec<_>, Vec<_>) = states.partition(|(by, ..)| placed.contains(by));
-    let needed = old.iter().map(|(.., state)| state.last_index);
-    let needed = needed.fold(1, u64::max);
-    added.retain(|(.., state)| state.failure.is_empty() && state.last_index >= needed);
-    added
 }
 
 /// The lost brokers that report a failure of their own replica.
@@ -463,13 +449,13 @@ mod tests {
     }
 
     #[test]
-    fn an_old_replica_does_not_replace_a_new_one_that_is_ahead() {
+    fn a_new_voter_that_is_ahead_is_kept() {
         let stale = holds(3, 9).map(|state| v1::ReplicaState {
             voter_broker_ids: vec![2, 3, 4],
             ..state
         });
         let states = [(1, stale), (2, holds(4, 20))];
-        assert_eq!(survivor(&answers(&[1], &states)), None);
+        assert_eq!(survivor(&answers(&[1], &states)), Some((2, vec![3, 4])));
     }
 
     #[test]
@@ -487,7 +473,7 @@ mod tests {
             (5, state(true, 9)),
         ];
         let known = answers(&[1, 2, 3], &states);
-        assert_eq!(survivor(&known), None);
+        assert_eq!(survivor(&known), Some((5, vec![3, 4])));
         let why = elections(&known).pop_first().unwrap().1.why_stuck("t");
         assert!(why.unwrap().contains("bring brokers 3, 4 back"));
     }
@@ -515,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_a_move_adds_is_kept_if_no_other_is_left_and_no_repair_keeps_more() {
+    fn a_replica_that_a_move_adds_is_kept_if_it_has_the_most() {
         let state = |last_index, failure: &str| {
             holds(3, last_index).map(|state| v1::ReplicaState {
                 is_voter: !failure.is_empty(),
@@ -530,13 +516,17 @@ mod tests {
             (vec![damaged(7), added(9), (3, state(8, ""))], 2),
             (vec![damaged(9), added(9)], 2),
             (vec![added(9)], 2),
-            (vec![damaged(9), added(8)], 0),
+            (vec![damaged(9), added(8)], 2),
             (vec![added(0)], 0),
             (vec![(2, state(9, "zeros"))], 0),
         ] {
             let known = answers(&[1], &states);
             assert_eq!(survivor(&known), Some((kept, vec![1])), "{states:?}");
             assert!(!plan(&known)[0].is_lossless);
+        }
+        for (end, kept) in [(8, 3), (9, 3), (10, 2)] {
+            let known = answers(&[3, 4, 5], &[added(end), (3, holds(3, 9))]);
+            assert_eq!(survivor(&known), Some((kept, vec![4, 5])));
         }
         let mut known = answers(&[1], &[added(9)]);
         known[0].1.partitions[0].silent = Vec::from([1, 3].map(|broker_id| v1::SilentBroker {

@@ -392,6 +392,13 @@ def test_a_partition_is_recovered_from_the_replica_that_a_move_was_adding(
             shutil.rmtree(tmp_path / "data-1")
         cluster.start(1)
         wait_for("the advice", lambda: "recover t`" in cluster.attempt("topic explain t").stdout)
+        client = Client(cluster.bootstrap)
+        for group, offset in (("at-the-end", 3), ("far ahead", 4)):
+            client.commit(group, "t", offset)
+        told = cluster.attempt("cluster recover t --dry-run").stderr
+        seeks = re.findall(r"echo .*", told)
+        assert seeks == ["echo t 0 3 | highwater group seek 'far ahead' --to-file -"], told
+        assert ("may hold more" in told) != is_disk_lost, told
         [recovered] = cluster.cli_json("cluster recover t --yes")
         assert (recovered["survivor"], recovered["log_end_offset"]) == (2, 3)
         cluster.cli("produce t", "last\n")

@@ -113,6 +113,9 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     if aftermath != expected {
         advise(&aftermath);
     }
+    for (finding, _) in &spared {
+        println!("log {} is not repaired: see above", finding.log.0);
+    }
     match aftermath.needs_recovery || expected.needs_recovery {
         true => println!("the loss is accepted: go on with `highwater-broker recover`"),
         false => println!("the loss is accepted: start the broker. Readers skip the lost offsets"),

@@ -157,24 +157,15 @@ impl ControllerMachine {
     }
 }
 
-/// Checks that the partition cannot go on without a recovery from this survivor.
+/// Checks that the partition cannot go on without a recovery.
 fn check_needed(
     topic: &Topic,
     partition: &Partition,
     command: &RecoverPartition,
 ) -> Result<(), String> {
     let is_left = |at: &&ReplicaAssignment| partition.keeps(at, &command.lost);
-    let (left, all) = (
-        partition.replicas.iter().filter(is_left).count(),
-        partition.replicas.len(),
-    );
-    if left > 0 && partition.adding().any(|at| at.id == command.survivor) {
-        return Err(format!(
-            "replica {} is only being added, and {left} of its {all} replicas remain: recover it \
-             from one of those",
-            command.survivor.0
-        ));
-    }
+    let left = partition.replicas.iter().filter(is_left).count();
+    let all = partition.replicas.len();
     // While its voters change, it needs a majority of the new ones too. Only the survivor knows
     // whether they vote yet, and its broker has checked that.
     let keeps_majority = |replicas| partition.keeps_majority(replicas, &command.lost);

@@ -105,7 +105,7 @@ impl<'a> Help<'a> {
                 if *replicas == 2 {
                     format!(
                         "The other replica alone is not a majority and cannot rebuild it. To \
-                         continue with that replica's records: {recover}"
+                         continue with that replica's records, if it has any: {recover}"
                     )
                 } else {
                     format!(
@@ -127,10 +127,10 @@ impl<'a> Help<'a> {
             } => format!(
                 "The partition is being moved, and its new replicas may be able to take over: \
                  keep their brokers running. If the move does not end within a minute, \
-                 `highwater cluster recover {topic}` continues with a new replica that has caught \
-                 up. If there is none, give up the lost records and those copies: run `highwater \
-                 cluster cancel {topic} {index}`, which takes effect after the repair. Then stop \
-                 this broker and run `{repair_command}`"
+                 `highwater cluster recover {topic}` shows what they have copied, and continues \
+                 with that. Only if this replica has more left, give up the lost records and those \
+                 copies: run `highwater cluster cancel {topic} {index}`, which takes effect after \
+                 the repair. Then stop this broker and run `{repair_command}`"
             ),
             Self::FindOut => "Intact records can be read; writes are refused. The broker is \
                 finding out which others hold the partition: look again in a moment"

@@ -143,14 +143,14 @@ impl World {
             .everybody()
             .filter(|at| !silent.contains_key(&at.broker));
         let (left, group) = (Vec::from_iter(left), partition.group);
-        let are_all_new = left.iter().all(|at| !partition.replicas.contains(at));
         let statuses = left.iter().filter_map(|at| {
             let status = self.nodes[node_of(at.broker).0]
                 .process
                 .as_ref()?
                 .shard
                 .status(group)?;
-            let is_of_use = status.members.votes(at.id) || are_all_new && status.last.0 > 0;
+            let is_new = !partition.replicas.contains(at);
+            let is_of_use = status.members.votes(at.id) || is_new && status.last.0 > 0;
             (status.replica == at.id && is_of_use).then_some((at.broker, status))
         });
         let (broker, best) = statuses.max_by_key(|(_, it)| (it.last_term, it.last))?;

@@ -1,5 +1,6 @@
 //! `highwater cluster recover`
 
+mod groups;
 mod survivors;
 mod transactions;
 
@@ -15,6 +16,7 @@ use highwater_client::{
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
+use self::groups::{older_offsets, skipped_records};
 use self::survivors::Survivors;
 use self::transactions::{TransactionRow, interrupted};
 use super::survey::elections;
@@ -29,8 +31,6 @@ const WHAT: &str = "cannot recover partitions";
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The longest wait for brokers that keep reappearing.
 const LONGEST_WAIT: Duration = Duration::from_secs(180);
-/// The maximum number of consumer groups named in text output.
-const GROUPS_SHOWN: usize = 20;
 
 /// Options of `highwater cluster recover`.
 #[derive(Debug, Args)]
@@ -121,10 +121,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         );
     }
     tell(others, context);
+    let are_coordinators_up = !lost.iter().any(is_coordinator);
     if options.dry_run || lost.is_empty() {
-        tell(older_offsets(&lost), context);
-        tell(interrupted(&lost), context);
-        tell(lost.iter().filter_map(repair_note), context);
+        warn(&admin, &lost, are_coordinators_up, context).await;
         return answer(&lost, context);
     }
     let (mendable, hopeless): (Vec<_>, Vec<_>) =
@@ -134,13 +133,31 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
     if !mendable.is_empty() {
         context.note(&table(&mendable));
-        tell(older_offsets(&mendable), context);
-        tell(interrupted(&mendable), context);
+        warn(&admin, &mendable, are_coordinators_up, context).await;
         options.consent.insist(WHAT, &question(&mendable))?;
     }
     let recovered = recover(&admin, mendable, context).await;
     restore_replicas(&admin, &recovered, context).await;
+    if !are_coordinators_up {
+        tell(skipped_records(&admin, &recovered, true).await, context);
+    }
     answer(&recovered, context)
+}
+
+/// Tells what is lost besides the records, and where a repair may keep more.
+async fn warn(
+    admin: &Admin,
+    lost: &[OfflinePartition],
+    are_coordinators_up: bool,
+    context: &CommandContext,
+) {
+    tell(older_offsets(lost), context);
+    tell(
+        skipped_records(admin, lost, are_coordinators_up).await,
+        context,
+    );
+    tell(interrupted(lost), context);
+    tell(lost.iter().filter_map(repair_note), context);
 }
 
 /// Plans until each replica that would be kept is verified. Tells of the damage in those.
@@ -289,30 +306,6 @@ fn waits(lost: &[OfflinePartition]) -> Vec<String> {
     told.collect()
 }
 
-/// Which consumer groups may read records again.
-fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
-    let lossy = || lost.iter().filter(|lost| !lost.is_lossless);
-    let count: u64 = lossy().map(|lost| u64::from(lost.group_count)).sum();
-    let mut groups: Vec<_> = lossy().flat_map(|lost| &lost.groups).collect();
-    groups.sort_unstable();
-    let shown: Vec<_> = groups
-        .iter()
-        .take(GROUPS_SHOWN)
-        .map(|id| id.as_str())
-        .collect();
-    let more = usize::try_from(count).unwrap_or(usize::MAX) - shown.len();
-    let more = match more {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
-    (count > 0).then(|| {
-        format!(
-            "these consumer groups may lose their latest commits and read records again: {}{more}",
-            shown.join(", ")
-        )
-    })
-}
-
 async fn recover(
     admin: &Admin,
     lost: Vec<OfflinePartition>,
@@ -374,17 +367,24 @@ fn repair_advice(lost: &OfflinePartition) -> Option<(String, String)> {
     let remedy = format!(
         "{first}highwater cluster health says why it failed. If the log is damaged, stop broker \
          {broker} and run highwater-broker repair --data-dir DIR --accept-loss{flag}, which keeps \
-         the intact records"
+         the intact records. During a move, take the steps that health names instead"
     );
     Some((why, remedy))
 }
 
 fn repair_note(lost: &OfflinePartition) -> Option<String> {
+    let place = format!("partition {} of topic \"{}\"", lost.partition, lost.topic);
+    if let ([broker], Some(_)) = (&lost.replicas[..], &lost.survivor)
+        && lost.failed.contains(broker)
+    {
+        return Some(format!(
+            "{place} would continue with a copy that a move was making. Its failed replica may \
+             hold more: stop broker {broker}, and highwater-broker repair --data-dir DIR shows \
+             what that has lost. To keep it instead, see highwater cluster health"
+        ));
+    }
     let (why, remedy) = repair_advice(lost)?;
-    Some(format!(
-        "partition {} of topic \"{}\" cannot be recovered: {why}; {remedy}",
-        lost.partition, lost.topic
-    ))
+    Some(format!("{place} cannot be recovered: {why}; {remedy}"))
 }
 
 fn question(lost: &[OfflinePartition]) -> String {

@@ -139,21 +139,18 @@ fn the_lost_target_of_a_move_can_be_given_up() {
 }
 
 #[test]
-fn a_replica_that_a_move_adds_is_kept_only_if_no_other_is_left() {
-    for target in [&[3][..], &[3, 4], &[1, 2, 3]] {
+fn a_replica_that_a_move_adds_can_be_kept() {
+    for (target, lost) in [(&[3][..], &[1, 2][..]), (&[3, 4], &[1]), (&[1, 2, 3], &[2])] {
         let mut controller = with_topic(2);
         for id in [3, 4] {
             controller.done(Command::RegisterBroker(broker(id)));
         }
         controller.done(move_to("a", 0, target));
-        let command = recover(&controller, &[1, 2]);
-        let early = RecoverPartition {
-            survivor: command.survivor,
-            ..recover(&controller, &[1])
-        };
-        let refused = controller.handle(Command::RecoverPartition(early));
-        assert!(refused.unwrap_err().to_string().contains("being added"));
         let added = *only(&controller).replica_on(BrokerId(3)).unwrap();
+        let command = RecoverPartition {
+            survivor: added.id,
+            ..recover(&controller, lost)
+        };
         controller.done(Command::RecoverPartition(command));
         let after = only(&controller);
         assert!(after.is_in_unclean_recovery());

@@ -1,0 +1,91 @@
+//! What a recovery does to consumer groups.
+
+use std::time::Duration;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use highwater_client::{Admin, Error, OfflinePartition};
+use highwater_diagnosis::quoted;
+
+use super::is_coordinator;
+
+/// The maximum number of consumer groups named in text output.
+const GROUPS_SHOWN: usize = 20;
+/// How long the coordinators get to tell the groups' offsets.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Groups whose offsets are fetched at once.
+const AT_ONCE: usize = 16;
+
+/// Which consumer groups may read records again, or be gone.
+pub(super) fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
+    let lossy = || (lost.iter()).filter(|lost| is_coordinator(lost) && !lost.is_lossless);
+    lossy().next()?;
+    let count: usize = lossy().map(|lost| lost.group_count as usize).sum();
+    let mut groups = Vec::from_iter(lossy().flat_map(|lost| lost.groups.clone()));
+    groups.sort_unstable();
+    let gone = "Groups that the kept replicas do not know yet are lost, and start like new ones";
+    Some(match count {
+        0 => format!("the kept replicas know no consumer group. {gone}"),
+        _ => format!(
+            "these consumer groups may lose their latest commits and read records again: {}. {gone}",
+            some_of(&groups, count, ", ")
+        ),
+    })
+}
+
+/// Warns of groups that have read lost records. New records get those offsets, and would be
+/// skipped. Without `are_coordinators_up` it names none.
+pub(super) async fn skipped_records(
+    admin: &Admin,
+    lost: &[OfflinePartition],
+    are_coordinators_up: bool,
+) -> Option<String> {
+    let is_cut =
+        |it: &&OfflinePartition| !is_coordinator(it) && !it.is_lossless && it.survivor.is_some();
+    let cut = Vec::from_iter(lost.iter().filter(is_cut));
+    cut.first()?;
+    let found = match are_coordinators_up {
+        true => tokio::time::timeout(PATIENCE, seeks(admin, &cut))
+            .await
+            .ok(),
+        false => None,
+    };
+    let commands = match found {
+        Some(Ok(seeks)) if seeks.is_empty() => return None,
+        Some(Ok(seeks)) => some_of(&seeks, seeks.len(), "\n  "),
+        _ => "echo TOPIC PARTITION OFFSET | highwater group seek GROUP --to-file -".to_owned(),
+    };
+    Some(format!(
+        "new records get the offsets of the lost ones, so a group that has read those would skip \
+         them. Stop its members, and set it back to the end of the kept replica after the \
+         recovery:\n  {commands}"
+    ))
+}
+
+/// The commands that set back each commit beyond the end of a kept replica.
+async fn seeks(admin: &Admin, cut: &[&OfflinePartition]) -> Result<Vec<String>, Error> {
+    let of_group = async |id: String| {
+        let offsets = admin.committed_offsets(&id).await?;
+        let group = quoted(&id);
+        let seeks = offsets.iter().filter_map(|(at, offset)| {
+            let is_it = |it: &&&OfflinePartition| at.is(&it.topic, it.partition);
+            let end = cut.iter().find(is_it)?.survivor.as_ref()?.log_end_offset;
+            let place = format!("{} {} {end}", at.topic, at.partition);
+            (offset.0 > end)
+                .then(|| format!("echo {place} | highwater group seek {group} --to-file -"))
+        });
+        Ok::<_, Error>(Vec::from_iter(seeks))
+    };
+    let groups = admin.groups().await?.into_iter();
+    let groups = groups.filter(|group| group.committed_partitions > 0);
+    let fetched = stream::iter(groups).map(|group| of_group(group.id));
+    fetched.buffered(AT_ONCE).try_concat().await
+}
+
+/// The first of `count` things, and how many more there are.
+fn some_of(known: &[String], count: usize, separator: &str) -> String {
+    let shown = &known[..known.len().min(GROUPS_SHOWN)];
+    match count.saturating_sub(shown.len()) {
+        0 => shown.join(separator),
+        more => format!("{}{separator}and {more} more", shown.join(separator)),
+    }
+}
