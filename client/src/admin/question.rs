@@ -196,7 +196,7 @@ pub(super) fn as_others_see_it<'a>(
             unless it has just stopped, look at the network between here and it"
             .to_owned(),
         Some(true) => "; the others hear it: look at the network between here and it, and whether \
-            it is out of file handles"
+            it is out of file handles. Its log says if it is still starting"
             .to_owned(),
         Some(false) => "; the others do not hear from it".to_owned(),
     }
@@ -257,7 +257,7 @@ mod tests {
             (
                 vec![other(1, true, None)],
                 "; the others hear it: look at the network between here and it, and whether it is \
-                 out of file handles",
+                 out of file handles. Its log says if it is still starting",
             ),
             // What it says of itself.
             (vec![other(2, true, None)], ""),

@@ -42,7 +42,8 @@ async fn a_listener_that_never_answers_silences_nobody() {
     let addresses = format!("{advertised},{reached}");
     let expected = format!(
         "{advertised} takes connections and does not answer; the others hear it: look at the \
-         network between here and it, and whether it is out of file handles"
+         network between here and it, and whether it is out of file handles. Its log says if it \
+         is still starting"
     );
     // On a busy machine the others, too, may miss one look.
     seek(async || (unreachable(&addresses, 3).await? == expected).then_some(())).await;
