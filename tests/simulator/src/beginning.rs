@@ -55,6 +55,9 @@ impl World {
                 // Twice, because many clones end before they have spoken.
                 plan.perils.extend([Peril::Cloning; 2]);
             }
+            if options.quiesces {
+                plan.add_quiescence(&mut chance.clone().split());
+            }
             if options.managed {
                 return Management::draw(plan, chance.split(), options);
             }
@@ -145,6 +148,9 @@ impl World {
         }
         if options.administered {
             world.begin_administration();
+        }
+        if options.quiesces {
+            world.schedule.after(0, Event::Watch);
         }
         world.look_for_dirt();
         world.produce_cached();

@@ -50,6 +50,8 @@ bugs! {
     ClockBelieved,
     /// A broker takes any caller for the process at that caller's address, without asking there.
     CloneAdmitted,
+    /// A broker that counts as down may put replicas to sleep that were never told so.
+    DownBrokerTrusted,
     /// A leader reports a move as made while its new replica is still a learner.
     MoveEndsEarly,
     /// The journal's reference to frames is durable before their segment is.

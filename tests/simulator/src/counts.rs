@@ -53,6 +53,7 @@ counters! {
     FetchedOffsets: "committed offsets fetched and checked",
     Clones: "processes started on a copy of a running broker's disk",
     RefusedClones: "of those, refused as duplicates",
+    SleepingFollowers: "times that a follower was found quiescent",
     BalancedMoves: "moves that the balancer asked for",
     ReplacingMoves: "of those, in place of a dead broker",
     RemovedBrokers: "brokers decommissioned and removed",

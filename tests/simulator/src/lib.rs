@@ -23,7 +23,8 @@
 //! schema registry (`schemas`), and [`Options::asks_for_ends`] clients that ask where partitions
 //! end (`ends`). Those clients use brokers through a `session`. [`Options::tiers`] adds a bucket
 //! (`tiering`), [`Options::backs_up`] points and the collector (`backup`), and [`Options::queued`]
-//! workers that take single records (`queues`).
+//! workers that take single records (`queues`). With [`Options::quiesces`], idle groups sleep
+//! (`quiescence`).
 //!
 //! `beginning` builds the `world`, which is the loop; `turn`, `link`,
 //! `traffic`, `perils`, `backlog`, `damage` (with `harm` and `filling`), `membership`,
@@ -71,6 +72,7 @@ mod plan;
 mod process;
 mod producer;
 mod queues;
+mod quiescence;
 mod range_repair;
 mod refill;
 mod replica_repair;

@@ -7,7 +7,7 @@ use highwater_simulator::{self as sim, Bug, Counter, Counts, Options, Time};
 const USAGE: &str = "\
 usage: sim --seed N | --seeds A..B [--plain] [--cached] [--cloned] [--managed] [--administered]
            [--recovered] [--schemas] [--ends] [--tiered] [--backed-up] [--queued] [--bug NAME]
-           [--verbose] [--shrink] [--perils N,N...|none]
+           [--quiescent] [--verbose] [--shrink] [--perils N,N...|none]
        sim --large | --costs";
 
 /// What the command line asks for.
@@ -107,6 +107,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Wanted> {
             }
             "--plain" => options.is_plain = true,
             "--cached" => options.caches = true,
+            "--quiescent" => options.quiesces = true,
             "--cloned" => options.clones = true,
             "--managed" => options.managed = true,
             "--administered" => options.administered = true,

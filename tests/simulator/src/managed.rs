@@ -175,6 +175,11 @@ impl Management {
     pub(crate) fn node_of(&self, replica: ReplicaId) -> Option<NodeId> {
         self.routes.get(&replica).copied()
     }
+
+    pub(crate) fn replicas_on(&self, node: NodeId) -> impl Iterator<Item = ReplicaId> {
+        let routes = self.routes.iter().filter(move |(_, at)| **at == node);
+        routes.map(|(replica, _)| *replica)
+    }
 }
 
 impl World {

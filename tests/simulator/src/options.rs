@@ -34,6 +34,8 @@ pub struct Options {
     pub backs_up: bool,
     /// Adds queues with their workers, in place of groups' members and all partitions but one.
     pub queued: bool,
+    /// Lets idle groups quiesce, and adds a failure detector that is wrong at times.
+    pub quiesces: bool,
     /// The numbers of the seed's perils that happen; `None`: all.
     pub only_perils: Option<Vec<u32>>,
 }
@@ -78,6 +80,7 @@ impl Options {
                 | Bug::LateControlObeyed
                 | Bug::LetterWithoutSequence,
             ) => options.queued = true,
+            Some(Bug::DownBrokerTrusted) => options.quiesces = true,
             _ => {}
         }
         options.managed |= options.administered || options.recovered;
@@ -99,6 +102,7 @@ impl fmt::Display for Options {
             (self.tiers, " --tiered"),
             (self.backs_up, " --backed-up"),
             (self.queued, " --queued"),
+            (self.quiesces, " --quiescent"),
         ];
         for (_, flag) in flags.into_iter().filter(|(is_set, _)| *is_set) {
             f.write_str(flag)?;

@@ -89,6 +89,7 @@ impl World {
             Peril::ClockSet => self.set_clock(),
             Peril::Operator => self.manage(node),
             Peril::Backlog => self.deliver_backlog(),
+            Peril::LateHeartbeats => self.delay_heartbeats(node),
             Peril::Cloning => self.start_clone(node)?,
         }
         Ok(())

@@ -82,6 +82,8 @@ pub(super) enum Peril {
     Operator,
     /// A leader hangs, and old appends wait for it. In one run of eight.
     Backlog,
+    /// A broker counts as down while it runs. Only where groups quiesce.
+    LateHeartbeats,
 }
 
 impl Peril {
@@ -104,7 +106,7 @@ impl Peril {
     /// Whether it is none of those that make a disk fail, fill up or lose data, or that move a
     /// replica without the controller.
     pub(super) fn suits_management(self) -> bool {
-        Self::ALL.contains(&self)
+        (Self::ALL.contains(&self) || self == Self::LateHeartbeats)
             && !matches!(self, Self::DiskError | Self::DiskFull | Self::ReplicaMove)
     }
 }
@@ -351,7 +353,7 @@ impl Plan {
             inflight_messages: *chance.pick(&[2, 8, 64]),
             uncommitted_bytes: append_message_bytes.max(*chance.pick(&[8 << 10, 1 << 20])),
             apply_bytes: *chance.pick(&[256, 16 << 20]),
-            // Quiescence needs broker liveness tracking, which the simulator lacks.
+            // Quiescence needs a failure detector, which only some runs have.
             quiesce_ticks: 0,
             log_copy_ticks: 20,
             log_copy_bytes: *chance.pick(&[16 << 10, 256 << 20]),

@@ -34,6 +34,7 @@ use super::node::Placed;
 use super::observed::{Notebook, Notes, Observed};
 use super::plan::{Plan, is_plain};
 use super::queues::DEAD_LETTER_GROUP;
+use super::quiescence::Detector;
 
 /// None that a run reaches.
 pub(super) const CONTROLLER_LIMITS: controller::Limits = controller::Limits {
@@ -78,6 +79,8 @@ pub(super) struct Process {
     pub(super) began_empty: bool,
     /// Whom it listens to, in runs with clones.
     pub(super) admissions: Admissions,
+    /// Who is up, in runs in which groups quiesce.
+    pub(super) detector: Detector,
     /// Its tasks, in managed runs.
     pub(super) agent: Agent,
     retention_ms: Option<u64>,
@@ -165,6 +168,7 @@ impl Process {
             timekeeping: None,
             began_empty: false,
             admissions: Admissions::default(),
+            detector: Detector::default(),
             agent: Agent::default(),
             retention_ms: plan.retention_ms,
             compares_states: plan.compares_states,

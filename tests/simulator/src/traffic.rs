@@ -67,7 +67,9 @@ impl World {
     /// A producer makes a batch, if it may have one more on its way, and sends what is to be sent.
     pub(super) fn produce(&mut self, number: usize) {
         if self.calm_since.is_none() {
-            self.make_batch(number);
+            if !self.is_resting(self.producers[number].group) {
+                self.make_batch(number);
+            }
             let pause = self.clients.within(MS..=self.plan.think_time);
             self.schedule.after(pause, Event::Produce(number));
         }

@@ -28,6 +28,8 @@ pub enum Check {
     OneLeaderPerTerm,
     /// The process at a broker's address is listened to, and nothing of a clone reaches Raft.
     OneProcessPerBroker,
+    /// A follower is quiescent only while its broker counts that of its leader as up.
+    SleepersAreWatched,
     /// What is sent after an acknowledgement comes behind it.
     RealTimeOrder,
     /// A producer's batches stand in order of sequence, without a gap.
@@ -165,6 +167,7 @@ impl fmt::Display for Check {
             Self::KeysKeepOrder => "no key is overtaken",
             Self::DeadLetterOnce => "a dead record has one dead letter",
             Self::NotBeforeDue => "no record is delivered before it is due",
+            Self::SleepersAreWatched => "a quiescent follower learns of the death of its leader",
             Self::Liveness => "writes resume and replicas converge",
         })
     }

@@ -82,6 +82,8 @@ pub(super) enum Event {
     Move,
     RepairReplicas,
     Beat,
+    /// The failure detectors look, where groups quiesce.
+    Watch,
     Peril,
     LosePower,
     Repair,
@@ -212,8 +214,9 @@ impl World {
                 self.resume(node);
                 Ok(())
             }
-            Event::Deliver(node, from, message) => {
+            Event::Deliver(node, from, mut message) => {
                 if self.admits(node, from)? {
+                    self.screen(node, from.node, &mut message);
                     self.deliver(node, *message);
                 }
                 Ok(())
@@ -283,6 +286,7 @@ impl World {
                 self.beat();
                 Ok(())
             }
+            Event::Watch => self.watch(),
             Event::Peril => self.peril(),
             Event::LosePower => {
                 if self.calm_since.is_none() {

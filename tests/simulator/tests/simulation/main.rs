@@ -93,6 +93,7 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
     let cached = BTreeSet::from_iter(seeds(5, 12).chain([RARE_CACHED]));
     counts += clean(cached, &with(|it| it.caches = true));
     counts += clean(seeds(8, 12), &with(|it| it.clones = true));
+    counts += clean(seeds(4, 12), &with(|it| it.quiesces = true));
     let managed = with(|it| it.managed = true);
     counts += clean(seeds(4, 10).chain(KEPT_MANAGED), &managed);
     assert!(

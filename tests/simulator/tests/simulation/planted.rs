@@ -23,6 +23,7 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::DamageAccepted, Check::NoPhantom, 3),
     (Bug::ClockBelieved, Check::KeptForItsTime, 20),
     (Bug::CloneAdmitted, Check::OneProcessPerBroker, 0),
+    (Bug::DownBrokerTrusted, Check::SleepersAreWatched, 0),
     (Bug::MoveEndsEarly, Check::RedundancyKept, 0),
     (Bug::ReferenceBeforeBytes, Check::AckIsDurable, 0),
     (Bug::LeaderCountsItself, Check::AckIsDurable, 1),
