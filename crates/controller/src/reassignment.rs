@@ -216,11 +216,12 @@ impl ReassignmentView<'_> {
         Some(staying.map(|at| at.broker).collect())
     }
 
-    /// Whether a learner may become a voter. One that was never heard counts as in sync at first.
+    /// Whether a learner may become a voter. Any counts as in sync at first, so it must also hold
+    /// the log up to the last learner's arrival: a voter stuck at old damage stops the group.
     fn has_caught_up(&self, replica: ReplicaId) -> bool {
         let learner = self.followers.iter().find(|other| other.replica == replica);
         learner.is_some_and(|learner| {
-            learner.matched > RaftIndex(0)
+            learner.matched >= self.members_since
                 && learner.is_in_sync
                 && learner.matched.0.saturating_add(CLOSE_ENTRIES) >= self.commit.0
         })

@@ -236,7 +236,7 @@ fn only_so_many_begin_and_who_has_begun_goes_on() {
 }
 
 #[test]
-fn a_replica_that_was_never_heard_becomes_no_voter_of_a_short_log() {
+fn a_replica_that_is_being_filled_becomes_no_voter_of_a_short_log() {
     let partition = moving(&[1, 2, 3], &[1, 2, 4], false);
     let members = members(&[1, 2, 3], &[4]);
     let step = |matched| {
@@ -246,12 +246,12 @@ fn a_replica_that_was_never_heard_becomes_no_voter_of_a_short_log() {
             ..view(&partition, &members, &followers(&members, 1, matched, 10))
         })
     };
-    assert_eq!(step(0), Step::Wait);
+    assert_eq!([step(0), step(7)], [Step::Wait, Step::Wait]);
     let promoted = [
         MemberChange::AddVoter(ReplicaId(4)),
         MemberChange::Remove(ReplicaId(3)),
     ];
-    assert_eq!(step(1), change(&promoted));
+    assert_eq!(step(8), change(&promoted));
 }
 
 proptest! {
