@@ -42,6 +42,8 @@ pub enum Prospect {
     NoSource,
     /// There is no other replica.
     Alone,
+    /// The same, but for those that a move adds, which lack the range or are out of reach.
+    AloneAndMoving,
 }
 
 impl RangeFinding<'_> {
@@ -106,6 +108,12 @@ impl RangeFinding<'_> {
             Prospect::Alone => critical(format!(
                 "No other broker holds the partition, which refuses writes once a reader meets \
                  them. To continue without them, stop the broker and run `{repair_command}`"
+            )),
+            Prospect::AloneAndMoving => critical(format!(
+                "This only replica is being moved, and no new one has sent them: start those \
+                 brokers if they are down. To continue without these records, run `highwater \
+                 cluster cancel {topic} {partition}`. Then stop this broker and run \
+                 `{repair_command} --include-replicated --log {log}`"
             )),
         }
     }

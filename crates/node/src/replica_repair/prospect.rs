@@ -28,7 +28,8 @@ pub(super) fn prospect(case: Case, sources: &[(BrokerId, Source)]) -> Prospect {
     if brokers(Source::Whole).is_empty() {
         let partial = brokers(Source::Partial);
         return match brokers(Source::Unreachable) {
-            _ if case.replicas < 2 => Prospect::Alone,
+            _ if sources.is_empty() => Prospect::Alone,
+            _ if case.replicas < 2 => Prospect::AloneAndMoving,
             away if !away.is_empty() => Prospect::AwaitBrokers(away),
             _ if partial.is_empty() => Prospect::NoSource,
             _ => Prospect::Scattered(partial),
@@ -72,6 +73,22 @@ mod tests {
             };
             let sources: Vec<_> = (2..).map(BrokerId).zip(others.iter().copied()).collect();
             assert_eq!(prospect(case, &sources), expected, "{others:?}");
+        }
+    }
+
+    #[test]
+    fn an_only_replica_that_is_being_moved_is_told_from_one_that_can_be_repaired() {
+        let case = Case {
+            failure_kind: FailureKind::Damaged,
+            replicas: 1,
+            is_changing: true,
+            keep_up_elsewhere: Some(0),
+        };
+        for new in [Partial, Unreachable] {
+            assert_eq!(
+                prospect(case, &[(BrokerId(2), new)]),
+                Prospect::AloneAndMoving
+            );
         }
     }
 }

@@ -184,7 +184,10 @@ impl RangeRepairs {
         // ever, even for records that a follower has.
         here.reader.set_damage_lost(matches!(
             progress.prospect,
-            Prospect::Scattered(_) | Prospect::NoSource | Prospect::Alone
+            Prospect::Scattered(_)
+                | Prospect::NoSource
+                | Prospect::Alone
+                | Prospect::AloneAndMoving
         ));
         // A new replica is filled by the leader.
         let leader = self.replicas.peers.leaders().get(partition.group);
