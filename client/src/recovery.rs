@@ -24,7 +24,7 @@ pub struct OfflinePartition {
     /// Brokers that should hold its replicas, the preferred leader first.
     pub replicas: Vec<u32>,
     /// Those of them that are lost, or whose replica is unusable; also those that a reassignment
-    /// adds, if no leader can be elected without them.
+    /// adds, if they do not answer or no leader can be elected without them.
     pub lost: Vec<u32>,
     /// Those of them that do not answer but may come back. The partition cannot be recovered until
     /// each has been silent for long enough.
@@ -254,33 +254,25 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
     let well: Vec<_> = well.collect();
     let added = known.iter().filter_map(|(broker, at)| {
         let state = at.replica.as_ref().filter(|it| it.last_index > 0)?;
-        (!replicas.contains(broker) && votes(broker)).then_some((*broker, *at, state))
+        let is_new = !(replicas.contains(broker) && votes(broker));
+        (is_new && state.failure.is_empty()).then_some((*broker, *at, state))
     });
     let end = |state: &v1::ReplicaState| (state.last_term, state.last_index);
     // Among replicas with the same end an undamaged one wins, and then the preferred broker. Those
-    // that a move adds come last.
+    // that a move or a rebuild adds come last.
     let rank = |state: &v1::ReplicaState| (end(state), !state.is_damaged);
     let all = well.iter().copied().chain(added);
     let best = all.rev().max_by_key(|(.., state)| rank(state));
     let is_damaged = best.is_some_and(|(.., state)| state.is_damaged);
     let newest = best.map(|(.., state)| end(state));
-    let mut answering = known.iter().filter_map(|(_, at)| at.replica.as_ref());
-    let is_behind = answering.any(|state| state.failure.is_empty() && Some(end(state)) > newest);
-    // A recovery would abandon the records of a replica that the move has rebuilt.
-    if lack.is_of_move && is_behind {
-        return None;
-    }
     let mut lost = replicas.clone();
-    lost.retain(|at| well.iter().all(|(broker, ..)| broker != at));
-    let missing = lack.missing.keys().filter(|at| !replicas.contains(at));
-    lost.extend(missing.filter(|_| !is_behind));
-    if best.is_some_and(|(broker, ..)| !replicas.contains(&broker)) {
-        // The other new ones may have got their votes, and gone on without the kept one.
-        let silent = known.iter().flat_map(|(_, at)| &at.silent);
-        let mut silent = BTreeSet::from_iter(silent.map(|it| it.broker_id));
-        silent.retain(|at| !lost.contains(at) && known.iter().all(|(by, _)| by != at));
-        lost.extend(silent);
-    }
+    lost.retain(|at| well.iter().chain(&best).all(|(broker, ..)| broker != at));
+    // A new replica that does not answer may hold more than any other, with or without a vote.
+    let unheard = known.iter().flat_map(|(_, at)| &at.silent);
+    let mut new = BTreeSet::from_iter(unheard.map(|it| it.broker_id));
+    new.retain(|at| known.iter().all(|(by, _)| by != at));
+    new.extend(lack.missing.keys());
+    lost.extend(new.into_iter().filter(|at| !replicas.contains(at)));
     // Half of the replicas have a member in every majority.
     let whole = well.iter().filter(|(.., state)| !state.has_lost_cache);
     let is_lossless = !is_damaged
@@ -528,12 +520,41 @@ mod tests {
             let known = answers(&[3, 4, 5], &[added(end), (3, holds(3, 9))]);
             assert_eq!(survivor(&known), Some((kept, vec![4, 5])));
         }
-        let mut known = answers(&[1], &[added(9)]);
-        known[0].1.partitions[0].silent = Vec::from([1, 3].map(|broker_id| v1::SilentBroker {
-            broker_id,
-            ..v1::SilentBroker::default()
-        }));
-        assert_eq!(survivor(&known), Some((2, vec![1, 3])));
+    }
+
+    #[test]
+    fn a_new_replica_that_does_not_answer_is_waited_for_whatever_is_left() {
+        for (placed, state, kept) in [
+            (&[1][..], holds(3, 9), 2),
+            (&[1, 2], holds(3, 9), 2),
+            (&[1], None, 0),
+        ] {
+            let mut known = answers(placed, &[(2, state)]);
+            known[0].1.partitions[0].silent = Vec::from([1, 3].map(|broker_id| v1::SilentBroker {
+                broker_id,
+                lost_after_ms: 60_000,
+                ..v1::SilentBroker::default()
+            }));
+            assert_eq!(survivor(&known), Some((kept, vec![1, 3])));
+            assert_eq!(plan(&known)[0].silent[1].lost_in, Duration::from_secs(60));
+        }
+    }
+
+    #[test]
+    fn a_replica_that_is_being_rebuilt_is_kept_if_it_has_the_most() {
+        let rebuilt = |end| {
+            let is_voter = false;
+            let state = holds(3, end).map(|state| v1::ReplicaState { is_voter, ..state });
+            (3, state)
+        };
+        for (states, kept, lost) in [
+            (vec![rebuilt(5)], 3, vec![1, 2]),
+            (vec![rebuilt(0)], 0, vec![1, 2, 3]),
+            (vec![(2, holds(3, 4)), rebuilt(5)], 3, vec![1]),
+            (vec![(2, holds(3, 5)), rebuilt(5)], 2, vec![1, 3]),
+        ] {
+            assert_eq!(survivor(&answers(&[1, 2, 3], &states)), Some((kept, lost)));
+        }
     }
 
     #[test]
@@ -565,7 +586,7 @@ mod tests {
             failure: "a bit flipped".to_owned(),
             ..state
         });
-        let learner = holds(9, 9).map(|state| v1::ReplicaState {
+        let learner = holds(3, 7).map(|state| v1::ReplicaState {
             is_voter: false,
             ..state
         });

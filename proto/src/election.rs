@@ -222,9 +222,10 @@ impl NoQuorum {
                 "waiting does not help: {recover} continues from one replica, and shows first \
                  what that loses"
             ),
-            Remedy::NothingLeft => "no usable replica is left: `highwater cluster health` says \
-                                    what can be done on each of these brokers"
-                .to_owned(),
+            Remedy::NothingLeft => format!(
+                "no usable replica is left: `highwater cluster health` says what can be done on \
+                 each of these brokers, and {recover} whether a new one has copied a part"
+            ),
         }
     }
 }

@@ -388,7 +388,7 @@ impl Recovery {
         };
         let kept = partition
             .everybody()
-            .filter(|at| partition.keeps(at, &recover.lost));
+            .filter(|at| recover.keeps(partition, at));
         let kept: Vec<_> = kept.map(|at| at.id).collect();
         let election = self.partitions.election(topic.id, index, partition);
         if topic.config.write_caching && election.is_some_and(|election| election.is_stuck()) {

@@ -399,6 +399,7 @@ def test_a_partition_is_recovered_from_the_replica_that_a_move_was_adding(
         seeks = re.findall(r"echo .*", told)
         assert seeks == ["echo t 0 3 | highwater group seek 'far ahead' --to-file -"], told
         assert ("may hold more" in told) != is_disk_lost, told
+        assert "trims and the progress of queues go back" in told, told
         [recovered] = cluster.cli_json("cluster recover t --yes")
         assert (recovered["survivor"], recovered["log_end_offset"]) == (2, 3)
         cluster.cli("produce t", "last\n")

@@ -163,18 +163,18 @@ fn check_needed(
     partition: &Partition,
     command: &RecoverPartition,
 ) -> Result<(), String> {
-    let is_left = |at: &&ReplicaAssignment| partition.keeps(at, &command.lost);
+    let is_left = |at: &&ReplicaAssignment| command.keeps(partition, at);
     let left = partition.replicas.iter().filter(is_left).count();
     let all = partition.replicas.len();
     // While its voters change, it needs a majority of the new ones too. Only the survivor knows
     // whether they vote yet, and its broker has checked that.
-    let keeps_majority = |replicas| partition.keeps_majority(replicas, &command.lost);
     let moving = partition.reassignment.as_ref();
-    let lacks_target = moving.is_some_and(|moving| !keeps_majority(&moving.target));
+    let lacks_target =
+        moving.is_some_and(|it| !partition.keeps_majority(&it.target, &command.lost));
     // After a power loss a cached partition may need all its replicas. The survivor's broker has
     // checked that it elects nobody.
     let lacks_cached = topic.config.write_caching && left < all;
-    if keeps_majority(&partition.replicas) && !lacks_target && !lacks_cached {
+    if 2 * left > all && !lacks_target && !lacks_cached {
         return Err(format!(
             "{left} of {all} replicas remain. That is a majority, so no recovery is needed"
         ));

@@ -16,7 +16,7 @@ use highwater_client::{
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
-use self::groups::{older_offsets, skipped_records};
+use self::groups::{older_offsets, skipped_records, undone};
 use self::survivors::Survivors;
 use self::transactions::{TransactionRow, interrupted};
 use super::survey::elections;
@@ -29,6 +29,8 @@ use crate::failure::Failure;
 const WHAT: &str = "cannot recover partitions";
 /// The polling interval while brokers may still return.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// A wait that is not worth shortening, such as that for a broker which is to be replaced.
+const SHORT_WAIT: Duration = Duration::from_secs(5);
 /// The longest wait for brokers that keep reappearing.
 const LONGEST_WAIT: Duration = Duration::from_secs(180);
 
@@ -156,6 +158,7 @@ async fn warn(
         skipped_records(admin, lost, are_coordinators_up).await,
         context,
     );
+    tell(undone(lost), context);
     tell(interrupted(lost), context);
     tell(lost.iter().filter_map(repair_note), context);
 }
@@ -294,14 +297,20 @@ fn waits(lost: &[OfflinePartition]) -> Vec<String> {
     let silent = lost.iter().flat_map(may_be_back);
     let silent: BTreeMap<_, _> = silent.map(|silent| (silent.broker, silent)).collect();
     let told = silent.values().map(|silent| {
-        format!(
+        let (broker, left) = (silent.broker, silent.lost_in);
+        let wait = format!(
             "broker {broker} sent a heartbeat {} s ago and may return with its data: it counts as \
-             lost in {} s. If its disk is lost, run this to wait less: highwater cluster replace \
-             {broker}",
+             lost in {} s",
             silent.silent_for.as_secs(),
-            silent.lost_in.as_secs() + 1,
-            broker = silent.broker,
-        )
+            left.as_secs() + 1,
+        );
+        match left > SHORT_WAIT {
+            true => format!(
+                "{wait}. If its disk is lost, run this to wait less: highwater cluster replace \
+                 {broker}"
+            ),
+            false => wait,
+        }
     });
     told.collect()
 }
@@ -338,7 +347,8 @@ fn nothing_left(lost: &OfflinePartition) -> Failure {
     if let Some((why, remedy)) = repair_advice(lost) {
         return Failure::new(what, why).remedy(remedy);
     }
-    let brokers = numbers(&lost.replicas);
+    // With those that a move was adding.
+    let brokers = numbers(&lost.lost);
     let failure = Failure::new(
         what,
         format!("none of its replicas is left (brokers {brokers})"),

@@ -140,12 +140,12 @@ fn the_lost_target_of_a_move_can_be_given_up() {
 
 #[test]
 fn a_replica_that_a_move_adds_can_be_kept() {
-    for (target, lost) in [(&[3][..], &[1, 2][..]), (&[3, 4], &[1]), (&[1, 2, 3], &[2])] {
+    for (target, lost) in [([3, 4], &[1, 2][..]), ([3, 4], &[1]), ([1, 3], &[2])] {
         let mut controller = with_topic(2);
         for id in [3, 4] {
             controller.done(Command::RegisterBroker(broker(id)));
         }
-        controller.done(move_to("a", 0, target));
+        controller.done(move_to("a", 0, &target));
         let added = *only(&controller).replica_on(BrokerId(3)).unwrap();
         let command = RecoverPartition {
             survivor: added.id,
@@ -157,6 +157,24 @@ fn a_replica_that_a_move_adds_can_be_kept() {
         assert_eq!((after.replicas, after.reassignment), (vec![added], None));
         assert_eq!(controller.image().removed_replicas().len(), 0);
     }
+}
+
+#[test]
+fn a_replica_that_is_being_rebuilt_does_not_count_twice_when_it_is_kept() {
+    let mut controller = with_topic(3);
+    let damaged = *only(&controller).replica_on(BrokerId(3)).unwrap();
+    controller.done(Command::ReplaceReplica {
+        topic_id: topic_id(1),
+        partition: PartitionIndex(0),
+        replica: damaged.id,
+    });
+    let rebuilt = *only(&controller).replica_on(BrokerId(3)).unwrap();
+    assert_ne!(rebuilt, damaged);
+    controller.done(Command::RecoverPartition(RecoverPartition {
+        survivor: rebuilt.id,
+        ..recover(&controller, &[1])
+    }));
+    assert_eq!(only(&controller).replicas, [rebuilt]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What a recovery does to consumer groups.
+//! What a recovery does to consumer groups and queues.
 
 use std::time::Duration;
 
@@ -26,10 +26,25 @@ pub(super) fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
     Some(match count {
         0 => format!("the kept replicas know no consumer group. {gone}"),
         _ => format!(
-            "these consumer groups may lose their latest commits and read records again: {}. {gone}",
+            "these consumer groups may lose their latest commits and read records again: {}. \
+             {gone}",
             some_of(&groups, count, ", ")
         ),
     })
+}
+
+/// Warns of what else a partition's log holds, and loses with its end.
+pub(super) fn undone(lost: &[OfflinePartition]) -> Option<String> {
+    lost.iter().any(is_cut).then(|| {
+        "trims and the progress of queues go back with the records: if the kept replica was \
+         behind, trim again, and expect queues to deliver finished jobs again"
+            .to_owned()
+    })
+}
+
+/// Whether it continues, but may lose records.
+fn is_cut(lost: &OfflinePartition) -> bool {
+    !is_coordinator(lost) && !lost.is_lossless && lost.survivor.is_some()
 }
 
 /// Warns of groups that have read lost records. New records get those offsets, and would be
@@ -39,9 +54,7 @@ pub(super) async fn skipped_records(
     lost: &[OfflinePartition],
     are_coordinators_up: bool,
 ) -> Option<String> {
-    let is_cut =
-        |it: &&OfflinePartition| !is_coordinator(it) && !it.is_lossless && it.survivor.is_some();
-    let cut = Vec::from_iter(lost.iter().filter(is_cut));
+    let cut = Vec::from_iter(lost.iter().filter(|it| is_cut(it)));
     cut.first()?;
     let found = match are_coordinators_up {
         true => tokio::time::timeout(PATIENCE, seeks(admin, &cut))
