@@ -126,35 +126,40 @@ impl World {
             plan,
             bug,
         };
-        for at in 0..world.plan.nodes {
-            world.schedule.after(0, Event::Restart(NodeId(at)));
+        world.begin(options, chance);
+        world
+    }
+
+    /// Schedules the first event of each actor.
+    fn begin(&mut self, options: &Options, mut chance: Chance) {
+        for at in 0..self.plan.nodes {
+            self.schedule.after(0, Event::Restart(NodeId(at)));
         }
-        world.add_clients();
-        world.schedule.after(world.plan.peril_gap, Event::Peril);
-        world.schedule.after(world.plan.trouble, Event::EndTrouble);
-        world.begin_repair();
-        world.add_committer(chance.split());
-        world.begin_ageing();
-        world.begin_transactions();
-        world.begin_group();
-        world.begin_schemas();
-        world.begin_queues();
-        world.begin_tiering();
+        self.add_clients();
+        self.schedule.after(self.plan.peril_gap, Event::Peril);
+        self.schedule.after(self.plan.trouble, Event::EndTrouble);
+        self.begin_repair();
+        self.add_committer(chance.split());
+        self.begin_ageing();
+        self.begin_transactions();
+        self.begin_group();
+        self.begin_schemas();
+        self.begin_queues();
+        self.begin_tiering();
         if options.backs_up {
-            world.begin_backups(options.recovered);
+            self.begin_backups(options.recovered);
         }
         if options.asks_for_ends {
-            world.begin_asking_for_ends();
+            self.begin_asking_for_ends();
         }
         if options.administered {
-            world.begin_administration();
+            self.begin_administration();
         }
         if options.quiesces {
-            world.schedule.after(0, Event::Watch);
+            self.schedule.after(0, Event::Watch);
         }
-        world.look_for_dirt();
-        world.produce_cached();
-        world
+        self.look_for_dirt();
+        self.produce_cached();
     }
 }
 
