@@ -215,7 +215,8 @@ pub fn spare_replicas(old: &ClusterImage, new: &ClusterImage, me: BrokerId) -> V
         // More changes than the recovery and its report could hide an earlier recovery.
         let is_next = before.group != now.group && now.epoch <= before.epoch.saturating_add(2);
         let here = before.replicas.iter().find(|at| at.broker == me)?;
-        let is_spare = is_next && !recovery.lost.contains(&me) && !now.replicas.contains(here);
+        // One that the kept replica was replacing is damaged, and may hold more.
+        let is_spare = is_next && !recovery.lost.contains(&me) && now.replica_on(me).is_none();
         is_spare.then_some(Location {
             topic_id: topic.id,
             partition: index,
@@ -599,6 +600,18 @@ mod tests {
         assert_eq!(spare_replicas(&old, &new, ME), []);
         let given_up = image(&[created(1), recovered(1)]);
         assert_eq!(spare_replicas(&old, &given_up, OTHER), []);
+    }
+
+    #[test]
+    fn a_replica_whose_unfinished_replacement_is_kept_is_no_spare() {
+        let mut events = moving(&[(500, ME), (111, OTHER)]);
+        let old = image(&events);
+        let mut recovered = recovered(1);
+        if let Event::PartitionRecovered { survivor, .. } = &mut recovered {
+            *survivor = ReplicaId(500);
+        }
+        events.extend([ended(true), recovered]);
+        assert_eq!(spare_replicas(&old, &image(&events), ME), []);
     }
 
     #[test]
