@@ -44,6 +44,8 @@ pub struct OfflinePartition {
     /// Whether the remaining replica knows of old records that it cannot read.
     /// [`Admin::scrub`](crate::Admin::scrub) finds those that nobody has read.
     pub is_damaged: bool,
+    /// Whether the remaining replica is an unfinished copy that was to replace one on its broker.
+    pub is_being_rebuilt: bool,
     /// The transactions that are open in the remaining replica.
     pub transactions: Vec<InterruptedTransaction>,
     /// The request that recovers it.
@@ -298,6 +300,7 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
         group_count: left.map_or(0, |at| at.group_count),
         is_lossless,
         is_damaged,
+        is_being_rebuilt: best.is_some_and(|(at, ..)| replicas.contains(&at) && !votes(&at)),
         transactions: transactions.map(Into::into).collect(),
         lost,
         survivor: best.map(|(broker, _, state)| RemainingReplica {
@@ -553,7 +556,9 @@ mod tests {
             (vec![(2, holds(3, 4)), rebuilt(5)], 3, vec![1]),
             (vec![(2, holds(3, 5)), rebuilt(5)], 2, vec![1, 3]),
         ] {
-            assert_eq!(survivor(&answers(&[1, 2, 3], &states)), Some((kept, lost)));
+            let known = answers(&[1, 2, 3], &states);
+            assert_eq!(survivor(&known), Some((kept, lost)));
+            assert_eq!(plan(&known)[0].is_being_rebuilt, kept == 3);
         }
     }
 

@@ -222,10 +222,9 @@ impl NoQuorum {
                 "waiting does not help: {recover} continues from one replica, and shows first \
                  what that loses"
             ),
-            Remedy::NothingLeft => format!(
-                "no usable replica is left: `highwater cluster health` says what can be done on \
-                 each of these brokers, and {recover} whether a new one has copied a part"
-            ),
+            Remedy::NothingLeft => {
+                format!("no usable replica is left: {recover} says what can still be saved")
+            }
         }
     }
 }

@@ -65,7 +65,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             let (topic, index) = (&place.topic, place.partition);
             let what =
                 format!("the move of {topic}-{index} is cancelled, but cannot be undone yet");
-            context.report(&Failure::new(what, why));
+            let remedy = "if you cancelled it to repair its only replica, go on with the repair";
+            context.report(&Failure::new(what, why).remedy(remedy));
             is_stuck = true;
         }
     }

@@ -1,5 +1,6 @@
 //! `highwater cluster recover`
 
+mod advice;
 mod groups;
 mod survivors;
 mod transactions;
@@ -16,6 +17,7 @@ use highwater_client::{
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
+use self::advice::{nothing_left, repair_note};
 use self::groups::{older_offsets, skipped_records, undone};
 use self::survivors::Survivors;
 use self::transactions::{TransactionRow, interrupted};
@@ -29,7 +31,7 @@ use crate::failure::Failure;
 const WHAT: &str = "cannot recover partitions";
 /// The polling interval while brokers may still return.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// A wait that is not worth shortening, such as that for a broker which is to be replaced.
+/// How long it takes to be sure that a broker is down. No advice shortens such a wait.
 const SHORT_WAIT: Duration = Duration::from_secs(5);
 /// The longest wait for brokers that keep reappearing.
 const LONGEST_WAIT: Duration = Duration::from_secs(180);
@@ -253,9 +255,17 @@ fn tell(notes: impl IntoIterator<Item = String>, context: &CommandContext) {
     notes.into_iter().for_each(|note| context.note(&note));
 }
 
+/// Each broker that counts as up must answer, and one that has just died still counts for a while.
 async fn look(admin: &Admin, topics: &[String]) -> Result<Vec<OfflinePartition>, Failure> {
-    let lost = admin.lost_partitions(topics).await;
-    lost.map_err(|error| explain(WHAT, &error))
+    let give_up_at = Instant::now() + SHORT_WAIT;
+    loop {
+        match admin.lost_partitions(topics).await {
+            Err(error) if error.is_retriable() && Instant::now() < give_up_at => {
+                tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+            }
+            lost => return lost.map_err(|error| explain(WHAT, &error)),
+        }
+    }
 }
 
 /// Waits until the missing brokers cannot be merely slow, and returns the lost partitions. Prints
@@ -337,64 +347,6 @@ async fn recover(
 fn answer(lost: &[OfflinePartition], context: &CommandContext) -> Result<(), Failure> {
     let rows: Vec<Row> = lost.iter().map(Row::of).collect();
     context.answer(|| table(lost), || &rows)
-}
-
-fn nothing_left(lost: &OfflinePartition) -> Failure {
-    let what = format!(
-        "cannot recover partition {} of topic \"{}\"",
-        lost.partition, lost.topic
-    );
-    if let Some((why, remedy)) = repair_advice(lost) {
-        return Failure::new(what, why).remedy(remedy);
-    }
-    // With those that a move was adding.
-    let brokers = numbers(&lost.lost);
-    let failure = Failure::new(
-        what,
-        format!("none of its replicas is left (brokers {brokers})"),
-    );
-    if is_coordinator(lost) {
-        return failure.remedy(
-            "start one of these brokers with its data directory; or, if their disks are lost, run \
-             highwater cluster replace, start one with an empty data directory and try again: the \
-             partition then starts without groups",
-        );
-    }
-    failure.remedy("start one of these brokers with its data directory; or delete the topic")
-}
-
-/// The cause and the remedy if all that is left of a partition are failed replicas.
-fn repair_advice(lost: &OfflinePartition) -> Option<(String, String)> {
-    let broker = lost.failed.first().filter(|_| lost.survivor.is_none())?;
-    let (first, flag) = match lost.replicas.len() {
-        1 => ("", ""),
-        _ => (
-            "first start those of its brokers that are down, if any. ",
-            " --include-replicated --log ID",
-        ),
-    };
-    let why = format!("broker {broker} is up, but its replica has failed");
-    let remedy = format!(
-        "{first}highwater cluster health says why it failed. If the log is damaged, stop broker \
-         {broker} and run highwater-broker repair --data-dir DIR --accept-loss{flag}, which keeps \
-         the intact records. During a move, take the steps that health names instead"
-    );
-    Some((why, remedy))
-}
-
-fn repair_note(lost: &OfflinePartition) -> Option<String> {
-    let place = format!("partition {} of topic \"{}\"", lost.partition, lost.topic);
-    if let ([broker], Some(_)) = (&lost.replicas[..], &lost.survivor)
-        && lost.failed.contains(broker)
-    {
-        return Some(format!(
-            "{place} would continue with a copy that a move was making. Its failed replica may \
-             hold more: stop broker {broker}, and highwater-broker repair --data-dir DIR shows \
-             what that has lost. To keep it instead, see highwater cluster health"
-        ));
-    }
-    let (why, remedy) = repair_advice(lost)?;
-    Some(format!("{place} cannot be recovered: {why}; {remedy}"))
 }
 
 fn question(lost: &[OfflinePartition]) -> String {
