@@ -23,9 +23,8 @@ use highwater_storage::RaftIndex;
 
 use crate::image::ClusterImage;
 use crate::racks::Racks;
+use crate::reassignment::may_promote;
 
-/// Maximum lag behind the commit index for promoting a learner, so that it catches up quickly.
-const CLOSE_ENTRIES: u64 = 100;
 /// Silence of a voter after which another broker takes its place. Longer than a restart takes.
 const LOST_AFTER: Duration = Duration::from_secs(60);
 
@@ -64,6 +63,7 @@ impl Membership {
         let brokers = image.controller_replicas().map(|at| (at.id, at.broker));
         let view = ControllerView {
             members: &status.members,
+            members_since: status.members_since,
             followers: &status.followers,
             commit: status.commit,
             registered: &Vec::from_iter(image.controller_replicas().map(|at| at.id)),
@@ -79,7 +79,7 @@ impl Membership {
         if let Some(changes) = decide(&view) {
             return Some(Step::Change(changes));
         }
-        let is_settled = !status.is_changing && view.all_know(status.members_since);
+        let is_settled = !status.is_changing && view.all_know();
         let mut drained = image.drained().filter(|_| is_settled);
         let gone = drained.find(|it| !status.members.voters.contains(&it.controller_replica));
         gone.map(|broker| Step::RemoveBroker(broker.id))
@@ -89,6 +89,8 @@ impl Membership {
 /// The current state of the group.
 struct ControllerView<'a> {
     members: &'a Members,
+    /// The entry that made them members.
+    members_since: RaftIndex,
     followers: &'a [FollowerStatus],
     commit: RaftIndex,
     /// The registered brokers' replicas.
@@ -165,12 +167,8 @@ fn decide(view: &ControllerView<'_>) -> Option<Vec<MemberChange>> {
 impl ControllerView<'_> {
     /// Learners that can become voters.
     fn fit(&self) -> Vec<ReplicaId> {
-        // A new leader assumes that all followers are in sync, even absent ones. A follower with no
-        // entries has not responded yet.
         let is_fit = |follower: &&FollowerStatus| {
-            follower.is_in_sync
-                && follower.matched > RaftIndex(0)
-                && follower.matched.0.saturating_add(CLOSE_ENTRIES) >= self.commit.0
+            may_promote(follower, self.members_since, self.commit)
                 && self.members.learners.contains(&follower.replica)
                 && !self.leaves(&follower.replica)
                 && !self.lost.contains(&follower.replica)
@@ -251,9 +249,9 @@ impl ControllerView<'_> {
 
     /// Whether every other voter knows that these are the members. A minority that is lost is not
     /// waited for: the others can elect a leader, which tells it.
-    fn all_know(&self, since: RaftIndex) -> bool {
+    fn all_know(&self) -> bool {
         let voters = self.followers.iter().filter(|other| !other.is_learner);
-        let unaware = Vec::from_iter(voters.filter(|voter| voter.committed < since));
+        let unaware = Vec::from_iter(voters.filter(|voter| voter.committed < self.members_since));
         2 * unaware.len() < self.members.voters.len()
             && (unaware.iter()).all(|voter| self.lost.contains(&voter.replica))
     }

@@ -216,16 +216,22 @@ impl ReassignmentView<'_> {
         Some(staying.map(|at| at.broker).collect())
     }
 
-    /// Whether a learner may become a voter. Any counts as in sync at first, so it must also hold
-    /// the log up to the last learner's arrival: a voter stuck at old damage stops the group.
     fn has_caught_up(&self, replica: ReplicaId) -> bool {
         let learner = self.followers.iter().find(|other| other.replica == replica);
-        learner.is_some_and(|learner| {
-            learner.matched >= self.members_since
-                && learner.is_in_sync
-                && learner.matched.0.saturating_add(CLOSE_ENTRIES) >= self.commit.0
-        })
+        learner.is_some_and(|learner| may_promote(learner, self.members_since, self.commit))
     }
+}
+
+/// Whether a learner may become a voter. Any counts as in sync at first, so it must also hold the
+/// log up to the last change of members: a voter stuck at old damage stops the group.
+pub(crate) fn may_promote(
+    learner: &FollowerStatus,
+    members_since: RaftIndex,
+    commit: RaftIndex,
+) -> bool {
+    learner.matched >= members_since
+        && learner.is_in_sync
+        && learner.matched.0.saturating_add(CLOSE_ENTRIES) >= commit.0
 }
 
 /// Whether the changes add a replica.

@@ -3,6 +3,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::testing::changed_by;
 
+const MEMBERS_SINCE: RaftIndex = RaftIndex(10);
 const COMMIT: RaftIndex = RaftIndex(1_000);
 
 fn ids(ids: &[u64]) -> Vec<ReplicaId> {
@@ -45,6 +46,7 @@ fn decided(
 ) -> Option<Vec<MemberChange>> {
     decide(&ControllerView {
         members,
+        members_since: MEMBERS_SINCE,
         followers: &followers(members, behind, silent),
         commit: COMMIT,
         registered: &ids(registered),
@@ -89,19 +91,20 @@ fn learners_are_promoted_in_pairs_when_they_have_caught_up() {
 }
 
 #[test]
-fn nobody_is_promoted_who_never_answered_though_the_log_is_short() {
+fn nobody_is_promoted_who_lacks_the_last_change_of_members_though_the_log_is_short() {
     let three = members(&[1], &[2, 3]);
     let silent: Vec<_> = followers(&three, &[], &[])
         .into_iter()
         .map(|follower| FollowerStatus {
-            matched: RaftIndex(0),
+            matched: MEMBERS_SINCE.previous(),
             ..follower
         })
         .collect();
     let view = ControllerView {
         members: &three,
+        members_since: MEMBERS_SINCE,
         followers: &silent,
-        commit: RaftIndex(CLOSE_ENTRIES - 1),
+        commit: MEMBERS_SINCE,
         registered: &ids(&[1, 2, 3]),
         leaving: &BTreeSet::new(),
         me: ReplicaId(1),
@@ -127,6 +130,7 @@ fn a_lost_member_that_has_just_caught_up_gives_its_vote_and_gets_none() {
     let group = members(&[1, 2, 3], &[4, 5]);
     let changes = decide(&ControllerView {
         members: &group,
+        members_since: MEMBERS_SINCE,
         followers: &followers(&group, &[], &[]),
         commit: COMMIT,
         registered: &ids(&[1, 2, 3, 4, 5]),
@@ -176,6 +180,7 @@ fn settled(mut group: Members, racks: &[&str], silent: &[u64]) -> Vec<u64> {
     };
     while let Some(changes) = decide(&ControllerView {
         members: &group,
+        members_since: MEMBERS_SINCE,
         followers: &followers(&group, &[], silent),
         commit: COMMIT,
         registered: &Vec::from_iter(spread.brokers.keys().copied()),
@@ -230,6 +235,7 @@ fn silence_counts_from_its_beginning_and_ends_with_a_word() {
 fn leaving(members: &Members, registered: &[u64], leaving: &[u64]) -> Option<Vec<MemberChange>> {
     decide(&ControllerView {
         members,
+        members_since: MEMBERS_SINCE,
         followers: &followers(members, &[], &[]),
         commit: COMMIT,
         registered: &ids(registered),
@@ -284,6 +290,7 @@ fn a_removal_waits_for_no_minority_of_lost_voters() {
         }
         let view = ControllerView {
             members: &group,
+            members_since: MEMBERS_SINCE,
             followers: &followers,
             commit: COMMIT,
             registered: &ids(&[1, 2, 3, 4]),
@@ -293,7 +300,7 @@ fn a_removal_waits_for_no_minority_of_lost_voters() {
             wanted_voters: 3,
             spread: &Spread::default(),
         };
-        view.all_know(COMMIT)
+        view.all_know()
     };
     assert!(may_remove(&[4], &[]) && may_remove(&[3], &[3]));
     assert!(!may_remove(&[3], &[]) && !may_remove(&[2, 3], &[2, 3]));
