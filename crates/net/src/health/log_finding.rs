@@ -129,8 +129,8 @@ impl<'a> Help<'a> {
                  keep their brokers running. If the move does not end within a minute, \
                  `highwater cluster recover {topic}` shows what they have copied, and continues \
                  with that. Only if this replica has more left, give up the lost records and those \
-                 copies: run `highwater cluster cancel {topic} {index}`, which takes effect after \
-                 the repair. Then stop this broker and run `{repair_command}`"
+                 copies: {}",
+                cancel_and_repair(topic, *index, repair_command)
             ),
             Self::FindOut => "Intact records can be read; writes are refused. The broker is \
                 finding out which others hold the partition: look again in a moment"
@@ -143,6 +143,14 @@ impl<'a> Help<'a> {
                 .to_owned(),
         }
     }
+}
+
+/// How the loss is accepted in an only replica that is being moved.
+pub(super) fn cancel_and_repair(topic: &str, index: PartitionIndex, repair: &str) -> String {
+    format!(
+        "run `highwater cluster cancel {topic} {index}`, which may take effect only after the \
+         repair. Then stop this broker and run `{repair}`"
+    )
 }
 
 impl From<LogFinding<'_>> for HealthFinding {

@@ -3,6 +3,7 @@
 use highwater_proto::{BrokerId, FindingReason, PartitionIndex};
 use highwater_storage::{DamagedRange, LogId};
 
+use super::log_finding::cancel_and_repair;
 use super::{HealthFinding, HealthState, finding};
 
 /// A replica that takes part in its group although it cannot read some old entries.
@@ -64,6 +65,7 @@ impl RangeFinding<'_> {
             (HealthState::Warning, words)
         };
         let critical = |words| (HealthState::Critical, words);
+        let repair_this = format!("{repair_command} --include-replicated --log {log}");
         match self.prospect {
             Prospect::Fetching => (
                 HealthState::Warning,
@@ -97,13 +99,13 @@ impl RangeFinding<'_> {
                      (`highwater cluster transfer-leader {topic} {partition} --to BROKER`) and \
                      read them (`highwater consume {topic} -p {partition} -o {from} -n {count}`). \
                      The last resort, after which this replica serves none of them: stop this \
-                     broker and run `{repair_command} --include-replicated --log {log}`",
+                     broker and run `{repair_this}`",
                     numbers(brokers)
                 ))
             }
             Prospect::NoSource => critical(format!(
                 "No replica is whole, and they cannot be fetched: {setback}. To continue without \
-                 them, stop the broker and run `{repair_command} --include-replicated --log {log}`"
+                 them, stop the broker and run `{repair_this}`"
             )),
             Prospect::Alone => critical(format!(
                 "No other broker holds the partition, which refuses writes once a reader meets \
@@ -111,9 +113,8 @@ impl RangeFinding<'_> {
             )),
             Prospect::AloneAndMoving => critical(format!(
                 "This only replica is being moved, and no new one has sent them: start those \
-                 brokers if they are down. To continue without these records, run `highwater \
-                 cluster cancel {topic} {partition}`. Then stop this broker and run \
-                 `{repair_command} --include-replicated --log {log}`"
+                 brokers if they are down. To continue without these records, {}",
+                cancel_and_repair(topic, *partition, &repair_this)
             )),
         }
     }
