@@ -134,7 +134,8 @@ pub use queue::{Confirmation, Job, Jobs, QueueBuilder, QueueWorker};
 #[doc(hidden)]
 pub use raw::RawClient;
 pub use recovery::{
-    InterruptedTransaction, OfflinePartition, RemainingReplica, SilentBroker, TransactionFate,
+    InterruptedTransaction, OfflinePartition, RemainingReplica, ReplacedReplica, SilentBroker,
+    TransactionFate,
 };
 pub use tls::{Tls, TlsProblem};
 pub use transaction::{

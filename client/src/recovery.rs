@@ -32,6 +32,8 @@ pub struct OfflinePartition {
     /// Those of them that are up, and whose replica is there but has failed. What is intact in a
     /// damaged one can be kept with `highwater-broker repair`.
     pub failed: Vec<u32>,
+    /// The failed replicas that rebuilds were replacing. After such a repair they can be kept too.
+    pub replaced: Vec<ReplacedReplica>,
     /// The replica that it can be recovered from; `None` if none is left.
     pub survivor: Option<RemainingReplica>,
     /// For an internal partition with the offsets of consumer groups: the ids of the groups in the
@@ -46,6 +48,9 @@ pub struct OfflinePartition {
     pub is_damaged: bool,
     /// Whether the remaining replica is an unfinished copy that was to replace one on its broker.
     pub is_being_rebuilt: bool,
+    /// Whether the remaining replica was stopped for a rebuild. Its groups and transactions are not
+    /// known then.
+    pub is_stopped: bool,
     /// The transactions that are open in the remaining replica.
     pub transactions: Vec<InterruptedTransaction>,
     /// The request that recovers it.
@@ -64,6 +69,16 @@ pub struct RemainingReplica {
     /// The offset after the last record that it knows to be committed. Records between this and the
     /// log end are kept.
     pub high_watermark: u64,
+}
+
+/// A failed replica that was stopped for a rebuild.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReplacedReplica {
+    /// Its broker.
+    pub broker: u32,
+    /// The id of its log, for `highwater-broker repair --log`.
+    pub log: u64,
 }
 
 /// A broker from which no other broker receives heartbeats.
@@ -220,12 +235,15 @@ fn election(known: &[Report<'_>]) -> Election {
         let is_removed = is_placed && !is_new && !voters.is_empty() && !voters.contains(broker);
         let standing = if !state.failure.is_empty() {
             Standing::Failed
-        } else if state.is_voter || is_removed || !is_placed {
+        } else if state.is_voter || state.has_stale_voters || is_removed || !is_placed {
             Standing::Votes
         } else {
             Standing::Rebuilding
         };
-        if standing == Standing::Votes && (is_placed || state.is_voter) && !voters.is_empty() {
+        if state.has_stale_voters {
+            election.voters.push(Vec::new());
+        } else if standing == Standing::Votes && (is_placed || state.is_voter) && !voters.is_empty()
+        {
             election.voters.push(voters.clone());
         }
         if standing == Standing::Votes && at.leaderless_ms > 0 {
@@ -240,35 +258,70 @@ fn election(known: &[Report<'_>]) -> Election {
     election
 }
 
+/// A replica that a recovery could keep.
+#[derive(Clone, Copy)]
+struct Candidate<'a> {
+    broker: u32,
+    kind: Kind,
+    state: &'a v1::ReplicaState,
+    report: &'a v1::LeaderlessPartition,
+}
+
+/// Among replicas that hold the same, an earlier kind is kept.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    /// A placed voter, or one that a move has just removed: that is whole up to that entry.
+    Placed,
+    /// One that a move or a rebuild adds.
+    Added,
+    /// One that was stopped for a rebuild.
+    Replaced,
+}
+
+/// The replicas that have not failed, by kind and then in the order of the placement.
+fn candidates<'a>(election: &Election, known: &[Report<'a>]) -> Vec<Candidate<'a>> {
+    let place = |broker| election.replicas.iter().position(|at| *at == broker);
+    let mut all = Vec::new();
+    for &(broker, report) in known {
+        let kind = match place(broker).is_some() && election.standing(broker) == Standing::Votes {
+            true => Kind::Placed,
+            false => Kind::Added,
+        };
+        for (kind, state) in [(kind, &report.replica), (Kind::Replaced, &report.replaced)] {
+            let state = state.as_ref().filter(|it| it.failure.is_empty());
+            let state = state.filter(|it| kind == Kind::Placed || it.last_index > 0);
+            all.extend(state.map(|state| Candidate {
+                broker,
+                kind,
+                state,
+                report,
+            }));
+        }
+    }
+    all.sort_by_key(|it| (it.kind, place(it.broker)));
+    all
+}
+
 fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePartition> {
     let (election, (_, placed)) = (election(known), known.first()?);
     let Outlook::NoQuorum(lack) = election.outlook() else {
         return None;
     };
     let replicas = election.replicas.clone();
-    let votes = |broker: &u32| election.standing(*broker) == Standing::Votes;
-    // Also those that a move has just removed: they are whole up to that entry.
-    let well = replicas.iter().filter(|broker| votes(broker));
-    let well = well.filter_map(|broker| {
-        let (_, at) = known.iter().find(|(by, _)| by == broker)?;
-        Some((*broker, *at, at.replica.as_ref()?))
-    });
-    let well: Vec<_> = well.collect();
-    let added = known.iter().filter_map(|(broker, at)| {
-        let state = at.replica.as_ref().filter(|it| it.last_index > 0)?;
-        let is_new = !(replicas.contains(broker) && votes(broker));
-        (is_new && state.failure.is_empty()).then_some((*broker, *at, state))
-    });
-    let end = |state: &v1::ReplicaState| (state.last_term, state.last_index);
-    // Among replicas with the same end an undamaged one wins, and then the preferred broker. Those
-    // that a move or a rebuild adds come last.
-    let rank = |state: &v1::ReplicaState| (end(state), !state.is_damaged);
-    let all = well.iter().copied().chain(added);
-    let best = all.rev().max_by_key(|(.., state)| rank(state));
-    let is_damaged = best.is_some_and(|(.., state)| state.is_damaged);
-    let newest = best.map(|(.., state)| end(state));
+    let all = candidates(&election, known);
+    let well = Vec::from_iter(all.iter().copied().filter(|it| it.kind == Kind::Placed));
+    // Among replicas with the same end an undamaged one wins, and then the first.
+    let rank = |it: &Candidate<'_>| {
+        (
+            it.state.last_term,
+            it.state.last_index,
+            !it.state.is_damaged,
+        )
+    };
+    let best = all.into_iter().rev().max_by_key(rank);
+    let is_damaged = best.is_some_and(|it| it.state.is_damaged);
     let mut lost = replicas.clone();
-    lost.retain(|at| well.iter().chain(&best).all(|(broker, ..)| broker != at));
+    lost.retain(|at| well.iter().chain(&best).all(|it| it.broker != *at));
     // A new replica that does not answer may hold more than any other, with or without a vote.
     let unheard = known.iter().flat_map(|(_, at)| &at.silent);
     let mut new = BTreeSet::from_iter(unheard.map(|it| it.broker_id));
@@ -276,34 +329,38 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
     new.extend(lack.missing.keys());
     lost.extend(new.into_iter().filter(|at| !replicas.contains(at)));
     // Half of the replicas have a member in every majority.
-    let whole = well.iter().filter(|(.., state)| !state.has_lost_cache);
+    let whole = well.iter().filter(|it| !it.state.has_lost_cache);
+    let newest = best.map(|it| it.state.last_term);
     let is_lossless = !is_damaged
         && whole.count() * 2 >= replicas.len()
-        && well.iter().any(|(.., state)| {
-            state.is_placement_binding && newest.is_some_and(|(term, _)| term == state.last_term)
-        });
+        && (well.iter())
+            .any(|it| it.state.is_placement_binding && newest == Some(it.state.last_term));
     let request = v1::RecoverPartitionRequest {
         partition: placed.partition.clone(),
         epoch: placed.epoch,
-        replica_id: best.map_or(0, |(.., state)| state.replica_id),
+        replica_id: best.map_or(0, |it| it.state.replica_id),
         lost_broker_ids: lost.clone(),
-        log_end_offset: best.map_or(0, |(.., state)| state.log_end_offset),
+        log_end_offset: best.map_or(0, |it| it.state.log_end_offset),
     };
-    let left = best.map(|(_, at, _)| at);
+    let is_stopped = best.is_some_and(|it| it.kind == Kind::Replaced);
+    let left = best.filter(|_| !is_stopped).map(|it| it.report);
     let transactions = left.into_iter().flat_map(|at| &at.transactions);
+    let is_copy = |it: Candidate<'_>| it.kind == Kind::Added && replicas.contains(&it.broker);
     Some(OfflinePartition {
         topic: key.topic.to_string(),
         partition: key.partition,
         silent: silent(&lost, known),
         failed: failed(&lost, known),
+        replaced: replaced(known),
         groups: left.map_or_else(Vec::new, |at| at.group_ids.clone()),
         group_count: left.map_or(0, |at| at.group_count),
         is_lossless,
         is_damaged,
-        is_being_rebuilt: best.is_some_and(|(at, ..)| replicas.contains(&at) && !votes(&at)),
+        is_being_rebuilt: best.is_some_and(is_copy),
+        is_stopped,
         transactions: transactions.map(Into::into).collect(),
         lost,
-        survivor: best.map(|(broker, _, state)| RemainingReplica {
+        survivor: best.map(|Candidate { broker, state, .. }| RemainingReplica {
             broker,
             log_start_offset: state.log_start_offset,
             log_end_offset: state.log_end_offset,
@@ -312,6 +369,18 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
         replicas,
         request,
     })
+}
+
+/// The failed replicas that rebuilds were replacing.
+fn replaced(known: &[Report<'_>]) -> Vec<ReplacedReplica> {
+    let of_broker = |(broker, at): &Report<'_>| {
+        let state = at.replaced.as_ref().filter(|it| !it.failure.is_empty())?;
+        Some(ReplacedReplica {
+            broker: *broker,
+            log: state.replica_id,
+        })
+    };
+    known.iter().filter_map(of_broker).collect()
 }
 
 /// The lost brokers that report a failure of their own replica.
@@ -339,355 +408,4 @@ fn silent(lost: &[u32], known: &[Report<'_>]) -> Vec<SilentBroker> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// What brokers say of partition 0 of topic `t` on these brokers.
-    fn answers(placed: &[u32], states: &[(u32, Option<v1::ReplicaState>)]) -> Vec<Answer> {
-        let described = |replica| v1::LeaderlessPartition {
-            partition: Some(v1::TopicPartition {
-                topic: "t".to_owned(),
-                ..v1::TopicPartition::default()
-            }),
-            epoch: 3,
-            replica_broker_ids: placed.to_vec(),
-            replica,
-            ..v1::LeaderlessPartition::default()
-        };
-        let answer = |(broker, replica): &(u32, Option<v1::ReplicaState>)| {
-            let partitions = vec![described(replica.clone())];
-            (*broker, v1::DescribeLeaderlessResponse { partitions })
-        };
-        states.iter().map(answer).collect()
-    }
-
-    fn holds(last_term: u64, last_index: u64) -> Option<v1::ReplicaState> {
-        Some(v1::ReplicaState {
-            replica_id: 10 * last_term + last_index,
-            is_voter: true,
-            last_term,
-            last_index,
-            log_end_offset: last_index * 100,
-            high_watermark: last_index * 90,
-            ..v1::ReplicaState::default()
-        })
-    }
-
-    fn survivor(answers: &[Answer]) -> Option<(u32, Vec<u32>)> {
-        let mut planned = plan(answers);
-        assert!(planned.len() <= 1);
-        let lost = planned.pop()?;
-        Some((lost.survivor.map_or(0, |at| at.broker), lost.lost))
-    }
-
-    #[test]
-    fn the_highest_term_and_then_the_highest_index_wins() {
-        let placed = [1, 2, 3, 4, 5];
-        let states = [(1, holds(3, 90)), (2, holds(4, 20))];
-        assert_eq!(
-            survivor(&answers(&placed, &states)),
-            Some((2, vec![3, 4, 5]))
-        );
-        let states = [(1, holds(4, 21)), (2, holds(4, 20))];
-        assert_eq!(
-            survivor(&answers(&placed, &states)),
-            Some((1, vec![3, 4, 5]))
-        );
-        let states = [(4, holds(4, 20)), (2, holds(4, 20))];
-        assert_eq!(
-            survivor(&answers(&placed, &states)),
-            Some((2, vec![1, 3, 5]))
-        );
-    }
-
-    #[test]
-    fn a_failed_replica_on_a_broker_that_is_up_is_told_from_one_that_is_gone() {
-        let damaged = holds(3, 9).map(|state| v1::ReplicaState {
-            failure: "a segment is missing".to_owned(),
-            ..state
-        });
-        let planned = plan(&answers(&[1, 2], &[(1, damaged)]));
-        assert_eq!(planned[0].survivor, None);
-        assert_eq!(planned[0].lost, [1, 2]);
-        assert_eq!(planned[0].failed, [1]);
-    }
-
-    #[test]
-    fn a_majority_that_is_left_gives_up_nothing() {
-        let states = [(1, holds(3, 9)), (2, holds(3, 8))];
-        assert_eq!(survivor(&answers(&[1, 2, 3], &states)), None);
-    }
-
-    #[test]
-    fn a_majority_that_lost_its_cache_continues_from_the_most_complete_with_a_loss() {
-        let unsure = |last_index| {
-            holds(3, last_index).map(|state| v1::ReplicaState {
-                has_lost_cache: true,
-                is_placement_binding: true,
-                ..state
-            })
-        };
-        let known = answers(&[1, 2, 3], &[(1, unsure(8)), (2, unsure(9))]);
-        assert_eq!(survivor(&known), Some((2, vec![3])));
-        assert!(!plan(&known)[0].is_lossless);
-    }
-
-    #[test]
-    fn a_move_needs_a_majority_of_the_new_voters_too() {
-        let promoted = holds(3, 9).map(|state| v1::ReplicaState {
-            voter_broker_ids: vec![1, 2],
-            ..state
-        });
-        let states = [(1, promoted), (2, holds(3, 8))];
-        assert_eq!(survivor(&answers(&[1], &states)), None);
-        assert_eq!(survivor(&answers(&[1], &states[..1])), Some((1, vec![2])));
-    }
-
-    #[test]
-    fn a_new_voter_that_is_ahead_is_kept() {
-        let stale = holds(3, 9).map(|state| v1::ReplicaState {
-            voter_broker_ids: vec![2, 3, 4],
-            ..state
-        });
-        let states = [(1, stale), (2, holds(4, 20))];
-        assert_eq!(survivor(&answers(&[1], &states)), Some((2, vec![3, 4])));
-    }
-
-    #[test]
-    fn a_replica_that_a_move_has_removed_is_not_taken_for_one_that_is_rebuilt() {
-        let state = |is_voter, last_index| {
-            holds(3, last_index).map(|state| v1::ReplicaState {
-                is_voter,
-                voter_broker_ids: vec![3, 4, 5],
-                ..state
-            })
-        };
-        let states = [
-            (1, state(false, 8)),
-            (2, state(false, 8)),
-            (5, state(true, 9)),
-        ];
-        let known = answers(&[1, 2, 3], &states);
-        assert_eq!(survivor(&known), Some((5, vec![3, 4])));
-        let why = elections(&known).pop_first().unwrap().1.why_stuck("t");
-        assert!(why.unwrap().contains("bring brokers 3, 4 back"));
-    }
-
-    #[test]
-    fn a_replica_that_a_move_has_removed_is_kept_if_the_one_that_stays_has_failed() {
-        let state = |last_index, failure: &str| {
-            holds(3, last_index).map(|state| v1::ReplicaState {
-                is_voter: !failure.is_empty(),
-                voter_broker_ids: vec![1],
-                failure: failure.to_owned(),
-                ..state
-            })
-        };
-        let states = [
-            (1, state(9, "the journal is damaged")),
-            (2, state(7, "")),
-            (3, state(8, "")),
-        ];
-        for (placed, kept) in [(&[1, 2, 3][..], 3), (&[1, 2], 2)] {
-            let known = answers(placed, &states[..placed.len()]);
-            assert_eq!(survivor(&known), Some((kept, vec![1])));
-            assert!(!plan(&known)[0].is_lossless);
-        }
-    }
-
-    #[test]
-    fn a_replica_that_a_move_adds_is_kept_if_it_has_the_most() {
-        let state = |last_index, failure: &str| {
-            holds(3, last_index).map(|state| v1::ReplicaState {
-                is_voter: !failure.is_empty(),
-                voter_broker_ids: vec![1],
-                failure: failure.to_owned(),
-                is_placement_binding: true,
-                ..state
-            })
-        };
-        let (damaged, added) = (|end| (1, state(end, "zeros")), |end| (2, state(end, "")));
-        for (states, kept) in [
-            (vec![damaged(7), added(9), (3, state(8, ""))], 2),
-            (vec![damaged(9), added(9)], 2),
-            (vec![added(9)], 2),
-            (vec![damaged(9), added(8)], 2),
-            (vec![added(0)], 0),
-            (vec![(2, state(9, "zeros"))], 0),
-        ] {
-            let known = answers(&[1], &states);
-            assert_eq!(survivor(&known), Some((kept, vec![1])), "{states:?}");
-            assert!(!plan(&known)[0].is_lossless);
-        }
-        for (end, kept) in [(8, 3), (9, 3), (10, 2)] {
-            let known = answers(&[3, 4, 5], &[added(end), (3, holds(3, 9))]);
-            assert_eq!(survivor(&known), Some((kept, vec![4, 5])));
-        }
-    }
-
-    #[test]
-    fn a_new_replica_that_does_not_answer_is_waited_for_whatever_is_left() {
-        for (placed, state, kept) in [
-            (&[1][..], holds(3, 9), 2),
-            (&[1, 2], holds(3, 9), 2),
-            (&[1], None, 0),
-        ] {
-            let mut known = answers(placed, &[(2, state)]);
-            known[0].1.partitions[0].silent = Vec::from([1, 3].map(|broker_id| v1::SilentBroker {
-                broker_id,
-                lost_after_ms: 60_000,
-                ..v1::SilentBroker::default()
-            }));
-            assert_eq!(survivor(&known), Some((kept, vec![1, 3])));
-            assert_eq!(plan(&known)[0].silent[1].lost_in, Duration::from_secs(60));
-        }
-    }
-
-    #[test]
-    fn a_replica_that_is_being_rebuilt_is_kept_if_it_has_the_most() {
-        let rebuilt = |end| {
-            let is_voter = false;
-            let state = holds(3, end).map(|state| v1::ReplicaState { is_voter, ..state });
-            (3, state)
-        };
-        for (states, kept, lost) in [
-            (vec![rebuilt(5)], 3, vec![1, 2]),
-            (vec![rebuilt(0)], 0, vec![1, 2, 3]),
-            (vec![(2, holds(3, 4)), rebuilt(5)], 3, vec![1]),
-            (vec![(2, holds(3, 5)), rebuilt(5)], 2, vec![1, 3]),
-        ] {
-            let known = answers(&[1, 2, 3], &states);
-            assert_eq!(survivor(&known), Some((kept, lost)));
-            assert_eq!(plan(&known)[0].is_being_rebuilt, kept == 3);
-        }
-    }
-
-    #[test]
-    fn what_one_holder_knows_to_be_led_is_led() {
-        let mut known = answers(&[1, 2, 3], &[(1, holds(3, 9))]);
-        known.push((2, v1::DescribeLeaderlessResponse::default()));
-        assert_eq!(survivor(&known), None);
-        known[1].0 = 4;
-        assert_eq!(survivor(&known), Some((1, vec![2, 3])));
-    }
-
-    #[test]
-    fn a_holder_that_has_missed_a_move_is_waited_for_unless_its_replica_has_failed() {
-        for (failure, is_stuck) in [("", false), ("the data directory failed", true)] {
-            let old = holds(3, 9).map(|state| v1::ReplicaState {
-                failure: failure.to_owned(),
-                ..state
-            });
-            let mut known = answers(&[4], &[(1, Some(v1::ReplicaState::default())), (4, old)]);
-            known[1].1.partitions[0].epoch -= 1;
-            let found = elections(&known).values().any(Election::is_stuck);
-            assert_eq!(found, is_stuck, "{failure}");
-        }
-    }
-
-    #[test]
-    fn a_replica_of_no_use_is_lost_though_its_broker_answers() {
-        let damaged = holds(9, 9).map(|state| v1::ReplicaState {
-            failure: "a bit flipped".to_owned(),
-            ..state
-        });
-        let learner = holds(3, 7).map(|state| v1::ReplicaState {
-            is_voter: false,
-            ..state
-        });
-        let states = [(1, damaged), (2, holds(3, 8)), (3, learner)];
-        assert_eq!(
-            survivor(&answers(&[1, 2, 3], &states)),
-            Some((2, vec![1, 3]))
-        );
-    }
-
-    #[test]
-    fn no_loss_is_claimed_only_where_every_majority_has_a_remaining_replica() {
-        let state = |is_placement_binding, voters: &[u32]| {
-            holds(3, 9).map(|state| v1::ReplicaState {
-                is_placement_binding,
-                voter_broker_ids: voters.to_vec(),
-                ..state
-            })
-        };
-        let is_lossless = |placed: &[u32], states: &[(u32, Option<v1::ReplicaState>)]| {
-            plan(&answers(placed, states))[0].is_lossless
-        };
-        assert!(is_lossless(&[1, 2], &[(1, state(true, &[1, 2]))]));
-        assert!(!is_lossless(&[1, 2, 3], &[(1, state(true, &[1, 2, 3]))]));
-        // The new voters of a move may have gone on alone, unless its last leader knows better.
-        let moved = |knows| [(1, state(knows, &[1, 4, 5])), (2, state(false, &[1, 4, 5]))];
-        assert!(is_lossless(&[1, 2, 3], &moved(true)));
-        assert!(!is_lossless(&[1, 2, 3], &moved(false)));
-    }
-
-    #[test]
-    fn a_damaged_replica_is_kept_only_if_none_with_its_end_is_whole_and_then_with_a_loss() {
-        let state = |last_index, is_damaged| {
-            holds(3, last_index).map(|state| v1::ReplicaState {
-                is_damaged,
-                is_placement_binding: true,
-                voter_broker_ids: vec![1, 4, 5],
-                ..state
-            })
-        };
-        let kept = |first, second| {
-            let states = [(1, first), (2, second), (3, state(8, false))];
-            let lost = plan(&answers(&[1, 2, 3], &states)).remove(0);
-            (
-                lost.survivor.unwrap().broker,
-                lost.is_damaged,
-                lost.is_lossless,
-            )
-        };
-        assert_eq!(kept(state(9, false), state(9, false)), (1, false, true));
-        assert_eq!(kept(state(9, true), state(9, false)), (2, false, true));
-        assert_eq!(kept(state(9, true), state(9, true)), (1, true, false));
-        assert_eq!(kept(state(9, true), state(8, false)), (1, true, false));
-    }
-
-    #[test]
-    fn where_nothing_is_left_there_is_nothing_to_begin_with() {
-        let states = [(9, None)];
-        assert_eq!(survivor(&answers(&[1, 2], &states)), Some((0, vec![1, 2])));
-    }
-
-    #[test]
-    fn a_broker_that_knows_older_replicas_is_not_asked() {
-        let mut known = answers(&[1, 2, 3], &[(1, holds(3, 8)), (2, holds(9, 9))]);
-        known[1].1.partitions[0].epoch = 2;
-        known[1].0 = 9;
-        assert_eq!(survivor(&known), Some((1, vec![2, 3])));
-        let planned = plan(&known);
-        assert_eq!(planned[0].request.epoch, 3);
-        assert_eq!(planned[0].request.log_end_offset, 800);
-    }
-
-    #[test]
-    fn who_heard_a_silent_broker_last_says_how_long_it_still_has() {
-        let states = [(1, holds(3, 8)), (2, holds(3, 7))];
-        let mut known = answers(&[1, 2, 3, 4, 5], &states);
-        let silent = |broker_id, silent_ms| v1::SilentBroker {
-            broker_id,
-            silent_ms,
-            lost_after_ms: 60_000,
-        };
-        known[0].1.partitions[0].silent = vec![silent(4, 90_000), silent(5, 70_000)];
-        known[1].1.partitions[0].silent = vec![silent(1, 3_000), silent(4, 20_000)];
-        // Broker 3 answers: that its replica is of no use is known, not guessed.
-        known.push((3, v1::DescribeLeaderlessResponse::default()));
-        known[2].1.partitions = answers(&[1, 2, 3, 4, 5], &[(3, None)])[0]
-            .1
-            .partitions
-            .clone();
-        known[0].1.partitions[0].silent.push(silent(3, 0));
-        let planned = plan(&known);
-        let left: Vec<_> = planned[0]
-            .silent
-            .iter()
-            .map(|at| (at.broker, at.lost_in.as_secs()))
-            .collect();
-        assert_eq!(left, [(4, 40), (5, 0)]);
-    }
-}
+mod tests;

@@ -9919,6 +9919,10 @@ pub struct LeaderlessPartition {
     /// The transactions that are open at the end of that replica's log, if they were asked for.
     #[prost(message, repeated, tag = "11")]
     pub transactions: ::prost::alloc::vec::Vec<InterruptedTransaction>,
+    /// The stopped replica that `replica` was to replace, if its data directory is not lost. It has no
+    /// vote, but can be kept unless it has a failure. `group_ids` and `transactions` are not its own.
+    #[prost(message, optional, tag = "12")]
+    pub replaced: ::core::option::Option<ReplicaState>,
 }
 /// A transaction that is open in a replica from which a partition could be recovered.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9992,6 +9996,10 @@ pub struct ReplicaState {
     /// Whether it knows of old entries that it cannot read. It votes all the same.
     #[prost(bool, tag = "16")]
     pub is_damaged: bool,
+    /// Whether it is the partition's only replica, but waits for the votes of others that its log
+    /// still names. Only a recovery gives it a leader.
+    #[prost(bool, tag = "17")]
+    pub has_stale_voters: bool,
 }
 /// Recovers a partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

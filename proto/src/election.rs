@@ -30,7 +30,8 @@ pub struct Election {
     /// Where the replicas are placed. An election needs a majority of them.
     pub replicas: Vec<u32>,
     /// The voters, according to each replica that says so. They differ from `replicas` once a move
-    /// has promoted its new ones, and an election then needs a majority of them too.
+    /// has promoted its new ones, and an election then needs a majority of them too. An empty list
+    /// is that of an only replica whose log names voters that the partition no longer has.
     pub voters: Vec<Vec<u32>>,
     /// The standing of each replica. One that is not listed is down.
     pub standings: BTreeMap<u32, Standing>,
@@ -57,7 +58,7 @@ pub enum Outlook {
 pub struct NoQuorum {
     /// The voters that do not vote.
     pub missing: BTreeMap<u32, Standing>,
-    /// How many voters there are.
+    /// How many voters there are; 0 if the partition no longer has those that its log names.
     pub voters: usize,
     /// Whether the placed replicas are a majority, and only the voters of a move are none.
     pub is_of_move: bool,
@@ -91,14 +92,14 @@ impl Election {
     pub fn outlook(&self) -> Outlook {
         let votes = |broker: u32| self.standing(broker) == Standing::Votes;
         let quorums = || std::iter::once(&self.replicas).chain(&self.voters);
-        let short = quorums().filter(|voters| !self.has_quorum(voters, votes));
-        let short: BTreeSet<u32> = short.flatten().copied().collect();
+        let short = Vec::from_iter(quorums().filter(|voters| !self.has_quorum(voters, votes)));
         if short.is_empty() {
             return match self.leaderless_for < PATIENCE {
                 true => Outlook::Electing,
                 false => Outlook::Overdue,
             };
         }
+        let short: BTreeSet<u32> = short.into_iter().flatten().copied().collect();
         let may_vote = |broker| votes(broker) || self.standing(broker) == Standing::Down;
         let remedy = if quorums().all(|voters| self.has_quorum(voters, may_vote)) {
             Remedy::Restart
@@ -116,7 +117,7 @@ impl Election {
         Outlook::NoQuorum(NoQuorum {
             missing: missing.collect(),
             voters: short.len(),
-            is_of_move: self.has_quorum(&self.replicas, votes),
+            is_of_move: !short.is_empty() && self.has_quorum(&self.replicas, votes),
             cache_lost: cache_lost.collect(),
             remedy,
         })
@@ -181,6 +182,11 @@ impl NoQuorum {
     /// The cause, in which `describe` words what is wrong with each missing replica.
     pub fn cause(&self, describe: impl Fn(u32, Standing) -> String) -> String {
         let (missing, voters) = (self.missing.len(), self.voters);
+        if voters == 0 {
+            return "no leader can be elected, because the log of its only replica still names \
+                    other voters, which the partition no longer has"
+                .to_owned();
+        }
         let verb = if missing == 1 { "is" } else { "are" };
         let what = match (self.is_of_move, voters) {
             (true, 1) => "the replica that its move has made a voter".to_owned(),
@@ -281,6 +287,15 @@ mod tests {
             assert_eq!(remedy(&election), expected, "{standings:?}");
             assert_eq!(election.is_stuck(), expected.is_some(), "{standings:?}");
         }
+    }
+
+    #[test]
+    fn an_only_replica_that_waits_for_removed_voters_needs_a_recovery() {
+        let mut election = election(1, &[Votes]);
+        election.voters.push(Vec::new());
+        assert_eq!(remedy(&election), Some(Remedy::Recover));
+        let why = election.why_stuck("t").unwrap();
+        assert!(why.contains("still names other voters"), "{why}");
     }
 
     #[test]

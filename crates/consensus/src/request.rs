@@ -90,6 +90,11 @@ impl FoundLog {
         Self(Arc::new(Mutex::new(Some(Box::new(log)))))
     }
 
+    /// Looks at it; `None` when a replica has it.
+    pub fn inspect<T>(&self, look: impl FnOnce(&RecoveredLog) -> T) -> Option<T> {
+        self.slot().as_deref().map(look)
+    }
+
     /// Takes it; `None` when a replica has it.
     pub(super) fn take(&self) -> Option<Box<RecoveredLog>> {
         self.slot().take()

@@ -15,7 +15,6 @@ use super::backup::BackupCommand;
 use super::balance::Disks;
 use super::group_configs::AlterGroupConfigs;
 use super::image::{Broker, BrokerState, Listener, Start};
-use super::partition::{Partition, ReplicaAssignment};
 
 /// A request to the active controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -392,15 +391,6 @@ pub struct RecoverPartition {
     pub log_end_offset: u64,
     /// The status of the replicas in `lost`, filled in by the controller. Callers leave this empty.
     pub traces: BTreeMap<BrokerId, Trace>,
-}
-
-impl RecoverPartition {
-    /// Whether `replica` remains: it is not lost, given up, or replaced by the survivor.
-    pub fn keeps(&self, partition: &Partition, replica: &ReplicaAssignment) -> bool {
-        let survivor = partition.everybody().find(|at| at.id == self.survivor);
-        let is_replaced = survivor.is_some_and(|it| it.broker == replica.broker && it != replica);
-        partition.keeps(replica, &self.lost) && !is_replaced
-    }
 }
 
 /// The status of a replica that would be abandoned.

@@ -96,6 +96,12 @@ impl Partition {
         self.adding().filter(is_there).chain(old).next()
     }
 
+    /// The replica on `broker` that is stopped for a new one there, unless its data is lost.
+    pub fn replaced_on(&self, broker: BrokerId) -> Option<&ReplicaAssignment> {
+        let old = self.replicas.iter().find(|at| at.broker == broker)?;
+        (!self.lost.contains(&old.id) && self.replica_on(broker) != Some(old)).then_some(old)
+    }
+
     /// The replicas that a reassignment adds.
     pub fn adding(&self) -> impl Iterator<Item = &ReplicaAssignment> {
         let target = self.reassignment.iter().flat_map(|moving| &moving.target);
@@ -205,6 +211,13 @@ impl Partition {
         lost: &BTreeSet<BrokerId>,
     ) -> bool {
         replicas.iter().filter(|at| self.keeps(at, lost)).count() * 2 > replicas.len()
+    }
+
+    /// The replicas that run on other brokers than the `lost` ones. Only they can still vote.
+    pub fn running_without(&self, lost: &BTreeSet<BrokerId>) -> BTreeSet<ReplicaId> {
+        let left = self.everybody().filter(|at| !lost.contains(&at.broker));
+        let running = left.filter_map(|at| self.replica_on(at.broker));
+        running.map(|at| at.id).collect()
     }
 
     /// The replicas that it has or will have.

@@ -123,9 +123,12 @@ impl PartitionFacts {
 /// The verdict if no replica can be read or queried.
 fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
     let count = facts.replicas.len();
+    let is_stuck = facts.election.as_ref().is_some_and(Election::is_stuck);
     match facts.leading().map(|leader| &leader.health) {
         // It has yet to notice that its majority is gone, or has failed without a successor.
-        _ if count > 1 && facts.election.as_ref().is_some_and(Election::is_stuck) => {}
+        _ if count > 1 && is_stuck => {}
+        // A sole replica counts as the leader before it is elected, even if it never is.
+        Some(ReplicaHealth::Leads | ReplicaHealth::Votes) if is_stuck => {}
         Some(ReplicaHealth::Leads | ReplicaHealth::Failed(_)) => return None,
         // A sole replica elects itself when it is first needed, unless a move has added voters.
         Some(ReplicaHealth::Votes) if count == 1 && facts.moving.is_none() => return None,

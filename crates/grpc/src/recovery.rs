@@ -71,6 +71,7 @@ fn leaderless_partition(partition: LeaderlessPartition) -> v1::LeaderlessPartiti
         epoch: partition.epoch,
         replica_broker_ids: broker_ids(&partition.replicas),
         replica: partition.replica.map(replica_state),
+        replaced: partition.replaced.map(replica_state),
         silent: silent.collect(),
         group_ids: partition.groups,
         group_count: count(partition.group_count),
@@ -115,5 +116,6 @@ fn replica_state(replica: RemainingReplica) -> v1::ReplicaState {
         is_placement_binding: replica.is_placement_binding,
         has_lost_cache: replica.has_lost_cache,
         is_damaged: replica.is_damaged,
+        has_stale_voters: replica.has_stale_voters,
     }
 }

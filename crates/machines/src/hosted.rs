@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use highwater_consensus::{
-    Acks, Answer, GroupId, RepairStep, ReplicaId, Reply, Request, ShardOperation, Shards,
+    Acks, Answer, FoundLog, GroupId, RepairStep, ReplicaId, Reply, Request, ShardOperation, Shards,
 };
 use highwater_controller::SharedMap;
 use highwater_coordinator::CoordinatorView;
@@ -183,6 +183,8 @@ pub struct HostedPartitions {
     coordinators: HashMap<PartitionIndex, HostedCoordinator>,
     /// Each lost local replica of a partition or coordinator, and the reason.
     lost: HashMap<TopicIdPartition, (ReplicaId, String)>,
+    /// The logs that the start has found of replicas which new ones are replacing.
+    replaced: HashMap<TopicIdPartition, FoundLog>,
 }
 
 #[derive(Clone, Debug)]
@@ -273,6 +275,7 @@ impl HostedPartitions {
         }
         (rest.coordinators).retain(|_, it| !topics.contains(&it.partition.topic.id));
         rest.lost.retain(|place, _| !topics.contains(&place.topic));
+        (rest.replaced).retain(|place, _| !topics.contains(&place.topic));
         rest
     }
 
@@ -329,6 +332,16 @@ impl HostedPartitions {
     ) {
         self.lost
             .insert(TopicIdPartition { topic, index }, (replica, reason));
+    }
+
+    /// Notes the log of the stopped replica that the one here replaces.
+    pub fn set_replaced(&mut self, topic: TopicId, index: PartitionIndex, log: FoundLog) {
+        self.replaced.insert(TopicIdPartition { topic, index }, log);
+    }
+
+    /// That log; `None` also if its replica has run in this process.
+    pub fn replaced(&self, topic: TopicId, index: PartitionIndex) -> Option<&FoundLog> {
+        self.replaced.get(&TopicIdPartition { topic, index })
     }
 
     /// Every partition, in no order, without the coordinators.

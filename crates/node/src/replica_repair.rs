@@ -64,6 +64,8 @@ struct Patient<'a> {
     partition: &'a Partition,
     replica: ReplicaId,
     failure: Failure,
+    /// Whether its log names other voters.
+    has_peers: bool,
 }
 
 impl ReplicaRepair {
@@ -283,13 +285,13 @@ impl ReplicaRepair {
     /// The failed local replicas.
     async fn patients<'a>(&self, image: &'a ClusterImage) -> Vec<Patient<'a>> {
         let hosted = self.hosted.load();
-        let mut failed: Vec<(TopicId, PartitionIndex, ReplicaId, Failure)> = Vec::new();
+        let mut failed: Vec<(TopicId, PartitionIndex, ReplicaId, Failure, bool)> = Vec::new();
         for (topic, index, replica, reason) in hosted.lost() {
             let failure = Failure {
                 failure_kind: FailureKind::Damaged,
                 reason: reason.to_owned(),
             };
-            failed.push((topic, index, replica, failure));
+            failed.push((topic, index, replica, failure, false));
         }
         let is_quarantined = |partition: &&Arc<HostedPartition>| {
             partition.shared.role() == PartitionRole::Quarantined
@@ -299,12 +301,14 @@ impl ReplicaRepair {
             if let Ok(Some(status)) = status
                 && let Some(failure) = status.failure
             {
-                failed.push((partition.topic.id, partition.index, status.replica, failure));
+                let (topic, replica) = (partition.topic.id, status.replica);
+                let has_peers = !status.members.is_sole_voter(replica);
+                failed.push((topic, partition.index, replica, failure, has_peers));
             }
         }
         let patients = failed
             .into_iter()
-            .filter_map(|(id, index, replica, failure)| {
+            .filter_map(|(id, index, replica, failure, has_peers)| {
                 let (topic, partition) = placed(image, id, index)?;
                 // The image may name its successor already.
                 let is_current = partition.replica_on(self.me)?.id == replica;
@@ -314,6 +318,7 @@ impl ReplicaRepair {
                     partition,
                     replica,
                     failure,
+                    has_peers,
                 })
             });
         patients.collect()
@@ -386,8 +391,9 @@ fn tell(
     };
     let log = LogId(patient.replica.0);
     let is_moving = patient.partition.adding().next().is_some();
-    // Until its recovery is durable, the log names the replicas that were given up.
-    let repair_command = &match is_moving || patient.partition.is_in_unclean_recovery() {
+    // An only replica names others until its recovery is durable, or if it has lost their removal.
+    let names_others = patient.has_peers || patient.partition.is_in_unclean_recovery();
+    let repair_command = &match is_moving || names_others {
         true => format!("{repair_command} --include-replicated --log {log}"),
         false => repair_command.to_owned(),
     };

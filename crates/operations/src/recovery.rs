@@ -1,5 +1,6 @@
 //! Inspection and unclean recovery of leaderless partitions.
 
+mod remaining;
 mod transactions;
 
 use std::sync::Arc;
@@ -9,17 +10,16 @@ use highwater_cluster::api_error;
 use highwater_cluster::peer::Peers;
 use highwater_cluster::{ControllerClient, Partitions, TransactionSteps};
 use highwater_config::Config;
-use highwater_consensus::ReplicaStatus;
 use highwater_controller::{
     self as controller, Command, Partition, RecoverPartition, ReplicaAssignment, Topic,
 };
-use highwater_machines::{self as replica, HostedPartition, unknown_topic};
+use highwater_machines::{self as replica, unknown_topic};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::audited;
 use highwater_partition::PartitionRole;
 use highwater_proto::election::Standing;
 use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId};
-use highwater_storage::Offset;
+pub use remaining::RemainingReplica;
 use tracing::warn;
 pub use transactions::{Fate, InterruptedTransaction};
 
@@ -54,6 +54,8 @@ pub struct LeaderlessPartition {
     pub replicas: Vec<BrokerId>,
     /// This broker's replica.
     pub replica: Option<RemainingReplica>,
+    /// The stopped one that it was to replace.
+    pub replaced: Option<RemainingReplica>,
     /// Brokers that may return with a replica.
     pub silent: Vec<SilentBroker>,
     /// The groups that it coordinates, if it is a coordinator, up to the limit of one response.
@@ -67,28 +69,6 @@ pub struct LeaderlessPartition {
     pub leaderless_for: Duration,
     /// The transactions that are open in that replica, once they are added.
     pub transactions: Vec<InterruptedTransaction>,
-}
-
-/// A replica from which a partition could be recovered.
-#[derive(Clone, Debug, Default)]
-pub struct RemainingReplica {
-    pub id: u64,
-    pub is_voter: bool,
-    /// The brokers of the voters, according to its own state.
-    pub voters: Vec<BrokerId>,
-    pub last_term: u64,
-    pub last_index: u64,
-    pub log_start: Offset,
-    pub log_end: Offset,
-    pub high_watermark: Offset,
-    /// Why its log cannot be used.
-    pub failure: Option<String>,
-    /// Whether it knows that every committed record is on a majority of the placed replicas.
-    pub is_placement_binding: bool,
-    /// Whether it may have lost records with the page cache.
-    pub has_lost_cache: bool,
-    /// Whether it knows of old entries that it cannot read.
-    pub is_damaged: bool,
 }
 
 /// A broker that no peer has heard from for a while.
@@ -120,7 +100,7 @@ impl Recovery {
                 continue;
             }
             for (index, partition) in topic.numbered() {
-                if self.is_leaderless(topic, index, partition) {
+                if self.is_leaderless(topic, index, partition).await {
                     partitions.push(self.describe(topic, index, partition).await);
                 }
             }
@@ -158,7 +138,7 @@ impl Recovery {
             let message = format!("topic {} has no partition {index}", topic.name);
             ApiError::new(Reason::UnknownTopicOrPartition, message)
         })?;
-        self.check(&recover, topic, partition)?;
+        self.check(&recover, topic, partition).await?;
         self.check_voters(&recover, topic, partition).await?;
         self.check_lost(&recover).await?;
         let told = recover.clone();
@@ -187,7 +167,15 @@ impl Recovery {
 
     /// Whether this broker cannot confirm that a partition has a leader. Leaders do not announce
     /// stepping down, so only the replicas that vote can; the others must not contradict them.
-    fn is_leaderless(&self, topic: &Topic, index: PartitionIndex, partition: &Partition) -> bool {
+    async fn is_leaderless(
+        &self,
+        topic: &Topic,
+        index: PartitionIndex,
+        partition: &Partition,
+    ) -> bool {
+        if self.is_stranded(topic, index, partition).await {
+            return true;
+        }
         let (me, hosted) = (self.partitions.me(), self.partitions.hosted.load());
         let election = self.partitions.election(topic.id, index, partition);
         let is_new = partition.adding().any(|new| new.broker == me);
@@ -244,6 +232,7 @@ impl Recovery {
             epoch: partition.epoch,
             replicas: replica_brokers(partition),
             replica,
+            replaced: self.replaced(topic, index, partition),
             silent: self.silent(partition),
             groups,
             group_count,
@@ -252,66 +241,6 @@ impl Recovery {
             leaderless_for: election.leaderless_for,
             transactions: Vec::new(),
         }
-    }
-
-    /// What the replica here holds.
-    async fn remaining(
-        &self,
-        here: &HostedPartition,
-        partition: &Partition,
-    ) -> Option<RemainingReplica> {
-        let status: ReplicaStatus = here.shards.status(here.group).await.ok()??;
-        let votes = |at: &&ReplicaAssignment| status.members.voters.contains(&at.id);
-        let voters = partition.everybody().filter(votes).map(|at| at.broker);
-        Some(RemainingReplica {
-            id: status.replica.0,
-            voters: voters.collect(),
-            is_voter: status.members.votes(status.replica),
-            last_term: status.last_term.0,
-            last_index: status.last.0,
-            log_start: here.shared.log_start(),
-            log_end: status.next_offset,
-            high_watermark: here.shared.high_watermark(),
-            has_lost_cache: here.reader.lost_tail().is_some(),
-            is_damaged: !here.reader.damaged_ranges().is_empty(),
-            // A cached log may have lost its last committed records with the power.
-            is_placement_binding: !here.shared.config().write_caching
-                && self.is_placement_binding(partition, &status),
-            failure: status.failure.map(|failure| failure.reason),
-        })
-    }
-
-    /// The new voters of a move commit without the old ones only once a leader has committed the
-    /// end of the joint configuration, which needs an entry of its term on a majority of the old
-    /// ones. So the leader of the last term that those have seen knows whether that has happened,
-    /// unless it has restarted.
-    fn is_placement_binding(&self, partition: &Partition, status: &ReplicaStatus) -> bool {
-        let announced = self.partitions.leaders.table.get(partition.group);
-        let led_last = announced.is_some_and(|leader| {
-            (leader.replica, leader.term) == (status.replica, status.last_term)
-        });
-        let members = &status.members;
-        let deciding = match members.outgoing.is_empty() {
-            true => &members.voters,
-            false => &members.outgoing,
-        };
-        let are_placed = deciding.len() == partition.replicas.len()
-            && partition
-                .replicas
-                .iter()
-                .all(|at| deciding.contains(&at.id));
-        partition.reassignment.is_none()
-            || led_last && are_placed && status.applied >= status.commit
-    }
-
-    /// The local replica, treated as empty, if a coordinator is to restart from scratch.
-    fn beginner(&self, topic: &Topic, partition: &Partition) -> Option<RemainingReplica> {
-        let beginner = self.partitions.cluster.image().beginner(topic, partition)?;
-        (beginner.broker == self.partitions.me()).then(|| RemainingReplica {
-            id: beginner.id.0,
-            is_voter: true,
-            ..RemainingReplica::default()
-        })
     }
 
     /// The brokers that may return with a replica of a partition.
@@ -335,7 +264,7 @@ impl Recovery {
 
     /// Checks that this broker holds the replica to recover from and that the partition is
     /// leaderless.
-    fn check(
+    async fn check(
         &self,
         recover: &RecoverPartition,
         topic: &Topic,
@@ -345,15 +274,17 @@ impl Recovery {
         let beginner = image.beginner(topic, partition);
         let beginner = beginner.filter(|at| at.broker == self.partitions.me());
         let survivor = partition.replica_on(self.partitions.me()).copied();
-        let survivor = survivor.or(beginner);
-        if survivor.is_none_or(|survivor| survivor.id != recover.survivor) {
+        let running = survivor.or(beginner).map(|it| it.id.0);
+        let replaced = self.replaced(topic, index, partition);
+        let replaced = replaced.filter(|it| it.failure.is_none()).map(|it| it.id);
+        if ![running, replaced].contains(&Some(recover.survivor.0)) {
             let message = format!(
                 "replica {} is not on this broker: ask the broker that holds it",
                 recover.survivor.0
             );
             return Err(ApiError::new(Reason::InvalidRequest, message));
         }
-        if !self.is_leaderless(topic, index, partition) {
+        if !self.is_leaderless(topic, index, partition).await {
             let message = format!(
                 "partition {index} of topic {} has a leader, so it needs no recovery",
                 topic.name
@@ -366,7 +297,8 @@ impl Recovery {
     /// Checks what the controller cannot know if a majority of the placed replicas remains: that a
     /// reassigned partition lacks a majority of the voters that it has now, as its new replicas
     /// count only once they are promoted, or that a cached one elects nobody. The first also if a
-    /// new replica is to be kept: the new ones may be about to elect a leader.
+    /// new replica is to be kept: the new ones may be about to elect a leader. And for an only
+    /// replica, that its log names other voters.
     async fn check_voters(
         &self,
         recover: &RecoverPartition,
@@ -374,8 +306,9 @@ impl Recovery {
         partition: &Partition,
     ) -> Result<(), ApiError> {
         let index = recover.partition;
-        let is_in_doubt = (partition.reassignment.is_some() || topic.config.write_caching)
-            && partition.keeps_majority(&partition.replicas, &recover.lost)
+        let is_in_doubt = partition.keeps_majority(&partition.replicas, &recover.lost)
+            && (partition.reassignment.is_some() || topic.config.write_caching)
+            || partition.everybody().count() == 1
             || partition.adding().any(|at| at.id == recover.survivor);
         let here = self
             .partitions
@@ -386,10 +319,7 @@ impl Recovery {
         let Some(here) = here.filter(|_| is_in_doubt) else {
             return Ok(());
         };
-        let kept = partition
-            .everybody()
-            .filter(|at| recover.keeps(partition, at));
-        let kept: Vec<_> = kept.map(|at| at.id).collect();
+        let kept = partition.running_without(&recover.lost);
         let election = self.partitions.election(topic.id, index, partition);
         if topic.config.write_caching && election.is_some_and(|election| election.is_stuck()) {
             return Ok(());

@@ -10,7 +10,7 @@ use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::metrics;
 use highwater_partition::PartitionRole;
 use highwater_proto::{ApiError, PartitionIndex, Reason};
-use highwater_storage::{LogId, Offset, RaftIndex};
+use highwater_storage::{LogId, LogReader, Offset, RaftIndex};
 
 /// How long one call reads, far below the time limit of any client.
 const CALL_TIME: Duration = Duration::from_secs(1);
@@ -58,13 +58,13 @@ impl Scrubbing {
     ) -> Result<Scrubbed, ApiError> {
         caller.may(Permission::Alter, Resource::Cluster)?;
         let mut replicas = self.replicas(topic, partition)?;
-        replicas.retain(|here| here.reader.id() >= position.0);
+        replicas.retain(|(_, reader)| reader.id() >= position.0);
         let (began, mut done) = (Instant::now(), Scrubbed::default());
-        for here in replicas {
-            let log = here.reader.id();
+        for (here, reader) in replicas {
+            let log = reader.id();
             let from = if log == position.0 { position.1.0 } else { 0 };
-            let mut scrub = here.reader.scrub(RaftIndex(from));
-            note_damage(&here, &mut done.damaged);
+            let mut scrub = reader.scrub(RaftIndex(from));
+            note_damage(&here, &reader, &mut done.damaged);
             while let Some(index) = scrub.position() {
                 let is_enough = began.elapsed() >= CALL_TIME || done.damaged.len() >= ENOUGH_RANGES;
                 if is_enough && done.read_bytes > 0 {
@@ -79,7 +79,7 @@ impl Scrubbing {
                 self.metrics.read_bytes.inc_by(bytes);
                 done.read_bytes += bytes;
                 // A repair may end the damage before this call does.
-                note_damage(&here, &mut done.damaged);
+                note_damage(&here, &reader, &mut done.damaged);
             }
             done.replica_count += 1;
         }
@@ -89,12 +89,13 @@ impl Scrubbing {
         Ok(done)
     }
 
-    /// The replicas here that a request names, by their ids.
+    /// The logs here that a request names, by their ids. For one partition, that is also the log
+    /// that a rebuild replaces: a recovery may keep it.
     fn replicas(
         &self,
         name: &str,
         partition: Option<PartitionIndex>,
-    ) -> Result<Vec<Arc<HostedPartition>>, ApiError> {
+    ) -> Result<Vec<(Arc<HostedPartition>, LogReader)>, ApiError> {
         if name.is_empty() && partition.is_some() {
             let message = "a partition is given without a topic: name the topic";
             return Err(ApiError::new(Reason::InvalidRequest, message));
@@ -108,18 +109,25 @@ impl Scrubbing {
                 return Err(ApiError::new(Reason::UnknownTopicOrPartition, message));
             }
         }
-        let mut replicas: Vec<_> = self.partitions.hosted.load().replicas().cloned().collect();
-        replicas.retain(|here| {
+        let hosted = self.partitions.hosted.load();
+        let named = hosted.replicas().filter(|here| {
             (name.is_empty() || here.topic.name == name)
                 && partition.is_none_or(|index| here.index == index)
         });
-        replicas.sort_by_key(|here| here.reader.id());
-        Ok(replicas)
+        let mut logs = Vec::new();
+        for here in named {
+            let replaced = partition.and_then(|index| hosted.replaced(here.topic.id, index));
+            let replaced = replaced.and_then(|found| found.inspect(|it| it.log.reader()));
+            let readers = replaced.into_iter().chain([here.reader.clone()]);
+            logs.extend(readers.map(|reader| (Arc::clone(here), reader)));
+        }
+        logs.sort_by_key(|(_, reader)| reader.id());
+        Ok(logs)
     }
 }
 
-/// Adds the damage that is known of a replica.
-fn note_damage(here: &HostedPartition, damaged: &mut Vec<DamagedOffsets>) {
+/// Adds the damage that is known of a log of a partition.
+fn note_damage(here: &HostedPartition, reader: &LogReader, damaged: &mut Vec<DamagedOffsets>) {
     let mut note = |offsets, reason: &str| {
         let found = DamagedOffsets {
             topic: here.topic.name.clone(),
@@ -131,7 +139,7 @@ fn note_damage(here: &HostedPartition, damaged: &mut Vec<DamagedOffsets>) {
             damaged.push(found);
         }
     };
-    let ranges = here.reader.damaged_ranges();
+    let ranges = reader.damaged_ranges();
     for range in &ranges {
         let missing = range.missing;
         note(missing.from_offset..missing.to_offset, &range.reason);

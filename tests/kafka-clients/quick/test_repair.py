@@ -11,37 +11,24 @@ import pytest
 from confluent_kafka import KafkaException, Producer
 
 from harness.brokers import Highwater, binary
+from harness.damage import (
+    are_zeros_noticed,
+    committed,
+    damage,
+    is_stored,
+    lose_last_checkpoint,
+    overwrite,
+    repair,
+    segment_with,
+    zero_from,
+    zero_journal_from,
+)
 from harness.processes import TIMEOUT_S, attempt, require, run, wait_for
 from harness.rdkafka import Client
 
 # The start of an abort marker's record, up to the length of its value.
 ABORT_MARKER = bytes.fromhex("20 00 00 00 08 00000000 0c")
 FRAME = b"HWF1"
-
-
-def committed(broker: Highwater) -> list[str]:
-    require("kcat")
-    return run("kcat", "-b", broker.bootstrap, "-m", TIMEOUT_S, "-C", "-e", "-t", "t").split()
-
-
-def repair(folder: Path, *more: str) -> str:
-    arguments = ["repair", "--data-dir", folder / "data-1", "--accept-loss", "--yes", *more]
-    return run(binary("highwater-broker"), *arguments)
-
-
-def damage(folder: Path, content: bytes, place: Callable[[bytes], slice] | None = None) -> str:
-    """Overwrites a part of broker 1's segment that holds `content`. Returns the id of its log."""
-    # Opening the directory moves the entries out of the journal.
-    repair(folder)
-    return overwrite(folder, content, place)
-
-
-def overwrite(folder: Path, content: bytes, place: Callable[[bytes], slice] | None = None) -> str:
-    [segment] = [it for it in folder.glob("data-1/**/*.segment") if content in it.read_bytes()]
-    data = segment.read_bytes()
-    part = place(data) if place else slice(data.index(content), data.index(content) + 1)
-    segment.write_bytes(data[: part.start] + b"!" * len(data[part]) + data[part.stop :])
-    return segment.parent.name.split("-")[-1]
 
 
 def between(data: bytes, before: bytes, after: bytes) -> slice:
@@ -105,11 +92,6 @@ def test_a_replica_that_no_checkpoint_knows_keeps_a_log_from_being_repaired(tmp_
         assert "it has other replicas" in shown.stdout
 
 
-def segment_with(data: Path, content: bytes) -> Path:
-    [segment] = [it for it in data.glob("topics/**/*.segment") if content in it.read_bytes()]
-    return segment
-
-
 def lose_creation(data: Path, content: bytes) -> Path:
     """Damages the journal where it creates the log with `content`. Returns its directory."""
     directory = segment_with(data, content).parent
@@ -117,11 +99,6 @@ def lose_creation(data: Path, content: bytes) -> Path:
     for file in (data / "journal").iterdir():
         file.write_bytes(file.read_bytes().replace(name, b"!" * len(name)))
     return directory
-
-
-def lose_last_checkpoint(data: Path) -> None:
-    """The one that ends a move to a single replica."""
-    max(data.glob("checkpoint/*.checkpoint")).write_bytes(b"!")
 
 
 @pytest.mark.parametrize("lost", ["first", "second"])
@@ -211,31 +188,6 @@ def test_a_partition_whose_creation_is_lost_keeps_its_records(
         broker.start(1)
         broker.cli("produce t", "third\n")
         assert committed(broker) == ["first", "second", "third"]
-
-
-def zero_from(file: Path, content: bytes) -> None:
-    whole = file.read_bytes()
-    file.write_bytes(whole.partition(content)[0].ljust(len(whole), b"\0"))
-
-
-def zero_journal_from(data: Path, content: bytes) -> None:
-    for file in (data / "journal").iterdir():
-        zero_from(file, content)
-
-
-def is_stored(data: Path, content: bytes) -> bool:
-    return any(content in file.read_bytes() for file in (data / "journal").iterdir())
-
-
-def are_zeros_noticed(data: Path, content: bytes) -> bool:
-    """Tries them on a copy of the directory."""
-    copy = data.with_name("copy")
-    shutil.rmtree(copy, ignore_errors=True)
-    if attempt("cp", "-r", "--sparse=always", data, copy).returncode != 0:
-        return False
-    zero_journal_from(copy, content)
-    shown = attempt(binary("highwater-broker"), "inspect", "--data-dir", copy)
-    return "verdict: damaged" in shown.stdout
 
 
 def test_an_outdated_controller_makes_no_replica_the_only_one(tmp_path: Path) -> None:

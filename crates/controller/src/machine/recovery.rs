@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_consensus::Members;
 use highwater_consensus::machine::Decision;
 use highwater_proto::{BrokerId, PartitionIndex, TopicId};
 
@@ -157,24 +158,30 @@ impl ControllerMachine {
     }
 }
 
-/// Checks that the partition cannot go on without a recovery.
+/// Checks that the partition may be unable to go on without a recovery. Where that depends on the
+/// state of the survivor, its broker has checked it.
 fn check_needed(
     topic: &Topic,
     partition: &Partition,
     command: &RecoverPartition,
 ) -> Result<(), String> {
-    let is_left = |at: &&ReplicaAssignment| command.keeps(partition, at);
-    let left = partition.replicas.iter().filter(is_left).count();
-    let all = partition.replicas.len();
-    // While its voters change, it needs a majority of the new ones too. Only the survivor knows
-    // whether they vote yet, and its broker has checked that.
-    let moving = partition.reassignment.as_ref();
-    let lacks_target =
-        moving.is_some_and(|it| !partition.keeps_majority(&it.target, &command.lost));
-    // After a power loss a cached partition may need all its replicas. The survivor's broker has
-    // checked that it elects nobody.
+    let running = partition.running_without(&command.lost);
+    let ids = |replicas: &[ReplicaAssignment]| Vec::from_iter(replicas.iter().map(|at| at.id));
+    // While its voters change, it needs a majority of the new ones too.
+    let target = partition.reassignment.as_ref().map(|it| ids(&it.target));
+    let members = Members {
+        voters: ids(&partition.replicas),
+        outgoing: target.unwrap_or_default(),
+        learners: Vec::new(),
+    };
+    let all = members.voters.len();
+    let left = members.voters.iter().filter(|id| running.contains(id));
+    let left = left.count();
+    // After a power loss a cached partition may need all its replicas.
     let lacks_cached = topic.config.write_caching && left < all;
-    if 2 * left > all && !lacks_target && !lacks_cached {
+    // The log of an only replica may have lost the entries by which the others left.
+    let is_alone = partition.everybody().count() == 1;
+    if members.have_majority(|id| running.contains(id)) && !lacks_cached && !is_alone {
         return Err(format!(
             "{left} of {all} replicas remain. That is a majority, so no recovery is needed"
         ));

@@ -6,6 +6,7 @@ use highwater_controller::ClusterImage;
 use highwater_controller::reconcile::{Location, Scope};
 use highwater_machines::{HostedCoordinator, HostedPartition, HostedPartitions, HostedTopic};
 use highwater_partition::PartitionLog;
+use highwater_storage::LogId;
 
 use super::Reconciler;
 
@@ -37,6 +38,11 @@ impl Reconciler {
                 };
                 if let Some(reason) = self.lost.get(&location) {
                     hosted.set_lost(topic.id, index, replica.id, reason.clone());
+                }
+                if let Some(old) = partition.replaced_on(self.me)
+                    && let Some(found) = self.parts.recovered.get(&LogId(old.id.0))
+                {
+                    hosted.set_replaced(topic.id, index, found.clone());
                 }
                 let Some(running) = self.running.get(&location) else {
                     continue;

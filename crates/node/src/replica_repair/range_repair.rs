@@ -178,6 +178,7 @@ impl RangeRepairs {
                 failure_kind: FailureKind::Damaged,
                 reason: range.reason.to_string(),
             },
+            has_peers: partition.replicas.len() > 1,
         };
         progress.prospect = prospect(self.replicas.case(&patient), &progress.sources);
         // Only the leader serves readers. With no whole replica to take over, they would wait for

@@ -31,10 +31,14 @@ pub(super) fn findings(image: &ClusterImage, me: BrokerId) -> Vec<HealthFinding>
 
 fn message(topic: &Topic, recoveries: &[(PartitionIndex, &Recovery)]) -> String {
     let lost = BTreeSet::from_iter(recoveries.iter().flat_map(|(_, it)| &it.lost));
-    let lost = Vec::from_iter(lost.into_iter().map(ToString::to_string)).join(", ");
+    let lost = Vec::from_iter(lost.into_iter().map(ToString::to_string));
+    let how = match lost.is_empty() {
+        true => "from their only replica".to_owned(),
+        false => format!("without brokers {}", lost.join(", ")),
+    };
     let (name, count) = (&topic.name, topic.replication_factor);
     let began = format!(
-        "{} of the partitions of topic {name} began again without brokers {lost}",
+        "{} of the partitions of topic {name} began again {how}",
         recoveries.len()
     );
     if topic.is_internal() {
@@ -55,10 +59,11 @@ fn message(topic: &Topic, recoveries: &[(PartitionIndex, &Recovery)]) -> String 
         places.push(format!("and in {} more", recoveries.len() - NAMED));
     }
     format!(
-        "{began}. If records had been acknowledged there, they are lost: {}. A transaction that \
-         was open is aborted unless its coordinator knows it as committed; the broker's log names \
-         each. This stays until they have their {count} replicas again: `highwater topic alter \
-         {name} -r {count}`",
+        "{began}. If records had been acknowledged there, they are lost: {}, and perhaps earlier \
+         where `cluster recover` has shown a second offset. A transaction that was open is \
+         aborted unless its coordinator knows it as committed; the broker's log names each. This \
+         stays until they have their {count} replicas again: `highwater topic alter {name} -r \
+         {count}`",
         places.join(", ")
     )
 }

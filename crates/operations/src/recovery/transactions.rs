@@ -79,11 +79,14 @@ impl Recovery {
         }
     }
 
-    /// Whether transactions are open in the replica that is to be kept.
+    /// Whether transactions may be open in the replica that is to be kept. A stopped one cannot tell.
     pub(super) async fn has_open_transactions(&self, recover: &RecoverPartition) -> bool {
         let Some(here) = self.kept(recover) else {
             return false;
         };
+        if here.reader.id().0 != recover.survivor.0 {
+            return true;
+        }
         let open = remnants_in(&here, true).await;
         open.is_some_and(|open| !open.is_empty())
     }

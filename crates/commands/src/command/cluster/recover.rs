@@ -17,7 +17,7 @@ use highwater_client::{
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
-use self::advice::{nothing_left, repair_note};
+use self::advice::{nothing_left, origin_note, repair_note};
 use self::groups::{older_offsets, skipped_records, undone};
 use self::survivors::Survivors;
 use self::transactions::{TransactionRow, interrupted};
@@ -31,7 +31,9 @@ use crate::failure::Failure;
 const WHAT: &str = "cannot recover partitions";
 /// The polling interval while brokers may still return.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// How long it takes to be sure that a broker is down. No advice shortens such a wait.
+/// How long brokers get to answer, or to count as down.
+const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
+/// A wait that is too short to be worth advice on how to shorten it.
 const SHORT_WAIT: Duration = Duration::from_secs(5);
 /// The longest wait for brokers that keep reappearing.
 const LONGEST_WAIT: Duration = Duration::from_secs(180);
@@ -162,6 +164,7 @@ async fn warn(
     );
     tell(undone(lost), context);
     tell(interrupted(lost), context);
+    tell(lost.iter().filter_map(origin_note), context);
     tell(lost.iter().filter_map(repair_note), context);
 }
 
@@ -257,7 +260,7 @@ fn tell(notes: impl IntoIterator<Item = String>, context: &CommandContext) {
 
 /// Each broker that counts as up must answer, and one that has just died still counts for a while.
 async fn look(admin: &Admin, topics: &[String]) -> Result<Vec<OfflinePartition>, Failure> {
-    let give_up_at = Instant::now() + SHORT_WAIT;
+    let give_up_at = Instant::now() + ANSWER_PATIENCE;
     loop {
         match admin.lost_partitions(topics).await {
             Err(error) if error.is_retriable() && Instant::now() < give_up_at => {
@@ -383,6 +386,7 @@ fn table(lost: &[OfflinePartition]) -> String {
             &numbers(&partition.lost),
             &survivor.map_or("nothing".to_owned(), |at| format!("broker {}", at.broker)),
             &survivor.map_or(String::new(), |at| match is_coordinator(partition) {
+                true if partition.is_stopped => "groups".to_owned(),
                 true => counted(u64::from(partition.group_count), "group"),
                 false => format!("{}..{}", at.log_start_offset, at.log_end_offset),
             }),

@@ -140,12 +140,18 @@ fn the_lost_target_of_a_move_can_be_given_up() {
 
 #[test]
 fn a_replica_that_a_move_adds_can_be_kept() {
-    for (target, lost) in [([3, 4], &[1, 2][..]), ([3, 4], &[1]), ([1, 3], &[2])] {
+    for (change, lost) in [
+        (move_to("a", 0, &[3, 4]), &[1, 2][..]),
+        (move_to("a", 0, &[3, 4]), &[1]),
+        (move_to("a", 0, &[1, 3]), &[2]),
+        (factor("a", 4), &[1, 2]),
+        (factor("a", 4), &[1]),
+    ] {
         let mut controller = with_topic(2);
         for id in [3, 4] {
             controller.done(Command::RegisterBroker(broker(id)));
         }
-        controller.done(move_to("a", 0, &target));
+        controller.done(change);
         let added = *only(&controller).replica_on(BrokerId(3)).unwrap();
         let command = RecoverPartition {
             survivor: added.id,
@@ -160,21 +166,41 @@ fn a_replica_that_a_move_adds_can_be_kept() {
 }
 
 #[test]
-fn a_replica_that_is_being_rebuilt_does_not_count_twice_when_it_is_kept() {
-    let mut controller = with_topic(3);
-    let damaged = *only(&controller).replica_on(BrokerId(3)).unwrap();
-    controller.done(Command::ReplaceReplica {
-        topic_id: topic_id(1),
-        partition: PartitionIndex(0),
-        replica: damaged.id,
-    });
-    let rebuilt = *only(&controller).replica_on(BrokerId(3)).unwrap();
-    assert_ne!(rebuilt, damaged);
-    controller.done(Command::RecoverPartition(RecoverPartition {
-        survivor: rebuilt.id,
-        ..recover(&controller, &[1])
-    }));
-    assert_eq!(only(&controller).replicas, [rebuilt]);
+fn either_replica_of_a_rebuild_can_be_kept_and_the_stopped_one_has_no_vote() {
+    for choose in [Partition::replica_on, Partition::replaced_on] {
+        let mut controller = with_topic(3);
+        let damaged = *only(&controller).replica_on(BrokerId(3)).unwrap();
+        assert_eq!(only(&controller).replaced_on(BrokerId(3)), None);
+        controller.done(Command::ReplaceReplica {
+            topic_id: topic_id(1),
+            partition: PartitionIndex(0),
+            replica: damaged.id,
+        });
+        assert_eq!(only(&controller).replaced_on(BrokerId(3)), Some(&damaged));
+        let kept = *choose(&only(&controller), BrokerId(3)).unwrap();
+        let giving_up = |controller: &Controller, lost| {
+            Command::RecoverPartition(RecoverPartition {
+                survivor: kept.id,
+                ..recover(controller, lost)
+            })
+        };
+        let refusal = controller.refusal_of(giving_up(&controller, &[]));
+        assert!(refusal.to_string().contains("2 of 3"), "{refusal}");
+        controller.done(giving_up(&controller, &[1]));
+        assert_eq!(only(&controller).replicas, [kept]);
+        assert_eq!(controller.image().removed_replicas().len(), 0);
+    }
+}
+
+#[test]
+fn an_only_replica_begins_again_without_giving_up_a_broker() {
+    let mut controller = with_topic(1);
+    let before = only(&controller);
+    controller.done(Command::RecoverPartition(recover(&controller, &[])));
+    controller.done(report(&controller));
+    let after = only(&controller);
+    assert!(after.group > before.group);
+    assert_eq!((after.replicas, after.recovery), (before.replicas, None));
 }
 
 #[test]

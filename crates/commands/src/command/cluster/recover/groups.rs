@@ -24,6 +24,9 @@ pub(super) fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
     groups.sort_unstable();
     let gone = "Groups that the kept replicas do not know yet are lost, and start like new ones";
     Some(match count {
+        _ if lossy().any(|lost| lost.is_stopped) => {
+            format!("any consumer group may lose its latest commits and read records again. {gone}")
+        }
         0 => format!("the kept replicas know no consumer group. {gone}"),
         _ => format!(
             "these consumer groups may lose their latest commits and read records again: {}. \

@@ -1,0 +1,100 @@
+"""`cluster recover` keeps replicas that can be used only after a `repair`."""
+
+import re
+import shutil
+from pathlib import Path
+
+from harness.brokers import Highwater
+from harness.damage import (
+    are_zeros_noticed,
+    committed,
+    damage,
+    is_stored,
+    lose_last_checkpoint,
+    repair,
+    segment_with,
+    zero_from,
+    zero_journal_from,
+)
+from harness.processes import wait_for
+
+SETTINGS = {"cluster.balancing": "off", "cluster.controller_voters": 1}
+REPAIR_FLAGS = r"--include-replicated --log \d+"
+
+
+def told(cluster: Highwater, command: str, pattern: str) -> str:
+    """Waits until `command` prints something that matches, and returns that."""
+
+    def find() -> re.Match[str] | None:
+        result = cluster.attempt(command)
+        return re.search(pattern, result.stdout + result.stderr)
+
+    return wait_for(f"{pattern} from {command}", find)[0]
+
+
+def test_a_replica_is_kept_although_its_rebuild_has_begun(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 3, SETTINGS, seeds=1) as cluster:
+        cluster.cli("topic create t -r 3")
+        cluster.cli("cluster move t 0 --to 2,3,1 --wait")
+        for value in ("first" * 1000, "second", "third"):
+            cluster.cli("produce t --compression none", f"{value}\n")
+        wait_for("its copy", lambda: is_stored(tmp_path / "data-1", b"third"))
+        cluster.kill(1)
+        damage(tmp_path, b"second")
+        # Its disk counts as full, so the rebuild copies nothing.
+        cluster.configure(1, {"storage.min_free_bytes": 1 << 40})
+        cluster.start(1)
+        told(cluster, "cluster health", "is being replaced by a new one")
+        for broker in (2, 3):
+            cluster.kill(broker)
+            shutil.rmtree(tmp_path / f"data-{broker}")
+        for broker in (2, 3):
+            told(cluster, f"cluster replace {broker}", "empty data directory")
+        cluster.start(2, 3)
+
+        flags = told(cluster, "cluster recover t --dry-run", REPAIR_FLAGS)
+        cluster.stop(1)
+        assert "are lost" in repair(tmp_path, *flags.split())
+        cluster.configure(1, {})
+        cluster.start(1)
+        told(cluster, "cluster recover t --dry-run", "the replica that a rebuild was replacing")
+        [recovered] = cluster.cli_json("cluster recover t --yes")
+        assert (recovered["survivor"], recovered["log_end_offset"]) == (1, 3)
+        cluster.cli("produce t", "last\n")
+        wait_for("the move", lambda: cluster.attempt("topic alter t -r 3 --wait").returncode == 0)
+        cluster.cli("cluster transfer-leader t 0 --to 3")
+        assert committed(cluster) == ["first" * 1000, "third", "last"]
+
+
+def test_an_only_replica_goes_on_although_it_has_lost_that_the_others_left(tmp_path: Path) -> None:
+    settings = {"cluster.balancing": "off"}
+    with Highwater(tmp_path, 3, settings) as cluster:
+        data = tmp_path / "data-1"
+        cluster.cli("topic create t -r 3")
+        cluster.cli("cluster move t 0 --to 1,2,3 --wait")
+        cluster.cli("produce t --compression none", f"{'first' * 1000}\n")
+        cluster.stop(1)
+        cluster.start(1)
+        cluster.cli("cluster health --wait")
+        cluster.cli("produce t --compression none", "second\n")
+        cluster.cli("topic alter t -r 1 --wait")
+        cluster.cli("produce t --compression none", "third\n")
+        wait_for("the mark", lambda: are_zeros_noticed(data, b"third"))
+        cluster.kill(1)
+        lose_last_checkpoint(data)
+        zero_journal_from(data, b"second")
+        zero_from(segment_with(data, b"second"), b"second")
+        cluster.start(1)
+
+        flags = told(cluster, "cluster health", REPAIR_FLAGS)
+        cluster.stop(1)
+        repair(tmp_path, *flags.split())
+        cluster.start(1)
+        for command in ("cluster health", "topic explain t"):
+            told(cluster, command, "still names other voters.*highwater cluster recover t`")
+        [recovered] = cluster.cli_json("cluster recover t --yes")
+        assert (recovered["survivor"], recovered["lost"], recovered["lossless"]) == (1, [], False)
+        cluster.cli("produce t", "last\n")
+        wait_for("the move", lambda: cluster.attempt("topic alter t -r 3 --wait").returncode == 0)
+        cluster.cli("cluster transfer-leader t 0 --to 3")
+        assert committed(cluster) == ["first" * 1000, "last"]
