@@ -2,8 +2,7 @@
 //!
 //! Data is deleted only when a committed deletion names the topic's UUID and the image says that
 //! this broker holds a replica of it, or when a committed decision has removed the replica from its
-//! group. A replica that the image does not know at all is kept and reported, unless it is one of
-//! the [`spare_replicas`].
+//! group. A replica that the image does not know at all is kept and reported.
 //!
 //! Where a new replica takes the place of one on the same broker, only the new one runs: the old
 //! one is detached with its data until the change is over.
@@ -201,47 +200,6 @@ pub fn reconcile(
     plan
 }
 
-/// The replicas on `me` that a recovery between the two images left out although it did not count
-/// them as lost. Each ends no later than the replica that was kept, and is a spare copy until the
-/// partition has its replicas again.
-pub fn spare_replicas(old: &ClusterImage, new: &ClusterImage, me: BrokerId) -> Vec<Location> {
-    let changed = Delta::between(old, new).changed;
-    let partitions = changed.iter().flat_map(|topic| {
-        let numbered = topic.numbered();
-        numbered.map(move |(index, now)| (topic, index, now))
-    });
-    let spares = partitions.filter_map(|(topic, index, now)| {
-        let (recovery, before) = (now.recovery.as_ref()?, old.partition(topic.id, index)?);
-        // More changes than the recovery and its report could hide an earlier recovery.
-        let is_next = before.group != now.group && now.epoch <= before.epoch.saturating_add(2);
-        let here = before.replicas.iter().find(|at| at.broker == me)?;
-        // One that the kept replica was replacing is damaged, and may hold more.
-        let is_spare = is_next && !recovery.lost.contains(&me) && now.replica_on(me).is_none();
-        is_spare.then_some(Location {
-            topic_id: topic.id,
-            partition: index,
-            replica: here.id,
-        })
-    });
-    spares.collect()
-}
-
-/// Whether a spare replica may still be deleted when its partition has its replicas again.
-///
-/// A replica with damage fills no other, so a new one proves that the kept one lacks nothing. That
-/// proof fails if no new one is made, or if a broker of the partition was stopped meanwhile: a
-/// repair may have given up records that the spare one holds.
-pub fn stays_spare(old: &ClusterImage, new: &ClusterImage, spare: Location) -> bool {
-    let (topic, index) = (spare.topic_id, spare.partition);
-    let Some((before, now)) = old.partition(topic, index).zip(new.partition(topic, index)) else {
-        return true;
-    };
-    let run = |image: &ClusterImage, id| image.broker(id).map(|broker| broker.start.run_id);
-    let mut holders = before.replicas.iter();
-    holders.all(|at| run(old, at.broker) == run(new, at.broker))
-        && (now.recovery.is_some() || now.replicas.len() > 1)
-}
-
 impl Plan {
     /// For a live topic: starts the replicas that are not running, and reconfigures the others.
     fn keep(
@@ -404,7 +362,6 @@ mod tests {
 
     use super::*;
     use crate::event::Event;
-    use crate::image::{Broker, BrokerState, Start};
     use crate::partition::{Recovery, ReplicaAssignment};
     use highwater_topic::config_keys::{Overrides, resolve};
 
@@ -582,75 +539,6 @@ mod tests {
             &present(Presence::Stopped),
         );
         assert_eq!((plan.actions.len(), plan.unknown), (1, vec![given_up]));
-    }
-
-    #[test]
-    fn only_a_replica_that_a_recovery_neither_keeps_nor_counts_as_lost_is_spare() {
-        let old = image(&[created(1)]);
-        let mut whole = recovered(1);
-        if let Event::PartitionRecovered { recovery, .. } = &mut whole {
-            recovery.lost.clear();
-        }
-        let spare = Location {
-            replica: ReplicaId(111),
-            ..here(1)
-        };
-        let new = image(&[created(1), whole]);
-        assert_eq!(spare_replicas(&old, &new, OTHER), [spare]);
-        assert_eq!(spare_replicas(&old, &new, ME), []);
-        let given_up = image(&[created(1), recovered(1)]);
-        assert_eq!(spare_replicas(&old, &given_up, OTHER), []);
-    }
-
-    #[test]
-    fn a_replica_whose_unfinished_replacement_is_kept_is_no_spare() {
-        let mut events = moving(&[(500, ME), (111, OTHER)]);
-        let old = image(&events);
-        let mut recovered = recovered(1);
-        if let Event::PartitionRecovered { survivor, .. } = &mut recovered {
-            *survivor = ReplicaId(500);
-        }
-        events.extend([ended(true), recovered]);
-        assert_eq!(spare_replicas(&old, &image(&events), ME), []);
-    }
-
-    #[test]
-    fn a_spare_replica_is_not_deleted_after_a_possible_repair_or_without_a_new_replica() {
-        let started = |run_id| {
-            Event::BrokerRegistered(Broker {
-                id: ME,
-                incarnation_id: Uuid::from_u128(1),
-                controller_replica: ReplicaId(1),
-                listeners: Vec::new(),
-                rack: None,
-                state: BrokerState::Active,
-                start: Start {
-                    run_id,
-                    ..Start::default()
-                },
-            })
-        };
-        let spare = Location {
-            replica: ReplicaId(111),
-            ..here(1)
-        };
-        let reported = || Event::RecoveryReported {
-            topic_id: topic_id(1),
-            partition: PartitionIndex(0),
-        };
-        let after = |run_id, replication_factor| {
-            let topic = Topic {
-                replication_factor,
-                ..topic(1)
-            };
-            let created = Event::TopicCreated(Arc::new(topic));
-            image(&[started(run_id), created, recovered(1), reported()])
-        };
-        let old = image(&[started(7), created(1), recovered(1)]);
-        assert!(stays_spare(&old, &after(7, 2), spare));
-        assert!(stays_spare(&old, &image(&[started(7), created(1)]), spare));
-        assert!(!stays_spare(&old, &after(8, 2), spare));
-        assert!(!stays_spare(&old, &after(7, 1), spare));
     }
 
     #[test]

@@ -9,7 +9,7 @@ mod presence;
 mod publishing;
 mod unclean_recovery;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,8 +64,6 @@ pub(super) struct Reconciler {
     running: BTreeMap<Location, Running>,
     /// Replicas that were detached in favour of their replacements.
     detached: BTreeMap<Location, Running>,
-    /// Whole replicas that a recovery left out.
-    spares: HashSet<Location>,
     /// The start errors of replicas whose logs are lost.
     lost: HashMap<Location, String>,
     done: watch::Sender<Arc<ClusterImage>>,
@@ -151,7 +149,6 @@ impl Reconciler {
             limits,
             running: BTreeMap::new(),
             detached: BTreeMap::new(),
-            spares: HashSet::new(),
             lost: HashMap::new(),
             done,
             last: None,

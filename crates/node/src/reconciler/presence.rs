@@ -13,9 +13,8 @@ impl Reconciler {
     /// What is to be done for an image. Tells health of the replicas that it does not know.
     pub(super) fn plan(&mut self, image: &ClusterImage, scope: &Scope) -> Vec<Action> {
         let present = self.present(image, scope);
-        let mut plan = reconcile(self.last.as_deref(), image, scope, self.me, &present);
+        let plan = reconcile(self.last.as_deref(), image, scope, self.me, &present);
         self.is_in_step = plan.unknown.is_empty() && self.parts.recovered.is_empty();
-        self.plan_spares(image, &mut plan);
         let unknown = self.unknown(&plan.unknown, &present);
         self.parts.health.set_unknown_replicas(unknown);
         plan.actions

@@ -4,10 +4,8 @@
 use std::time::Duration;
 
 use highwater_consensus::{self as raft, GroupId, LogSource, ShardOperation};
-use highwater_controller::reconcile::{
-    Action, Location, Plan, StartReplica, spare_replicas, stays_spare,
-};
-use highwater_controller::{ClusterImage, Command, RecoveryReport};
+use highwater_controller::reconcile::{Location, StartReplica};
+use highwater_controller::{Command, RecoveryReport};
 use highwater_storage::LogId;
 use tracing::{error, info, warn};
 
@@ -136,26 +134,6 @@ impl Reconciler {
             }
         }
         is_done
-    }
-
-    /// Keeps spare replicas until their partition has its replicas again, and deletes them then. A
-    /// broker that restarts in between keeps them as unknown, like those that may hold more than
-    /// the kept replica.
-    pub(super) fn plan_spares(&mut self, image: &ClusterImage, plan: &mut Plan) {
-        if let Some(last) = &self.last {
-            self.spares.extend(spare_replicas(last, image, self.me));
-            self.spares.retain(|spare| stays_spare(last, image, *spare));
-        }
-        self.spares.retain(|spare| plan.unknown.contains(spare));
-        plan.unknown.retain(|one| !self.spares.contains(one));
-        for &location in &self.spares {
-            let partition = image.partition(location.topic_id, location.partition);
-            let is_needed = partition.is_some_and(|partition| partition.recovery.is_some());
-            if let Some(detached) = self.detached.get(&location).filter(|_| !is_needed) {
-                let group = detached.group;
-                plan.actions.push(Action::DeleteReplica { location, group });
-            }
-        }
     }
 
     /// Whether a replica runs in this group.

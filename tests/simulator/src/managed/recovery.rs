@@ -5,8 +5,7 @@
 //! refuse until that is lost. It gives a recovered partition its replicas again. The brokers that
 //! were given up come back later, with their logs.
 //!
-//! Left out: the controller's own recovery, clients of a recovered coordinator, and the deletion of
-//! spare replicas.
+//! Left out: the controller's own recovery, and clients of a recovered coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
