@@ -134,7 +134,7 @@ pub use queue::{Confirmation, Job, Jobs, QueueBuilder, QueueWorker};
 #[doc(hidden)]
 pub use raw::RawClient;
 pub use recovery::{
-    InterruptedTransaction, OfflinePartition, RemainingReplica, ReplacedReplica, SilentBroker,
+    FailedReplica, InterruptedTransaction, OfflinePartition, RemainingReplica, SilentBroker,
     TransactionFate,
 };
 pub use tls::{Tls, TlsProblem};

@@ -32,8 +32,9 @@ pub struct OfflinePartition {
     /// Those of them that are up, and whose replica is there but has failed. What is intact in a
     /// damaged one can be kept with `highwater-broker repair`.
     pub failed: Vec<u32>,
-    /// The failed replicas that rebuilds were replacing. After such a repair they can be kept too.
-    pub replaced: Vec<ReplacedReplica>,
+    /// The failed replicas that may hold more than the remaining one, also those that rebuilds were
+    /// replacing. After such a repair they can be kept.
+    pub repairable: Vec<FailedReplica>,
     /// The replica that it can be recovered from; `None` if none is left.
     pub survivor: Option<RemainingReplica>,
     /// For an internal partition with the offsets of consumer groups: the ids of the groups in the
@@ -46,8 +47,6 @@ pub struct OfflinePartition {
     /// Whether the remaining replica knows of old records that it cannot read.
     /// [`Admin::scrub`](crate::Admin::scrub) finds those that nobody has read.
     pub is_damaged: bool,
-    /// Whether the remaining replica is an unfinished copy that was to replace one on its broker.
-    pub is_being_rebuilt: bool,
     /// Whether the remaining replica was stopped for a rebuild. Its groups and transactions are not
     /// known then.
     pub is_stopped: bool,
@@ -71,14 +70,16 @@ pub struct RemainingReplica {
     pub high_watermark: u64,
 }
 
-/// A failed replica that was stopped for a rebuild.
+/// A replica that has failed on a broker which is up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct ReplacedReplica {
+pub struct FailedReplica {
     /// Its broker.
     pub broker: u32,
     /// The id of its log, for `highwater-broker repair --log`.
     pub log: u64,
+    /// The offset after its last record; `None` if that is known only after a restart.
+    pub log_end_offset: Option<u64>,
 }
 
 /// A broker from which no other broker receives heartbeats.
@@ -345,18 +346,19 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
     let is_stopped = best.is_some_and(|it| it.kind == Kind::Replaced);
     let left = best.filter(|_| !is_stopped).map(|it| it.report);
     let transactions = left.into_iter().flat_map(|at| &at.transactions);
-    let is_copy = |it: Candidate<'_>| it.kind == Kind::Added && replicas.contains(&it.broker);
     Some(OfflinePartition {
         topic: key.topic.to_string(),
         partition: key.partition,
         silent: silent(&lost, known),
         failed: failed(&lost, known),
-        replaced: replaced(known),
+        repairable: match is_lossless {
+            true => Vec::new(),
+            false => repairable(known, best),
+        },
         groups: left.map_or_else(Vec::new, |at| at.group_ids.clone()),
         group_count: left.map_or(0, |at| at.group_count),
         is_lossless,
         is_damaged,
-        is_being_rebuilt: best.is_some_and(is_copy),
         is_stopped,
         transactions: transactions.map(Into::into).collect(),
         lost,
@@ -371,16 +373,23 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
     })
 }
 
-/// The failed replicas that rebuilds were replacing.
-fn replaced(known: &[Report<'_>]) -> Vec<ReplacedReplica> {
-    let of_broker = |(broker, at): &Report<'_>| {
-        let state = at.replaced.as_ref().filter(|it| !it.failure.is_empty())?;
-        Some(ReplacedReplica {
+/// The failed replicas that may end later than the `best` of the others.
+fn repairable(known: &[Report<'_>], best: Option<Candidate<'_>>) -> Vec<FailedReplica> {
+    let end = |state: &v1::ReplicaState| (state.last_term, state.last_index);
+    let is_ahead = |state: &v1::ReplicaState| best.is_none_or(|best| end(state) > end(best.state));
+    let mut failed = Vec::new();
+    for (broker, at) in known {
+        let own = at.replica.iter().filter(|it| is_ahead(it));
+        // One that has not been read since it was stopped tells nothing of its log.
+        let replaced = (at.replaced.iter()).filter(|it| is_ahead(it) || it.last_index == 0);
+        let states = own.chain(replaced).filter(|it| !it.failure.is_empty());
+        failed.extend(states.map(|state| FailedReplica {
             broker: *broker,
             log: state.replica_id,
-        })
-    };
-    known.iter().filter_map(of_broker).collect()
+            log_end_offset: (state.last_index > 0).then_some(state.log_end_offset),
+        }));
+    }
+    failed
 }
 
 /// The lost brokers that report a failure of their own replica.

@@ -216,7 +216,6 @@ fn a_replica_that_is_being_rebuilt_is_kept_if_it_has_the_most() {
     ] {
         let known = answers(&[1, 2, 3], &states);
         assert_eq!(survivor(&known), Some((kept, lost)));
-        assert_eq!(plan(&known)[0].is_being_rebuilt, kept == 3);
     }
 }
 
@@ -247,13 +246,35 @@ fn the_replica_that_a_rebuild_replaces_is_kept_if_it_is_repaired_and_has_the_mos
             (lost.request.replica_id, lost.is_stopped),
             (kept, is_stopped)
         );
-        assert_eq!(lost.is_being_rebuilt, !is_stopped);
         assert_eq!(lost.group_count, if is_stopped { 0 } else { 7 });
         assert_eq!((lost.lost, lost.is_lossless), (vec![1, 2], false));
     }
     let lost = planned(0, state(9, "zeros"));
     assert_eq!(lost.survivor, None);
-    assert_eq!(lost.replaced, [ReplacedReplica { broker: 3, log: 39 }]);
+    assert_eq!(lost.repairable[0].log, 39);
+}
+
+#[test]
+fn each_failed_replica_that_may_end_later_than_the_kept_one_is_named() {
+    let failed = |last_index| {
+        holds(3, last_index).map(|state| v1::ReplicaState {
+            failure: "zeros".to_owned(),
+            ..state
+        })
+    };
+    let states = [
+        (1, holds(3, 7)),
+        (2, failed(7)),
+        (3, failed(8)),
+        (4, None),
+        (5, None),
+    ];
+    let mut known = answers(&[1, 2, 3, 4, 5], &states);
+    known[3].1.partitions[0].replaced = failed(9);
+    known[4].1.partitions[0].replaced = failed(0);
+    let named = plan(&known).remove(0).repairable;
+    let named = Vec::from_iter(named.iter().map(|it| (it.broker, it.log_end_offset)));
+    assert_eq!(named, [(3, Some(800)), (4, Some(900)), (5, None)]);
 }
 
 #[test]

@@ -19,7 +19,8 @@ from harness.damage import (
 from harness.processes import wait_for
 
 SETTINGS = {"cluster.balancing": "off", "cluster.controller_voters": 1}
-REPAIR_FLAGS = r"--include-replicated --log \d+"
+# A log gets its first segment only when it has 4 KiB.
+LONG = "first" * 1000
 
 
 def told(cluster: Highwater, command: str, pattern: str) -> str:
@@ -32,11 +33,20 @@ def told(cluster: Highwater, command: str, pattern: str) -> str:
     return wait_for(f"{pattern} from {command}", find)[0]
 
 
+def lose_disks(cluster: Highwater, folder: Path, *brokers: int) -> None:
+    for broker in brokers:
+        cluster.kill(broker)
+        shutil.rmtree(folder / f"data-{broker}")
+    for broker in brokers:
+        told(cluster, f"cluster replace {broker}", "empty data directory")
+    cluster.start(*brokers)
+
+
 def test_a_replica_is_kept_although_its_rebuild_has_begun(tmp_path: Path) -> None:
     with Highwater(tmp_path, 3, SETTINGS, seeds=1) as cluster:
         cluster.cli("topic create t -r 3")
         cluster.cli("cluster move t 0 --to 2,3,1 --wait")
-        for value in ("first" * 1000, "second", "third"):
+        for value in (LONG, "second", "third"):
             cluster.cli("produce t --compression none", f"{value}\n")
         wait_for("its copy", lambda: is_stored(tmp_path / "data-1", b"third"))
         cluster.kill(1)
@@ -45,16 +55,11 @@ def test_a_replica_is_kept_although_its_rebuild_has_begun(tmp_path: Path) -> Non
         cluster.configure(1, {"storage.min_free_bytes": 1 << 40})
         cluster.start(1)
         told(cluster, "cluster health", "is being replaced by a new one")
-        for broker in (2, 3):
-            cluster.kill(broker)
-            shutil.rmtree(tmp_path / f"data-{broker}")
-        for broker in (2, 3):
-            told(cluster, f"cluster replace {broker}", "empty data directory")
-        cluster.start(2, 3)
+        lose_disks(cluster, tmp_path, 2, 3)
 
-        flags = told(cluster, "cluster recover t --dry-run", REPAIR_FLAGS)
+        log = told(cluster, "cluster recover t --dry-run", r"(?<=log )\d+(?= on broker 1)")
         cluster.stop(1)
-        assert "are lost" in repair(tmp_path, *flags.split())
+        assert "are lost" in repair(tmp_path, "--include-replicated", "--log", log)
         cluster.configure(1, {})
         cluster.start(1)
         told(cluster, "cluster recover t --dry-run", "the replica that a rebuild was replacing")
@@ -63,7 +68,35 @@ def test_a_replica_is_kept_although_its_rebuild_has_begun(tmp_path: Path) -> Non
         cluster.cli("produce t", "last\n")
         wait_for("the move", lambda: cluster.attempt("topic alter t -r 3 --wait").returncode == 0)
         cluster.cli("cluster transfer-leader t 0 --to 3")
-        assert committed(cluster) == ["first" * 1000, "third", "last"]
+        assert committed(cluster) == [LONG, "third", "last"]
+
+
+def test_a_whole_replica_stays_when_a_repaired_one_that_ends_later_is_kept(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 5, SETTINGS, seeds=1) as cluster:
+        cluster.cli("topic create t -r 5")
+        cluster.cli("cluster move t 0 --to 3,4,5,1,2 --wait")
+        for value in (LONG, "second"):
+            cluster.cli("produce t --compression none", f"{value}\n")
+        wait_for("its copy", lambda: is_stored(tmp_path / "data-2", b"second"))
+        cluster.stop(2)
+        cluster.cli("produce t --compression none", "third\n")
+        wait_for("its copy", lambda: is_stored(tmp_path / "data-1", b"third"))
+        lose_disks(cluster, tmp_path, 3, 4, 5)
+        cluster.kill(1)
+        log = damage(tmp_path, b"second")
+        cluster.start(1, 2)
+        told(cluster, "cluster recover t --dry-run", f"may hold more.*log {log} on broker 1")
+
+        cluster.stop(1)
+        repair(tmp_path, "--include-replicated", "--log", log)
+        cluster.start(1)
+        told(cluster, "cluster recover t --dry-run", "whole replicas on brokers 2 are not used")
+        [recovered] = cluster.cli_json("cluster recover t --yes")
+        assert recovered["survivor"] == 1
+        wait_for("the move", lambda: cluster.attempt("topic alter t -r 5 --wait").returncode == 0)
+        assert committed(cluster) == [LONG, "third"]
+        told(cluster, "cluster health", r"warning +2 +UNKNOWN_REPLICA")
+        assert segment_with(tmp_path / "data-2", b"second").exists()
 
 
 def test_an_only_replica_goes_on_although_it_has_lost_that_the_others_left(tmp_path: Path) -> None:
@@ -72,7 +105,7 @@ def test_an_only_replica_goes_on_although_it_has_lost_that_the_others_left(tmp_p
         data = tmp_path / "data-1"
         cluster.cli("topic create t -r 3")
         cluster.cli("cluster move t 0 --to 1,2,3 --wait")
-        cluster.cli("produce t --compression none", f"{'first' * 1000}\n")
+        cluster.cli("produce t --compression none", f"{LONG}\n")
         cluster.stop(1)
         cluster.start(1)
         cluster.cli("cluster health --wait")
@@ -86,7 +119,7 @@ def test_an_only_replica_goes_on_although_it_has_lost_that_the_others_left(tmp_p
         zero_from(segment_with(data, b"second"), b"second")
         cluster.start(1)
 
-        flags = told(cluster, "cluster health", REPAIR_FLAGS)
+        flags = told(cluster, "cluster health", r"--include-replicated --log \d+")
         cluster.stop(1)
         repair(tmp_path, *flags.split())
         cluster.start(1)
@@ -97,4 +130,4 @@ def test_an_only_replica_goes_on_although_it_has_lost_that_the_others_left(tmp_p
         cluster.cli("produce t", "last\n")
         wait_for("the move", lambda: cluster.attempt("topic alter t -r 3 --wait").returncode == 0)
         cluster.cli("cluster transfer-leader t 0 --to 3")
-        assert committed(cluster) == ["first" * 1000, "last"]
+        assert committed(cluster) == [LONG, "last"]

@@ -17,7 +17,7 @@ use highwater_client::{
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
-use self::advice::{nothing_left, origin_note, repair_note};
+use self::advice::{left_out, nothing_left, origin_note, repair_note};
 use self::groups::{older_offsets, skipped_records, undone};
 use self::survivors::Survivors;
 use self::transactions::{TransactionRow, interrupted};
@@ -164,6 +164,7 @@ async fn warn(
     );
     tell(undone(lost), context);
     tell(interrupted(lost), context);
+    tell(left_out(lost), context);
     tell(lost.iter().filter_map(origin_note), context);
     tell(lost.iter().filter_map(repair_note), context);
 }

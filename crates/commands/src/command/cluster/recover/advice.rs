@@ -1,9 +1,17 @@
 //! What to do where no replica can be kept, or where a damaged one may hold more than the kept one.
 
-use highwater_client::{OfflinePartition, ReplacedReplica};
+use std::collections::BTreeSet;
+
+use highwater_client::{FailedReplica, OfflinePartition};
 
 use super::{is_coordinator, numbers};
 use crate::failure::Failure;
+
+/// How one of several replicas that has failed becomes one that can be kept.
+const REPAIR_STEPS: &str = "first start the partition's brokers that are down, if you can. Then \
+    stop the broker of the log, and run `highwater-broker repair --data-dir DIR \
+    --include-replicated --log ID`, which shows what it has lost. If that is the least, accept it \
+    with --accept-loss. Start the broker, and run this command again";
 
 pub(super) fn nothing_left(lost: &OfflinePartition) -> Failure {
     let what = format!("cannot recover {}", place(lost));
@@ -28,42 +36,37 @@ pub(super) fn nothing_left(lost: &OfflinePartition) -> Failure {
 
 /// The cause and the remedy if all that is left of a partition are failed replicas.
 fn repair_advice(lost: &OfflinePartition) -> Option<(String, String)> {
-    if let Some(replaced) = lost.replaced.first().filter(|_| lost.survivor.is_none()) {
-        let why = format!(
-            "the replica on broker {} has failed, and its rebuild has copied nothing",
-            replaced.broker
-        );
-        return Some((why, repair_replaced(*replaced)));
+    let first = lost
+        .repairable
+        .first()
+        .filter(|_| lost.survivor.is_none())?;
+    if lost.replicas.len() == 1 {
+        let why = format!("broker {} is up, but its replica has failed", first.broker);
+        let remedy = "highwater cluster health says why it failed. If the log is damaged, it names \
+                      the highwater-broker repair that keeps the intact records";
+        return Some((why, remedy.to_owned()));
     }
-    let broker = lost.failed.first().filter(|_| lost.survivor.is_none())?;
-    let (first, flag, last) = match lost.replicas.len() {
-        1 => (
-            "",
-            "",
-            ". During a move, take the steps that health names instead",
-        ),
-        _ => (
-            "first start those of its brokers that are down, if any. ",
-            " --include-replicated --log ID",
-            "",
-        ),
-    };
-    let why = format!("broker {broker} is up, but its replica has failed");
-    let remedy = format!(
-        "{first}highwater cluster health says why it failed. If the log is damaged, stop broker \
-         {broker} and run highwater-broker repair --data-dir DIR --accept-loss{flag}, which keeps \
-         the intact records{last}"
+    let why = format!(
+        "only failed replicas are left: {}",
+        listed(&lost.repairable)
     );
+    let remedy = format!("highwater cluster health says why. If they are damaged, {REPAIR_STEPS}");
     Some((why, remedy))
 }
 
-/// How a replica that a rebuild was replacing becomes one that can be kept.
-fn repair_replaced(ReplacedReplica { broker, log, .. }: ReplacedReplica) -> String {
-    format!(
-        "stop broker {broker}, and highwater-broker repair --data-dir DIR --include-replicated \
-         --log {log} shows what that replica has lost. Accept the loss, if there is one, with \
-         --accept-loss. Then start the broker and run this command again"
-    )
+fn listed(failed: &[FailedReplica]) -> String {
+    let described = failed.iter().map(|it| {
+        let end = it
+            .log_end_offset
+            .map(|end| format!(" (up to offset {end})"));
+        format!(
+            "log {} on broker {}{}",
+            it.log,
+            it.broker,
+            end.unwrap_or_default()
+        )
+    });
+    Vec::from_iter(described).join(", ")
 }
 
 fn place(lost: &OfflinePartition) -> String {
@@ -88,6 +91,23 @@ pub(super) fn origin_note(lost: &OfflinePartition) -> Option<String> {
     })
 }
 
+/// Tells of the whole replicas that are neither kept nor lost.
+pub(super) fn left_out(lost: &[OfflinePartition]) -> Option<String> {
+    let mut brokers = BTreeSet::new();
+    for partition in lost {
+        let kept = partition.survivor.as_ref().map(|it| it.broker);
+        let is_left_out = |at: &&u32| Some(**at) != kept && !partition.lost.contains(at);
+        brokers.extend(partition.replicas.iter().filter(is_left_out));
+    }
+    brokers.first()?;
+    Some(format!(
+        "whole replicas on brokers {} are not used, and stay as UNKNOWN_REPLICA. They end no later \
+         than the kept ones, but may still have records that a repair has given up there. To \
+         continue with them instead, stop the repaired broker and run this command again",
+        numbers(&Vec::from_iter(brokers))
+    ))
+}
+
 pub(super) fn repair_note(lost: &OfflinePartition) -> Option<String> {
     let place = place(lost);
     if let ([broker], Some(_)) = (&lost.replicas[..], &lost.survivor)
@@ -99,11 +119,11 @@ pub(super) fn repair_note(lost: &OfflinePartition) -> Option<String> {
              what that has lost. To keep it instead, see highwater cluster health"
         ));
     }
-    if let Some(replaced) = lost.replaced.first().filter(|_| lost.is_being_rebuilt) {
+    if lost.survivor.is_some() && lost.replicas.len() > 1 && !lost.repairable.is_empty() {
         return Some(format!(
-            "{place} would continue with the copy that a rebuild was making. The failed replica \
-             that it replaces may hold more. To keep that instead: {}",
-            repair_replaced(*replaced)
+            "{place} has failed replicas that may hold more than the kept one: {}. To keep one of \
+             them instead, {REPAIR_STEPS}",
+            listed(&lost.repairable)
         ));
     }
     let (why, remedy) = repair_advice(lost)?;
