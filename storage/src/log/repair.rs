@@ -52,6 +52,10 @@ impl Log {
             rewritten_below: self.cleaned.rewritten_below,
             applied_until: applied_offset.map(|offset| (applied.next(), offset)),
         };
+        let known = self.hard_state.commit.max(applied);
+        if known.max(self.last_index()) >= self.start.index {
+            self.assume_first_term();
+        }
         for sealed in &self.sealed {
             let segment = sealed.segment.segment();
             let lost = segment
@@ -66,7 +70,6 @@ impl Log {
         for hole in self.holes() {
             self.fill(&hole, fixed)?;
         }
-        let known = self.hard_state.commit.max(applied);
         if known >= self.next_index {
             let hole = MissingFrames {
                 from: self.next_index,
@@ -96,6 +99,15 @@ impl Log {
         self.shared.note_change();
         self.show();
         Ok(())
+    }
+
+    /// Lost frames take the term of the frame before. Those at the very beginning have none, and
+    /// other replicas refuse an entry of term 0.
+    fn assume_first_term(&mut self) {
+        if self.term_of(self.start.index) == Term(0) {
+            self.terms.retain(|(_, term)| *term > Term(1));
+            self.terms.insert(0, (self.start.index, Term(1)));
+        }
     }
 
     /// Notes in a repair that the entry at `index` is committed, although the record of that is

@@ -224,6 +224,9 @@ fn hole_at_any_place_is_filled() {
         let (found, kinds) = (entries(log), kinds(log));
         let indexes: Vec<_> = found.iter().map(|entry| entry.0).collect();
         assert_eq!(indexes, (1..=BATCHES).collect::<Vec<_>>(), "batch {lost}");
+        // Other replicas refuse an entry of term 0.
+        assert!(found.iter().all(|entry| entry.1 == 1), "batch {lost}");
+        assert_eq!(log.term_at(RaftIndex(1)).unwrap(), Some(Term(1)));
         let gone = kinds
             .iter()
             .filter(|kind| **kind == FrameKind::Lost)
