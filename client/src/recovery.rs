@@ -32,9 +32,10 @@ pub struct OfflinePartition {
     /// Those of them that are up, and whose replica is there but has failed. What is intact in a
     /// damaged one can be kept with `highwater-broker repair`.
     pub failed: Vec<u32>,
-    /// The failed replicas that may hold more than the remaining one, also those that rebuilds were
-    /// replacing. After such a repair they can be kept.
+    /// The failed replicas that may hold more than the remaining one.
     pub repairable: Vec<FailedReplica>,
+    /// The brokers with a usable replica that is neither kept nor lost. Its files stay.
+    pub unused: Vec<u32>,
     /// The replica that it can be recovered from; `None` if none is left.
     pub survivor: Option<RemainingReplica>,
     /// For an internal partition with the offsets of consumer groups: the ids of the groups in the
@@ -50,6 +51,8 @@ pub struct OfflinePartition {
     /// Whether the remaining replica was stopped for a rebuild. Its groups and transactions are not
     /// known then.
     pub is_stopped: bool,
+    /// The log of the remaining replica if that has failed. The partition goes on after its repair.
+    pub kept_failed: Option<u64>,
     /// The transactions that are open in the remaining replica.
     pub transactions: Vec<InterruptedTransaction>,
     /// The request that recovers it.
@@ -80,6 +83,9 @@ pub struct FailedReplica {
     pub log: u64,
     /// The offset after its last record; `None` if that is known only after a restart.
     pub log_end_offset: Option<u64>,
+    /// Whether it was stopped for a rebuild. Such a one can be kept once it is repaired. Any other
+    /// would vote again then, so it is [chosen](crate::Admin::lost_partitions_keeping) first.
+    pub is_stopped: bool,
 }
 
 /// A broker from which no other broker receives heartbeats.
@@ -157,11 +163,12 @@ pub(crate) fn elections(
 }
 
 /// The partitions that need recovery. A partition is left out if a majority of its replicas can
-/// still elect a leader, or if a broker with one of its replicas knows a leader.
-pub(crate) fn plan(answers: &[Answer]) -> Vec<OfflinePartition> {
+/// still elect a leader, or if a broker with one of its replicas knows a leader. The failed
+/// replicas with the ids in `chosen` are kept whatever the others hold.
+pub(crate) fn plan(answers: &[Answer], chosen: &[u64]) -> Vec<OfflinePartition> {
     let answered: BTreeSet<u32> = answers.iter().map(|(broker, _)| *broker).collect();
     let lost = leaderless(answers).into_iter().filter_map(|(key, known)| {
-        let mut lost = of_partition(&key, &known)?;
+        let mut lost = of_partition(&key, &known, chosen)?;
         lost.silent
             .retain(|silent| !answered.contains(&silent.broker));
         Some(lost)
@@ -277,20 +284,26 @@ enum Kind {
     Added,
     /// One that was stopped for a rebuild.
     Replaced,
+    /// One that has failed, and that the operator has chosen. It goes before all others.
+    Chosen,
 }
 
-/// The replicas that have not failed, by kind and then in the order of the placement.
-fn candidates<'a>(election: &Election, known: &[Report<'a>]) -> Vec<Candidate<'a>> {
+/// The replicas that can be kept, by kind and then in the order of the placement.
+fn candidates<'a>(election: &Election, known: &[Report<'a>], chosen: &[u64]) -> Vec<Candidate<'a>> {
     let place = |broker| election.replicas.iter().position(|at| *at == broker);
     let mut all = Vec::new();
     for &(broker, report) in known {
-        let kind = match place(broker).is_some() && election.standing(broker) == Standing::Votes {
-            true => Kind::Placed,
-            false => Kind::Added,
+        let is_chosen = |it: &v1::ReplicaState| chosen.contains(&it.replica_id);
+        let kind = match election.standing(broker) {
+            Standing::Failed if report.replica.as_ref().is_some_and(is_chosen) => Kind::Chosen,
+            Standing::Votes if place(broker).is_some() => Kind::Placed,
+            _ => Kind::Added,
         };
         for (kind, state) in [(kind, &report.replica), (Kind::Replaced, &report.replaced)] {
-            let state = state.as_ref().filter(|it| it.failure.is_empty());
-            let state = state.filter(|it| kind == Kind::Placed || it.last_index > 0);
+            let state = state.as_ref().filter(|it| match kind {
+                Kind::Placed | Kind::Chosen => true,
+                Kind::Added | Kind::Replaced => it.failure.is_empty() && it.last_index > 0,
+            });
             all.extend(state.map(|state| Candidate {
                 broker,
                 kind,
@@ -303,24 +316,21 @@ fn candidates<'a>(election: &Election, known: &[Report<'a>]) -> Vec<Candidate<'a
     all
 }
 
-fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePartition> {
+fn of_partition(
+    key: &TopicPartition,
+    known: &[Report<'_>],
+    chosen: &[u64],
+) -> Option<OfflinePartition> {
     let (election, (_, placed)) = (election(known), known.first()?);
     let Outlook::NoQuorum(lack) = election.outlook() else {
         return None;
     };
     let replicas = election.replicas.clone();
-    let all = candidates(&election, known);
+    let all = candidates(&election, known, chosen);
     let well = Vec::from_iter(all.iter().copied().filter(|it| it.kind == Kind::Placed));
     // Among replicas with the same end an undamaged one wins, and then the first.
-    let rank = |it: &Candidate<'_>| {
-        (
-            it.state.last_term,
-            it.state.last_index,
-            !it.state.is_damaged,
-        )
-    };
-    let best = all.into_iter().rev().max_by_key(rank);
-    let is_damaged = best.is_some_and(|it| it.state.is_damaged);
+    let rank = |it: &Candidate<'_>| (it.kind == Kind::Chosen, end(it.state), !it.state.is_damaged);
+    let best = all.iter().copied().rev().max_by_key(rank);
     let mut lost = replicas.clone();
     lost.retain(|at| well.iter().chain(&best).all(|it| it.broker != *at));
     // A new replica that does not answer may hold more than any other, with or without a vote.
@@ -328,14 +338,9 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
     let mut new = BTreeSet::from_iter(unheard.map(|it| it.broker_id));
     new.retain(|at| known.iter().all(|(by, _)| by != at));
     new.extend(lack.missing.keys());
-    lost.extend(new.into_iter().filter(|at| !replicas.contains(at)));
-    // Half of the replicas have a member in every majority.
-    let whole = well.iter().filter(|it| !it.state.has_lost_cache);
-    let newest = best.map(|it| it.state.last_term);
-    let is_lossless = !is_damaged
-        && whole.count() * 2 >= replicas.len()
-        && (well.iter())
-            .any(|it| it.state.is_placement_binding && newest == Some(it.state.last_term));
+    new.retain(|at| !replicas.contains(at) && best.is_none_or(|best| best.broker != *at));
+    lost.extend(new);
+    let is_lossless = best.is_some_and(|best| is_lossless(best, &well, replicas.len()));
     let request = v1::RecoverPartitionRequest {
         partition: placed.partition.clone(),
         epoch: placed.epoch,
@@ -344,6 +349,8 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
         log_end_offset: best.map_or(0, |it| it.state.log_end_offset),
     };
     let is_stopped = best.is_some_and(|it| it.kind == Kind::Replaced);
+    let mut unused = Vec::from_iter(all.iter().map(|it| it.broker));
+    unused.retain(|at| !lost.contains(at) && best.is_some_and(|best| best.broker != *at));
     let left = best.filter(|_| !is_stopped).map(|it| it.report);
     let transactions = left.into_iter().flat_map(|at| &at.transactions);
     Some(OfflinePartition {
@@ -358,8 +365,12 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
         groups: left.map_or_else(Vec::new, |at| at.group_ids.clone()),
         group_count: left.map_or(0, |at| at.group_count),
         is_lossless,
-        is_damaged,
+        is_damaged: best.is_some_and(|it| it.state.is_damaged || it.kind == Kind::Chosen),
         is_stopped,
+        kept_failed: best
+            .filter(|it| it.kind == Kind::Chosen)
+            .map(|it| it.state.replica_id),
+        unused,
         transactions: transactions.map(Into::into).collect(),
         lost,
         survivor: best.map(|Candidate { broker, state, .. }| RemainingReplica {
@@ -373,13 +384,30 @@ fn of_partition(key: &TopicPartition, known: &[Report<'_>]) -> Option<OfflinePar
     })
 }
 
+fn end(state: &v1::ReplicaState) -> (u64, u64) {
+    (state.last_term, state.last_index)
+}
+
+/// Whether `best` holds every committed record. `well` are those left of the `placed` replicas.
+fn is_lossless(best: Candidate<'_>, well: &[Candidate<'_>], placed: usize) -> bool {
+    // Half of the replicas have a member in every majority.
+    let whole = well.iter().filter(|it| !it.state.has_lost_cache);
+    let mut of_term = well
+        .iter()
+        .filter(|it| it.state.last_term == best.state.last_term);
+    matches!(best.kind, Kind::Placed | Kind::Added)
+        && !best.state.is_damaged
+        && whole.count() * 2 >= placed
+        && of_term.any(|it| it.state.is_placement_binding)
+}
+
 /// The failed replicas that may end later than the `best` of the others.
 fn repairable(known: &[Report<'_>], best: Option<Candidate<'_>>) -> Vec<FailedReplica> {
-    let end = |state: &v1::ReplicaState| (state.last_term, state.last_index);
     let is_ahead = |state: &v1::ReplicaState| best.is_none_or(|best| end(state) > end(best.state));
     let mut failed = Vec::new();
     for (broker, at) in known {
         let own = at.replica.iter().filter(|it| is_ahead(it));
+        let is_stopped = |state| at.replaced.as_ref() == Some(state);
         // One that has not been read since it was stopped tells nothing of its log.
         let replaced = (at.replaced.iter()).filter(|it| is_ahead(it) || it.last_index == 0);
         let states = own.chain(replaced).filter(|it| !it.failure.is_empty());
@@ -387,6 +415,7 @@ fn repairable(known: &[Report<'_>], best: Option<Candidate<'_>>) -> Vec<FailedRe
             broker: *broker,
             log: state.replica_id,
             log_end_offset: (state.last_index > 0).then_some(state.log_end_offset),
+            is_stopped: is_stopped(state),
         }));
     }
     failed

@@ -18,6 +18,19 @@ impl Admin {
     /// No broker can be reached, or a broker that is up does not answer. Its replicas would wrongly
     /// count as lost.
     pub async fn lost_partitions(&self, topics: &[String]) -> Result<Vec<OfflinePartition>, Error> {
+        self.lost_partitions_keeping(topics, &[]).await
+    }
+
+    /// The same, but the [failed replicas](OfflinePartition::repairable) with these `logs` are the
+    /// survivors of their partitions. Those go on only after `highwater-broker repair`.
+    ///
+    /// # Errors
+    /// As [`Admin::lost_partitions`].
+    pub async fn lost_partitions_keeping(
+        &self,
+        topics: &[String],
+        logs: &[u64],
+    ) -> Result<Vec<OfflinePartition>, Error> {
         let brokers = self.raw().metadata(&[]).await?.brokers;
         let up = brokers.into_iter().filter(|broker| broker.alive);
         let asked = up.map(|broker| async move {
@@ -31,7 +44,7 @@ impl Admin {
         });
         let answers = join_all(asked).await;
         let answers = answers.into_iter().collect::<Result<Vec<_>, _>>()?;
-        Ok(plan(&answers))
+        Ok(plan(&answers, logs))
     }
 
     /// Recovers a partition from its one remaining replica. **Records that only the other replicas

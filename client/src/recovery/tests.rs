@@ -1,5 +1,9 @@
 use super::*;
 
+fn plan(answers: &[Answer]) -> Vec<OfflinePartition> {
+    super::plan(answers, &[])
+}
+
 /// What brokers say of partition 0 of topic `t` on these brokers.
 fn answers(placed: &[u32], states: &[(u32, Option<v1::ReplicaState>)]) -> Vec<Answer> {
     let described = |replica| v1::LeaderlessPartition {
@@ -275,6 +279,26 @@ fn each_failed_replica_that_may_end_later_than_the_kept_one_is_named() {
     let named = plan(&known).remove(0).repairable;
     let named = Vec::from_iter(named.iter().map(|it| (it.broker, it.log_end_offset)));
     assert_eq!(named, [(3, Some(800)), (4, Some(900)), (5, None)]);
+}
+
+#[test]
+fn a_failed_replica_is_kept_only_if_it_is_chosen_and_then_never_without_a_loss() {
+    let state = |last_index, failure: &str| {
+        holds(3, last_index).map(|state| v1::ReplicaState {
+            failure: failure.to_owned(),
+            is_placement_binding: true,
+            ..state
+        })
+    };
+    for (placed, lost) in [(&[1, 2, 3][..], vec![3]), (&[1, 2], vec![])] {
+        let known = answers(placed, &[(1, state(8, "")), (2, state(7, "zeros"))]);
+        let kept = super::plan(&known, &[37]).remove(0);
+        assert_eq!((kept.request.replica_id, kept.lost), (37, lost));
+        assert_eq!((kept.kept_failed, kept.is_lossless), (Some(37), false));
+        assert_eq!(kept.unused, [1]);
+        // A whole one that is named is not taken for a failed one.
+        assert_eq!(super::plan(&known, &[38])[0].kept_failed, None);
+    }
 }
 
 #[test]

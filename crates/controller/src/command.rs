@@ -389,11 +389,11 @@ pub struct RecoverPartition {
     pub lost: BTreeSet<BrokerId>,
     /// The survivor's log end when it was inspected.
     pub log_end_offset: u64,
-    /// The status of the replicas in `lost`, filled in by the controller. Callers leave this empty.
+    /// The status of these replicas, filled in by the controller. Callers leave this empty.
     pub traces: BTreeMap<BrokerId, Trace>,
 }
 
-/// The status of a replica that would be abandoned.
+/// The status of a replica that a recovery names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trace {
     /// Its broker has been unreachable for this long.

@@ -10,6 +10,7 @@ use highwater_cluster::api_error;
 use highwater_cluster::peer::Peers;
 use highwater_cluster::{ControllerClient, Partitions, TransactionSteps};
 use highwater_config::Config;
+use highwater_consensus::ReplicaStatus;
 use highwater_controller::{
     self as controller, Command, Partition, RecoverPartition, ReplicaAssignment, Topic,
 };
@@ -273,8 +274,14 @@ impl Recovery {
         let (image, index) = (self.partitions.cluster.image(), recover.partition);
         let beginner = image.beginner(topic, partition);
         let beginner = beginner.filter(|at| at.broker == self.partitions.me());
-        let survivor = partition.replica_on(self.partitions.me()).copied();
-        let running = survivor.or(beginner).map(|it| it.id.0);
+        let hosted = self
+            .partitions
+            .hosted
+            .load()
+            .replica(topic.id, index)
+            .cloned();
+        let running = hosted.map(|it| it.reader.id().0);
+        let running = running.or(beginner.map(|it| it.id.0));
         let replaced = self.replaced(topic, index, partition);
         let replaced = replaced.filter(|it| it.failure.is_none()).map(|it| it.id);
         if ![running, replaced].contains(&Some(recover.survivor.0)) {
@@ -324,8 +331,12 @@ impl Recovery {
         if topic.config.write_caching && election.is_some_and(|election| election.is_stuck()) {
             return Ok(());
         }
+        let can_elect = |status: &ReplicaStatus| {
+            let failed = status.failure.as_ref().map(|_| status.replica);
+            (status.members).have_majority(|id| kept.contains(id) && Some(*id) != failed)
+        };
         match here.shards.status(here.group).await {
-            Ok(Some(status)) if !status.members.have_majority(|id| kept.contains(id)) => Ok(()),
+            Ok(Some(status)) if !can_elect(&status) => Ok(()),
             _ => Err(ApiError::new(
                 Reason::PolicyViolation,
                 format!(

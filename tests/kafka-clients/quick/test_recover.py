@@ -1,8 +1,10 @@
-"""`cluster recover` keeps replicas that can be used only after a `repair`."""
+"""`cluster recover` keeps replicas that need a `repair`."""
 
 import re
 import shutil
 from pathlib import Path
+
+import pytest
 
 from harness.brokers import Highwater
 from harness.damage import (
@@ -71,32 +73,37 @@ def test_a_replica_is_kept_although_its_rebuild_has_begun(tmp_path: Path) -> Non
         assert committed(cluster) == [LONG, "third", "last"]
 
 
-def test_a_whole_replica_stays_when_a_repaired_one_that_ends_later_is_kept(tmp_path: Path) -> None:
-    with Highwater(tmp_path, 5, SETTINGS, seeds=1) as cluster:
-        cluster.cli("topic create t -r 5")
-        cluster.cli("cluster move t 0 --to 3,4,5,1,2 --wait")
+@pytest.mark.parametrize("lost", [LONG, "second"], ids=["first", "second"])
+def test_a_failed_replica_is_chosen_before_its_repair_and_the_whole_one_stays(
+    tmp_path: Path, lost: str
+) -> None:
+    with Highwater(tmp_path, 3, SETTINGS, seeds=1) as cluster:
+        cluster.cli("topic create t -r 3")
+        cluster.cli("cluster move t 0 --to 3,1,2 --wait")
         for value in (LONG, "second"):
             cluster.cli("produce t --compression none", f"{value}\n")
         wait_for("its copy", lambda: is_stored(tmp_path / "data-2", b"second"))
         cluster.stop(2)
         cluster.cli("produce t --compression none", "third\n")
-        wait_for("its copy", lambda: is_stored(tmp_path / "data-1", b"third"))
-        lose_disks(cluster, tmp_path, 3, 4, 5)
+        lose_disks(cluster, tmp_path, 3)
         cluster.kill(1)
-        log = damage(tmp_path, b"second")
+        log = damage(tmp_path, lost.encode())
         cluster.start(1, 2)
-        told(cluster, "cluster recover t --dry-run", f"may hold more.*log {log} on broker 1")
+        told(cluster, "cluster recover t --dry-run", f"log {log} on broker 1(?s:.*)--keep-failed")
+        refused = cluster.attempt("cluster recover t --yes --keep-failed 999")
+        assert (refused.returncode, "log 999 is no failed" in refused.stderr) == (1, True), refused
 
+        recovery = cluster.attempt(f"cluster recover t --yes --keep-failed {log}")
+        assert "the replicas on brokers 2 are not used" in recovery.stderr, recovery
+        told(cluster, "cluster health", f"--include-replicated --log {log}")
         cluster.stop(1)
         repair(tmp_path, "--include-replicated", "--log", log)
         cluster.start(1)
-        told(cluster, "cluster recover t --dry-run", "whole replicas on brokers 2 are not used")
-        [recovered] = cluster.cli_json("cluster recover t --yes")
-        assert recovered["survivor"] == 1
-        wait_for("the move", lambda: cluster.attempt("topic alter t -r 5 --wait").returncode == 0)
-        assert committed(cluster) == [LONG, "third"]
+        wait_for("the move", lambda: cluster.attempt("topic alter t -r 3 --wait").returncode == 0)
+        cluster.cli("cluster transfer-leader t 0 --to 3")
+        assert committed(cluster) == [it for it in (LONG, "second", "third") if it != lost]
         told(cluster, "cluster health", r"warning +2 +UNKNOWN_REPLICA")
-        assert segment_with(tmp_path / "data-2", b"second").exists()
+        assert len(list(tmp_path.glob("data-2/topics/*/0-*"))) == 2
 
 
 def test_an_only_replica_goes_on_although_it_has_lost_that_the_others_left(tmp_path: Path) -> None:

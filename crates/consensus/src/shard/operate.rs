@@ -293,9 +293,9 @@ impl<M: Machine> Shard<M> {
         let applied = self.replicas.get(slot)?.captured().encoded();
         let log = self.remove(replica)?;
         Some(FoundLog::new(RecoveredLog {
+            damage: log.damage().cloned(),
             log,
             applied,
-            damage: None,
         }))
     }
 

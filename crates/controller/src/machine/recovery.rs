@@ -165,7 +165,12 @@ fn check_needed(
     partition: &Partition,
     command: &RecoverPartition,
 ) -> Result<(), String> {
-    let running = partition.running_without(&command.lost);
+    let failed = command
+        .traces
+        .iter()
+        .filter(|(_, it)| **it == Trace::Useless);
+    let out = failed.map(|(broker, _)| broker).chain(&command.lost);
+    let running = partition.running_without(&out.copied().collect());
     let ids = |replicas: &[ReplicaAssignment]| Vec::from_iter(replicas.iter().map(|at| at.id));
     // While its voters change, it needs a majority of the new ones too.
     let target = partition.reassignment.as_ref().map(|it| ids(&it.target));

@@ -22,7 +22,8 @@ const HEARD_LATELY: Duration = Duration::from_secs(1);
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
 impl ControllerClient {
-    /// Adds to the command what remains of the replicas that it abandons.
+    /// Adds to the command what remains of the replicas that it abandons, and of the survivor: a
+    /// failed one completes no majority.
     pub async fn traced(&self, mut command: RecoverPartition) -> RecoverPartition {
         let image = self.cluster.image();
         let Some(topic) = image.any_topic_named(&command.topic) else {
@@ -32,9 +33,10 @@ impl ControllerClient {
         let replicas = topic
             .partition(index)
             .map(controller::Partition::one_per_broker);
-        let given_up = replicas.into_iter().flatten();
-        let given_up = given_up.filter(|at| command.lost.contains(&at.broker));
-        let tracing = given_up.map(|at| async {
+        let named = replicas.into_iter().flatten();
+        let named =
+            named.filter(|at| command.lost.contains(&at.broker) || at.id == command.survivor);
+        let tracing = named.map(|at| async {
             let trace = self.trace(topic.id, index, *at).await;
             (at.broker, trace)
         });

@@ -17,7 +17,7 @@ use highwater_client::{
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
-use self::advice::{left_out, nothing_left, origin_note, repair_note};
+use self::advice::{left_out, nothing_left, origin_note, repair_note, repair_steps};
 use self::groups::{older_offsets, skipped_records, undone};
 use self::survivors::Survivors;
 use self::transactions::{TransactionRow, interrupted};
@@ -48,6 +48,11 @@ pub(crate) struct Options {
     /// Show what would be lost, and change nothing
     #[arg(long)]
     dry_run: bool,
+
+    /// Continue with this failed replica, which the command names, and repair it afterwards; may be
+    /// repeated
+    #[arg(long, value_name = "LOG")]
+    keep_failed: Vec<u64>,
 
     #[command(flatten)]
     consent: Consent,
@@ -119,6 +124,7 @@ fn may_be_back(lost: &OfflinePartition) -> impl Iterator<Item = &SilentBroker> {
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect(WHAT).await?.admin();
     let lost = verified_plan(&admin, &options, context).await?;
+    check_chosen(&options.keep_failed, &lost)?;
     let others = stuck_otherwise(&admin, &options.topics, &lost).await;
     if lost.is_empty() && others.is_none() {
         context.note(
@@ -150,6 +156,18 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     answer(&recovered, context)
 }
 
+/// Fails unless each chosen log is kept: its partition would be recovered from another replica.
+fn check_chosen(logs: &[u64], lost: &[OfflinePartition]) -> Result<(), Failure> {
+    let is_kept = |log: &u64| lost.iter().any(|it| it.kept_failed == Some(*log));
+    let Some(log) = logs.iter().find(|log| !is_kept(log)) else {
+        return Ok(());
+    };
+    let why = format!("log {log} is no failed replica that these partitions can continue with");
+    let remedy = "highwater cluster recover --dry-run names those, and what each needs. Choose one \
+                  for a partition";
+    Err(Failure::new(WHAT, why).remedy(remedy))
+}
+
 /// Tells what is lost besides the records, and where a repair may keep more.
 async fn warn(
     admin: &Admin,
@@ -167,6 +185,7 @@ async fn warn(
     tell(left_out(lost), context);
     tell(lost.iter().filter_map(origin_note), context);
     tell(lost.iter().filter_map(repair_note), context);
+    tell(repair_steps(lost), context);
 }
 
 /// Plans until each replica that would be kept is verified. Tells of the damage in those.
@@ -178,8 +197,8 @@ async fn verified_plan(
     let mut survivors = Survivors::default();
     loop {
         let lost = match options.dry_run {
-            true => look(admin, &options.topics).await?,
-            false => await_loss(admin, &options.topics, context).await?,
+            true => look(admin, options).await?,
+            false => await_loss(admin, options, context).await?,
         };
         if !survivors.verify(admin, &lost).await {
             tell(waits(&lost), context);
@@ -260,10 +279,13 @@ fn tell(notes: impl IntoIterator<Item = String>, context: &CommandContext) {
 }
 
 /// Each broker that counts as up must answer, and one that has just died still counts for a while.
-async fn look(admin: &Admin, topics: &[String]) -> Result<Vec<OfflinePartition>, Failure> {
+async fn look(admin: &Admin, options: &Options) -> Result<Vec<OfflinePartition>, Failure> {
     let give_up_at = Instant::now() + ANSWER_PATIENCE;
     loop {
-        match admin.lost_partitions(topics).await {
+        match admin
+            .lost_partitions_keeping(&options.topics, &options.keep_failed)
+            .await
+        {
             Err(error) if error.is_retriable() && Instant::now() < give_up_at => {
                 tokio::time::sleep(LOOK_AGAIN_AFTER).await;
             }
@@ -276,13 +298,13 @@ async fn look(admin: &Admin, topics: &[String]) -> Result<Vec<OfflinePartition>,
 /// what it waits for.
 async fn await_loss(
     admin: &Admin,
-    topics: &[String],
+    options: &Options,
     context: &CommandContext,
 ) -> Result<Vec<OfflinePartition>, Failure> {
     let began = Instant::now();
     let mut told = Vec::new();
     loop {
-        let lost = look(admin, topics).await?;
+        let lost = look(admin, options).await?;
         let silent = lost.iter().flat_map(may_be_back);
         let mut brokers: Vec<_> = silent.map(|silent| silent.broker).collect();
         brokers.sort_unstable();
@@ -387,7 +409,7 @@ fn table(lost: &[OfflinePartition]) -> String {
             &numbers(&partition.lost),
             &survivor.map_or("nothing".to_owned(), |at| format!("broker {}", at.broker)),
             &survivor.map_or(String::new(), |at| match is_coordinator(partition) {
-                true if partition.is_stopped => "groups".to_owned(),
+                true if partition.is_stopped => "not known".to_owned(),
                 true => counted(u64::from(partition.group_count), "group"),
                 false => format!("{}..{}", at.log_start_offset, at.log_end_offset),
             }),

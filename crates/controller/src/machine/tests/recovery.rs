@@ -193,6 +193,22 @@ fn either_replica_of_a_rebuild_can_be_kept_and_the_stopped_one_has_no_vote() {
 }
 
 #[test]
+fn a_failed_replica_can_be_kept_beside_a_whole_one_and_completes_no_majority() {
+    let mut controller = with_topic(3);
+    let with = |controller: &Controller, lost, survivor| {
+        let mut command = recover(controller, lost);
+        command.traces.insert(BrokerId(1), survivor);
+        Command::RecoverPartition(command)
+    };
+    for (lost, survivor) in [(&[3][..], Trace::Held), (&[], Trace::Useless)] {
+        let refusal = controller.refusal_of(with(&controller, lost, survivor));
+        assert!(refusal.to_string().contains("2 of 3"), "{refusal}");
+    }
+    controller.done(with(&controller, &[3], Trace::Useless));
+    assert_eq!(only(&controller).replicas[0].broker, BrokerId(1));
+}
+
+#[test]
 fn an_only_replica_begins_again_without_giving_up_a_broker() {
     let mut controller = with_topic(1);
     let before = only(&controller);

@@ -7,16 +7,24 @@ use highwater_client::{FailedReplica, OfflinePartition};
 use super::{is_coordinator, numbers};
 use crate::failure::Failure;
 
-/// How one of several replicas that has failed becomes one that can be kept.
-const REPAIR_STEPS: &str = "first start the partition's brokers that are down, if you can. Then \
-    stop the broker of the log, and run `highwater-broker repair --data-dir DIR \
-    --include-replicated --log ID`, which shows what it has lost. If that is the least, accept it \
-    with --accept-loss. Start the broker, and run this command again";
+/// How the operator finds out what a failed replica has left.
+const COMPARE: &str = "To see what a failed replica has lost, stop its broker, run \
+    `highwater-broker repair --data-dir DIR`, and start it again";
+/// How one that would vote again after a repair is kept.
+const CHOOSE: &str = "To continue with one, add `--keep-failed LOG` to this command. Repair it only \
+    afterwards: otherwise it votes beside the other replicas, which then differ from it or lose \
+    what it lacks";
+/// How one that a rebuild has stopped is kept.
+const REPAIR: &str = "To continue with one that was being replaced, stop its broker and run \
+    `highwater-broker repair --data-dir DIR --include-replicated --log LOG --accept-loss`. Start \
+    the broker, and run this command again";
 
 pub(super) fn nothing_left(lost: &OfflinePartition) -> Failure {
     let what = format!("cannot recover {}", place(lost));
     if let Some((why, remedy)) = repair_advice(lost) {
-        return Failure::new(what, why).remedy(remedy);
+        let steps = repair_steps(std::slice::from_ref(lost));
+        let failure = Failure::new(what, why).remedy(remedy);
+        return steps.into_iter().fold(failure, Failure::remedy);
     }
     // With those that a move was adding.
     let brokers = numbers(&lost.lost);
@@ -50,23 +58,31 @@ fn repair_advice(lost: &OfflinePartition) -> Option<(String, String)> {
         "only failed replicas are left: {}",
         listed(&lost.repairable)
     );
-    let remedy = format!("highwater cluster health says why. If they are damaged, {REPAIR_STEPS}");
-    Some((why, remedy))
+    Some((
+        why,
+        "start those of its brokers that are down, if any".to_owned(),
+    ))
 }
 
 fn listed(failed: &[FailedReplica]) -> String {
     let described = failed.iter().map(|it| {
-        let end = it
-            .log_end_offset
-            .map(|end| format!(" (up to offset {end})"));
-        format!(
-            "log {} on broker {}{}",
-            it.log,
-            it.broker,
-            end.unwrap_or_default()
-        )
+        let mut text = format!("log {} on broker {}", it.log, it.broker);
+        text.extend(it.log_end_offset.map(|end| format!(" up to offset {end}")));
+        text.extend(it.is_stopped.then_some(" (was being replaced)"));
+        text
     });
     Vec::from_iter(described).join(", ")
+}
+
+/// How the failed replicas that the notes name can be kept. Health knows that for an only replica.
+pub(super) fn repair_steps(lost: &[OfflinePartition]) -> Option<String> {
+    let replicated = lost.iter().filter(|it| it.replicas.len() > 1);
+    let failed = Vec::from_iter(replicated.flat_map(|it| &it.repairable));
+    failed.first()?;
+    let mut steps = vec![COMPARE];
+    steps.extend(failed.iter().any(|it| !it.is_stopped).then_some(CHOOSE));
+    steps.extend(failed.iter().any(|it| it.is_stopped).then_some(REPAIR));
+    Some(steps.join(". "))
 }
 
 fn place(lost: &OfflinePartition) -> String {
@@ -76,6 +92,14 @@ fn place(lost: &OfflinePartition) -> String {
 /// What the table does not show of the kept replica.
 pub(super) fn origin_note(lost: &OfflinePartition) -> Option<String> {
     let (place, broker) = (place(lost), lost.survivor.as_ref()?.broker);
+    if let Some(log) = lost.kept_failed {
+        return Some(format!(
+            "{place} would continue with a failed replica, and lose what that cannot read too. It \
+             gets a leader once you have stopped broker {broker} after the recovery, run \
+             `highwater-broker repair --data-dir DIR --include-replicated --log {log} \
+             --accept-loss`, and started it again"
+        ));
+    }
     if lost.is_stopped {
         return Some(format!(
             "{place} would continue with the replica that a rebuild was replacing on broker \
@@ -91,19 +115,13 @@ pub(super) fn origin_note(lost: &OfflinePartition) -> Option<String> {
     })
 }
 
-/// Tells of the whole replicas that are neither kept nor lost.
+/// Tells of the usable replicas that are neither kept nor lost.
 pub(super) fn left_out(lost: &[OfflinePartition]) -> Option<String> {
-    let mut brokers = BTreeSet::new();
-    for partition in lost {
-        let kept = partition.survivor.as_ref().map(|it| it.broker);
-        let is_left_out = |at: &&u32| Some(**at) != kept && !partition.lost.contains(at);
-        brokers.extend(partition.replicas.iter().filter(is_left_out));
-    }
+    let brokers = BTreeSet::from_iter(lost.iter().flat_map(|it| it.unused.iter().copied()));
     brokers.first()?;
     Some(format!(
-        "whole replicas on brokers {} are not used, and stay as UNKNOWN_REPLICA. They end no later \
-         than the kept ones, but may still have records that a repair has given up there. To \
-         continue with them instead, stop the repaired broker and run this command again",
+        "the replicas on brokers {} are not used, and stay as UNKNOWN_REPLICA. If a kept one is or \
+         was damaged, they may have records that it lacks: do not remove them while you need those",
         numbers(&Vec::from_iter(brokers))
     ))
 }
@@ -121,8 +139,7 @@ pub(super) fn repair_note(lost: &OfflinePartition) -> Option<String> {
     }
     if lost.survivor.is_some() && lost.replicas.len() > 1 && !lost.repairable.is_empty() {
         return Some(format!(
-            "{place} has failed replicas that may hold more than the kept one: {}. To keep one of \
-             them instead, {REPAIR_STEPS}",
+            "{place} has failed replicas that may hold more than the kept one: {}",
             listed(&lost.repairable)
         ));
     }

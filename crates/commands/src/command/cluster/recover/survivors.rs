@@ -65,7 +65,8 @@ impl Survivors {
     }
 }
 
+/// A failed one is read by its repair.
 fn survivor(lost: &OfflinePartition) -> Option<Replica> {
     let broker = lost.survivor.as_ref()?.broker;
-    Some((lost.topic.clone(), lost.partition, broker))
+    (lost.kept_failed.is_none()).then(|| (lost.topic.clone(), lost.partition, broker))
 }
