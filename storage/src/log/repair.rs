@@ -67,7 +67,13 @@ impl Log {
             }
         }
         let damage = self.damage.clone();
-        for hole in self.holes() {
+        let applied_end = applied_offset.filter(|_| applied >= self.last_index());
+        for mut hole in self.holes() {
+            // Of a file that was truncated and then lost, only the earlier end is known.
+            if let Some(end) = applied_end.filter(|_| hole.to == self.next_index) {
+                hole.to_offset = hole.to_offset.min(end).max(hole.from_offset);
+                self.next_offset = hole.to_offset;
+            }
             self.fill(&hole, fixed)?;
         }
         if known >= self.next_index {
@@ -102,9 +108,15 @@ impl Log {
     }
 
     /// Lost frames take the term of the frame before. Those at the very beginning have none, and
-    /// other replicas refuse an entry of term 0.
+    /// other replicas refuse an entry of term 0. Frames that have it keep it: terms never fall.
     fn assume_first_term(&mut self) {
-        if self.term_of(self.start.index) == Term(0) {
+        let join = |end: RaftIndex, hole: MissingFrames| match hole.from <= end {
+            true => end.max(hole.to),
+            false => end,
+        };
+        let first_kept = self.holes().into_iter().fold(self.start.index, join);
+        let has_zero = first_kept < self.next_index && self.term_of(first_kept) == Term(0);
+        if self.term_of(self.start.index) == Term(0) && !has_zero {
             self.terms.retain(|(_, term)| *term > Term(1));
             self.terms.insert(0, (self.start.index, Term(1)));
         }

@@ -254,13 +254,15 @@ impl Build {
         (self.next_index, self.next_offset) = (index, offset);
     }
 
-    pub(super) fn close_last_hole(&mut self) {
+    /// Notes the holes at the end. Each missing file leaves one of its own.
+    pub(super) fn close_last_holes(&mut self) {
         self.recall_hole();
-        if let Some((index, offset)) = self
+        while let Some((index, offset)) = self
             .lost_until
             .filter(|(until, _)| *until > self.next_index)
         {
             self.miss_until(index, offset.max(self.next_offset));
+            self.recall_hole();
         }
     }
 }

@@ -275,7 +275,11 @@ impl Loaded {
         let evidence = Evidence {
             damaged_group,
             is_torn: !scan.missing.is_empty(),
-            last_run,
+            last_run: match last_run {
+                // The lost checkpoint may have been the only record of where cached frames end.
+                LastRun::Clean if fell_back => LastRun::CacheKept,
+                other => other,
+            },
         };
         Ok(Replayed {
             contents,

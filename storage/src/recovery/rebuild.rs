@@ -99,7 +99,7 @@ impl Rebuilder<'_> {
             }
         }
         self.salvage(&mut build, &mut unnamed, None)?;
-        build.close_last_hole();
+        build.close_last_holes();
         replay.next_generation = build.next_generation;
         let earlier = LostTail::take_from(&mut replay.damage);
         let lost_now = self.evidence.lost_tail(&build, &reserved);
@@ -331,6 +331,10 @@ impl Rebuilder<'_> {
             // The frames are copied as they are, so they keep the salt they were written under.
             salt: from.salt,
         };
+        if chain.end.next_index > limit {
+            // The newest file of a cached log has no limit, so its truncated frames would return.
+            build.take_generation();
+        }
         let written = self.rewrite(
             build,
             spec,

@@ -160,6 +160,8 @@ impl LogReplay {
                 ..
             } => {
                 self.begin_generation(next, first_removed);
+                // The frames that it removes no longer show whether others are missing before them.
+                self.last_frames_group = 0;
             }
             Record::HardStateSet { hard_state, .. } => {
                 self.raise_hard_state(hard_state);

@@ -1,4 +1,4 @@
-//! A history, a crash, one damaged file and a repair: the logs go on, and no loss is silent.
+//! A history, a crash, damaged files and a repair: the logs go on, and no loss is silent.
 //!
 //! What a log must hold is what a start finds on a copy of the disk without the damage.
 
@@ -23,6 +23,7 @@ use crate::recovery::{check, describe, frames_of, open, tiny};
 const DAMAGES: usize = 3;
 /// Histories that have found faults.
 const KEPT: [u64; 7] = [267, 405, 1086, 1998, 3919, 4262, 5243];
+const KEPT_WIDESPREAD: [u64; 6] = [3466, 6126, 9710, 11602, 13650, 25777];
 
 /// What one log was given in all its runs.
 #[derive(Default)]
@@ -56,6 +57,8 @@ enum Harm {
 struct Trial {
     history: History,
     written: BTreeMap<LogId, Written>,
+    /// Whether more segments are damaged after the first file.
+    is_widespread: bool,
 }
 
 impl Damage {
@@ -92,10 +95,11 @@ impl Written {
 }
 
 impl Trial {
-    fn run(seed: u64) {
+    fn run(seed: u64, is_widespread: bool) {
         let mut trial = Self {
             history: History::new(seed),
             written: BTreeMap::new(),
+            is_widespread,
         };
         let (disk, intact) = trial.work_and_crash().unwrap();
         for _ in 0..DAMAGES {
@@ -132,9 +136,18 @@ impl Trial {
     }
 
     fn damage_and_repair(&mut self, mut disk: SimFs, intact: &Opened) -> Result<()> {
-        let damage = damage_a_file(&disk, &mut self.history.random)?;
-        self.history
-            .tell(&format!("{} is {:?}", damage.path, damage.harm));
+        let kinds = ["topics", "topics", "journal", ""];
+        let kind = kinds.choose(&mut self.history.random).unwrap();
+        let mut damages = vec![self.damage(&disk, kind)?];
+        if self.is_widespread {
+            for log in &intact.logs {
+                let directory = format!("{}/", log.log.spec().directory);
+                let has_files = || harmable(&disk).keys().any(|it| it.starts_with(&directory));
+                while has_files() && self.history.random.random_ratio(2, 3) {
+                    damages.push(self.damage(&disk, &directory)?);
+                }
+            }
+        }
         let first = open(&disk.crash(CrashMode::Process, 0), 0)?;
         let mut reported = Reported {
             findings: vec![],
@@ -155,7 +168,7 @@ impl Trial {
         let left = self.plan(&disk.crash(CrashMode::Process, 0))?;
         assert_eq!(left.findings(), [], "left to repair");
         let opened = open(&disk, self.history.random.random())?;
-        self.check(&opened, intact, &reported, &damage);
+        self.check(&opened, intact, &reported, &damages);
         // The directory of a log whose creation is lost is kept, and not used again.
         let opened = Opened {
             unknown_directories: vec![],
@@ -163,6 +176,13 @@ impl Trial {
         };
         works_on(disk, opened, self.history.random.random());
         Ok(())
+    }
+
+    fn damage(&mut self, disk: &SimFs, directory: &str) -> Result<Damage> {
+        let damage = damage_a_file(disk, directory, &mut self.history.random)?;
+        self.history
+            .tell(&format!("{} is {:?}", damage.path, damage.harm));
+        Ok(damage)
     }
 
     fn plan(&mut self, disk: &SimFs) -> Result<Repair> {
@@ -186,7 +206,7 @@ impl Trial {
         self.written[&found.log.id()].offset_after[&found.applied.index]
     }
 
-    fn check(&self, opened: &Opened, intact: &Opened, reported: &Reported, damage: &Damage) {
+    fn check(&self, opened: &Opened, intact: &Opened, reported: &Reported, damages: &[Damage]) {
         for RecoveredLog { log: intact, .. } in &intact.logs {
             let id = intact.id();
             let Some(found) = opened.logs.iter().find(|it| it.log.id() == id) else {
@@ -200,7 +220,7 @@ impl Trial {
             ));
             let findings = Vec::from_iter(reported.findings.iter().filter(|it| it.log == id));
             check_frames(found, &self.written[&id]);
-            if !damage.passes_for_the_end(&found.log, intact) {
+            if !(damages.iter()).any(|it| it.passes_for_the_end(&found.log, intact)) {
                 check_reported(&found.log, intact, &findings);
                 check_offsets(&found.log, &self.written[&id]);
             }
@@ -208,13 +228,17 @@ impl Trial {
     }
 }
 
-/// Removes a file, cuts it or flips a bit of it.
-fn damage_a_file(disk: &SimFs, random: &mut StdRng) -> Result<Damage> {
+fn harmable(disk: &SimFs) -> BTreeMap<String, Vec<u8>> {
     let mut files = disk.files();
     // Without its identity a directory is refused.
     files.retain(|path, bytes| path != "identity" && bytes.iter().any(|byte| *byte != 0));
-    let kind = ["topics", "topics", "journal", ""].choose(random).unwrap();
-    let of_kind = files.iter().filter(|(path, _)| path.starts_with(kind));
+    files
+}
+
+/// Removes a file, cuts it or flips a bit of it: one in `directory`, if that has any.
+fn damage_a_file(disk: &SimFs, directory: &str, random: &mut StdRng) -> Result<Damage> {
+    let files = harmable(disk);
+    let of_kind = files.iter().filter(|(path, _)| path.starts_with(directory));
     let (name, bytes) = of_kind.choose(random).or(files.first_key_value()).unwrap();
     let mut places = std::iter::repeat_with(|| random.random_range(0..bytes.len()));
     let (path, at) = (Path::new(name), places.find(|at| bytes[*at] != 0).unwrap());
@@ -295,6 +319,14 @@ fn check_offsets(log: &Log, written: &Written) {
 fn logs_go_on_after_the_repair_of_any_one_file() {
     let seeds = seeds();
     for seed in (seeds.start * HISTORIES..seeds.end * HISTORIES).chain(KEPT) {
-        Trial::run(seed);
+        Trial::run(seed, false);
+    }
+}
+
+#[test]
+fn logs_go_on_after_the_repair_of_many_segments() {
+    let seeds = seeds();
+    for seed in (seeds.start * HISTORIES..seeds.end * HISTORIES).chain(KEPT_WIDESPREAD) {
+        Trial::run(seed, true);
     }
 }

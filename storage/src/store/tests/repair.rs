@@ -323,6 +323,35 @@ fn missing_segment_is_replaced_by_lost_frames() {
 }
 
 #[test]
+fn a_log_keeps_its_end_whichever_files_are_missing_at_whichever_start() {
+    const FILES: u32 = 4;
+    let whole = SimFs::new(1);
+    let opened = open(&whole);
+    let mut log = create(&opened.store, 7);
+    while files_in(&whole, "topics/t/7") < FILES as usize {
+        let next = batch(log.last_index().0 + 1, 1, 1000);
+        append_synced(&opened.store, &mut log, &[next]);
+    }
+    checkpoint(&opened.store, &mut [&mut log], 1);
+    // Each file stays, or is gone before the first or the second start.
+    for fates in 0..3u32.pow(FILES) {
+        let fs = crash(&whole, CrashMode::Process);
+        for start in 1..=2 {
+            for file in (0..FILES).filter(|file| fates / 3u32.pow(*file) % 3 == start) {
+                let path = format!("topics/t/7/{:010}.segment", file + 1);
+                fs.remove_file(Path::new(&path)).unwrap();
+            }
+            drop(open(&fs));
+        }
+        let (_, mut opened) = repaired(&fs);
+        let found = &opened.logs[0].log;
+        assert_eq!(found.last_index(), log.last_index(), "fates {fates}");
+        assert_eq!(found.next_offset(), log.next_offset(), "fates {fates}");
+        goes_on(&mut opened);
+    }
+}
+
+#[test]
 fn lost_votes_raise_the_term_beyond_any_that_was_voted_in() {
     let fs = SimFs::new(1);
     let opened = open(&fs);
