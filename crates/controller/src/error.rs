@@ -119,6 +119,18 @@ pub enum Error {
         /// The rule.
         problem: String,
     },
+    /// The replica that a recovery keeps has yet to begin its new group.
+    #[error(
+        "the recovery of partition {partition} of topic `{topic}` is not complete: try again in a \
+         moment. If the kept replica has failed, first run the repair that `highwater cluster \
+         health` names"
+    )]
+    BeingRecovered {
+        /// Name of the topic.
+        topic: String,
+        /// The partition.
+        partition: PartitionIndex,
+    },
     /// The replicas are being changed already.
     #[error(
         "the replicas of partition {partition} of topic `{topic}` are being changed already: wait \
@@ -322,7 +334,9 @@ impl Error {
             Self::InvalidAssignment { .. } | Self::InvalidReplicas { .. } => {
                 Reason::InvalidReplicaAssignment
             }
-            Self::AlreadyMoving { .. } => Reason::ReassignmentInProgress,
+            Self::AlreadyMoving { .. } | Self::BeingRecovered { .. } => {
+                Reason::ReassignmentInProgress
+            }
             Self::NothingToCancel => Reason::NoReassignmentInProgress,
             Self::InvalidName { .. } => Reason::InvalidTopic,
             Self::TopicAlreadyExists { .. } => Reason::TopicAlreadyExists,

@@ -96,6 +96,7 @@ def test_a_failed_replica_is_chosen_before_its_repair_and_the_whole_one_stays(
         recovery = cluster.attempt(f"cluster recover t --yes --keep-failed {log}")
         assert "the replicas on brokers 2 are not used" in recovery.stderr, recovery
         told(cluster, "cluster health", f"--include-replicated --log {log}")
+        assert "first run the repair" in cluster.attempt("topic alter t -r 3").stderr
         cluster.stop(1)
         repair(tmp_path, "--include-replicated", "--log", log)
         cluster.start(1)
@@ -106,7 +107,10 @@ def test_a_failed_replica_is_chosen_before_its_repair_and_the_whole_one_stays(
         assert len(list(tmp_path.glob("data-2/topics/*/0-*"))) == 2
 
 
-def test_an_only_replica_goes_on_although_it_has_lost_that_the_others_left(tmp_path: Path) -> None:
+@pytest.mark.parametrize("change", [None, "topic alter t -r 3", "cluster move t 0 --to 2"])
+def test_an_only_replica_goes_on_although_it_has_lost_that_the_others_left(
+    tmp_path: Path, change: str | None
+) -> None:
     settings = {"cluster.balancing": "off"}
     with Highwater(tmp_path, 3, settings) as cluster:
         data = tmp_path / "data-1"
@@ -130,6 +134,8 @@ def test_an_only_replica_goes_on_although_it_has_lost_that_the_others_left(tmp_p
         cluster.stop(1)
         repair(tmp_path, *flags.split())
         cluster.start(1)
+        if change:
+            cluster.cli(change)
         for command in ("cluster health", "topic explain t"):
             told(cluster, command, "still names other voters.*highwater cluster recover t`")
         [recovered] = cluster.cli_json("cluster recover t --yes")

@@ -132,10 +132,7 @@ impl ControllerMachine {
             if partition.replicas.len() == wanted && !partition.is_changing() {
                 continue;
             }
-            if partition.is_changing() {
-                let (topic, partition) = (topic.name.clone(), index);
-                return Err(Error::AlreadyMoving { topic, partition });
-            }
+            check_steady(topic, index, partition)?;
             let bytes = disks.size_of(partition.group);
             let brokers = resize(&mut placement, partition, bytes, wanted);
             let target = ids.target(partition, &brokers, None);
@@ -164,10 +161,7 @@ impl ControllerMachine {
             let (event, undone) = cancellation(topic, index, partition);
             return Ok(self.begin(&[event], vec![undone], false));
         }
-        if partition.is_changing() {
-            let (topic, partition) = (topic.name.clone(), index);
-            return Err(Error::AlreadyMoving { topic, partition });
-        }
+        check_steady(topic, index, partition)?;
         if !partition.replicas.iter().any(|at| at.id == replica) {
             return Err(Error::InvalidReplicas {
                 topic: topic.name.clone(),
@@ -271,6 +265,18 @@ impl ControllerMachine {
     }
 }
 
+/// Checks that nothing else is changing a partition's replicas.
+fn check_steady(topic: &Topic, index: PartitionIndex, state: &Partition) -> Result<(), Error> {
+    if !state.is_changing() {
+        return Ok(());
+    }
+    let (topic, partition) = (topic.name.clone(), index);
+    Err(match state.is_in_unclean_recovery() {
+        true => Error::BeingRecovered { topic, partition },
+        false => Error::AlreadyMoving { topic, partition },
+    })
+}
+
 /// Validates a partition's target brokers.
 fn check_move(
     view: &ClusterImage,
@@ -280,12 +286,7 @@ fn check_move(
     allow_resize: bool,
 ) -> Result<(), Error> {
     let brokers = &wanted.brokers;
-    if partition.is_changing() {
-        return Err(Error::AlreadyMoving {
-            topic: topic.name.clone(),
-            partition: wanted.partition,
-        });
-    }
+    check_steady(topic, wanted.partition, partition)?;
     let check = || {
         check_brokers(view, brokers, &partition.replicas)
             .map_err(|problem| invalid(wanted, problem))

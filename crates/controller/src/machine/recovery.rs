@@ -185,7 +185,7 @@ fn check_needed(
     // After a power loss a cached partition may need all its replicas.
     let lacks_cached = topic.config.write_caching && left < all;
     // The log of an only replica may have lost the entries by which the others left.
-    let is_alone = partition.everybody().count() == 1;
+    let is_alone = members.voters == [command.survivor];
     if members.have_majority(|id| running.contains(id)) && !lacks_cached && !is_alone {
         return Err(format!(
             "{left} of {all} replicas remain. That is a majority, so no recovery is needed"

@@ -131,7 +131,7 @@ impl Recovery {
         let is_idle = |role| matches!(role, PartitionRole::Following { leader: None, .. });
         // Spares the shards a question for each idle partition that never had other replicas.
         let may_be = |here: &HostedPartition| {
-            here.is_sole_replica && partition.epoch > 0 && is_idle(here.shared.role())
+            is_only_one(here, partition) && partition.epoch > 0 && is_idle(here.shared.role())
         };
         let Some(here) = here.filter(|here| may_be(here)) else {
             return false;
@@ -141,15 +141,20 @@ impl Recovery {
     }
 }
 
+/// Whether the partition has no other replica, apart from those that a move is to add.
+fn is_only_one(here: &HostedPartition, partition: &Partition) -> bool {
+    let placed = partition.replicas.iter().map(|at| at.id.0);
+    here.is_sole_replica || partition.reassignment.is_some() && placed.eq([here.reader.id().0])
+}
+
 /// Whether the log of an only replica lacks the entries by which the others left, or has some by
 /// which others came that a recovered controller does not know.
 fn has_stale_voters(here: &HostedPartition, partition: &Partition, status: &ReplicaStatus) -> bool {
-    here.is_sole_replica
+    is_only_one(here, partition)
         && here.group == partition.group
-        && partition.reassignment.is_none()
         && status.failure.is_none()
         && status.applied >= status.commit
-        && !status.members.have_majority(|id| *id == status.replica)
+        && !(status.members).have_majority(|id| partition.everybody().any(|at| at.id == *id))
 }
 
 /// What a log holds that no replica runs on.

@@ -79,7 +79,7 @@ impl Recovery {
         }
     }
 
-    /// Whether transactions may be open in the replica that is to be kept. A stopped one cannot tell.
+    /// Whether transactions may be open in the replica to keep. A stopped one cannot tell.
     pub(super) async fn has_open_transactions(&self, recover: &RecoverPartition) -> bool {
         let Some(here) = self.kept(recover) else {
             return false;

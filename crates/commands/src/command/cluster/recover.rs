@@ -162,9 +162,11 @@ fn check_chosen(logs: &[u64], lost: &[OfflinePartition]) -> Result<(), Failure> 
     let Some(log) = logs.iter().find(|log| !is_kept(log)) else {
         return Ok(());
     };
-    let why = format!("log {log} is no failed replica that these partitions can continue with");
-    let remedy = "highwater cluster recover --dry-run names those, and what each needs. Choose one \
-                  for a partition";
+    let why = format!(
+        "log {log} is no failed replica that these partitions can continue with, or another one is \
+         chosen for its partition"
+    );
+    let remedy = "highwater cluster recover --dry-run names those, and what each needs";
     Err(Failure::new(WHAT, why).remedy(remedy))
 }
 
@@ -409,7 +411,7 @@ fn table(lost: &[OfflinePartition]) -> String {
             &numbers(&partition.lost),
             &survivor.map_or("nothing".to_owned(), |at| format!("broker {}", at.broker)),
             &survivor.map_or(String::new(), |at| match is_coordinator(partition) {
-                true if partition.is_stopped => "not known".to_owned(),
+                true if is_unread(partition) => "not known".to_owned(),
                 true => counted(u64::from(partition.group_count), "group"),
                 false => format!("{}..{}", at.log_start_offset, at.log_end_offset),
             }),
@@ -435,6 +437,11 @@ fn lost_from(survivor: &RemainingReplica) -> String {
 /// Whether the partition stores the committed offsets of consumer groups.
 fn is_coordinator(partition: &OfflinePartition) -> bool {
     partition.topic == GROUPS_TOPIC
+}
+
+/// Whether the kept replica does not run, so that its groups are not known.
+fn is_unread(partition: &OfflinePartition) -> bool {
+    partition.is_stopped || partition.kept_failed.is_some()
 }
 
 fn numbers(brokers: &[u32]) -> String {

@@ -210,13 +210,25 @@ fn a_failed_replica_can_be_kept_beside_a_whole_one_and_completes_no_majority() {
 
 #[test]
 fn an_only_replica_begins_again_without_giving_up_a_broker() {
-    let mut controller = with_topic(1);
-    let before = only(&controller);
-    controller.done(Command::RecoverPartition(recover(&controller, &[])));
-    controller.done(report(&controller));
-    let after = only(&controller);
-    assert!(after.group > before.group);
-    assert_eq!((after.replicas, after.recovery), (before.replicas, None));
+    for is_moving in [false, true] {
+        let mut controller = with_topic(2);
+        controller.done(Command::RecoverPartition(recover(&controller, &[2])));
+        let refusal = controller.refusal_of(factor("a", 2));
+        assert!(refusal.to_string().contains("repair"), "{refusal}");
+        controller.done(report(&controller));
+        let before = only(&controller);
+        if is_moving {
+            controller.done(factor("a", 2));
+        }
+        controller.done(Command::RecoverPartition(recover(&controller, &[])));
+        controller.done(report(&controller));
+        let after = only(&controller);
+        assert!(after.group > before.group);
+        assert_eq!(
+            (after.replicas, after.reassignment),
+            (before.replicas, None)
+        );
+    }
 }
 
 #[test]
@@ -288,7 +300,7 @@ fn its_members_change_only_once_it_has_durably_begun_and_then_it_is_over() {
     let command = recover(&controller, &[2, 3]);
     controller.done(Command::RecoverPartition(command));
     let error = controller.handle(factor("a", 3)).unwrap_err();
-    assert!(matches!(error, Error::AlreadyMoving { .. }), "{error}");
+    assert!(matches!(error, Error::BeingRecovered { .. }), "{error}");
     assert!(controller.handle(move_to("a", 0, &[1, 2, 3])).is_err());
     let told = report(&controller);
     controller.done(told.clone());

@@ -11,13 +11,16 @@ use crate::failure::Failure;
 const COMPARE: &str = "To see what a failed replica has lost, stop its broker, run \
     `highwater-broker repair --data-dir DIR`, and start it again";
 /// How one that would vote again after a repair is kept.
-const CHOOSE: &str = "To continue with one, add `--keep-failed LOG` to this command. Repair it only \
-    afterwards: otherwise it votes beside the other replicas, which then differ from it or lose \
-    what it lacks";
+const CHOOSE: &str = "To continue with one, add `--keep-failed LOG` to this command. Repair it \
+    only afterwards: otherwise it votes beside the other replicas, which then differ from it or \
+    lose what it lacks";
 /// How one that a rebuild has stopped is kept.
 const REPAIR: &str = "To continue with one that was being replaced, stop its broker and run \
     `highwater-broker repair --data-dir DIR --include-replicated --log LOG --accept-loss`. Start \
     the broker, and run this command again";
+/// Why a failed replica of a coordinator may keep less than a whole one that ends earlier.
+const GROUPS_GO_BACK: &str = "A repaired replica of consumer groups loses all commits after its \
+    first lost entry that no checkpoint covers, so it may keep less than a whole one";
 
 pub(super) fn nothing_left(lost: &OfflinePartition) -> Failure {
     let what = format!("cannot recover {}", place(lost));
@@ -67,7 +70,8 @@ fn repair_advice(lost: &OfflinePartition) -> Option<(String, String)> {
 fn listed(failed: &[FailedReplica]) -> String {
     let described = failed.iter().map(|it| {
         let mut text = format!("log {} on broker {}", it.log, it.broker);
-        text.extend(it.log_end_offset.map(|end| format!(" up to offset {end}")));
+        let end = it.log_end_offset.filter(|end| *end > 0);
+        text.extend(end.map(|end| format!(" up to offset {end}")));
         text.extend(it.is_stopped.then_some(" (was being replaced)"));
         text
     });
@@ -77,9 +81,11 @@ fn listed(failed: &[FailedReplica]) -> String {
 /// How the failed replicas that the notes name can be kept. Health knows that for an only replica.
 pub(super) fn repair_steps(lost: &[OfflinePartition]) -> Option<String> {
     let replicated = lost.iter().filter(|it| it.replicas.len() > 1);
-    let failed = Vec::from_iter(replicated.flat_map(|it| &it.repairable));
+    let failed = Vec::from_iter(replicated.clone().flat_map(|it| &it.repairable));
     failed.first()?;
     let mut steps = vec![COMPARE];
+    let mut coordinators = replicated.filter(|it| is_coordinator(it));
+    steps.extend((coordinators.any(|it| !it.repairable.is_empty())).then_some(GROUPS_GO_BACK));
     steps.extend(failed.iter().any(|it| !it.is_stopped).then_some(CHOOSE));
     steps.extend(failed.iter().any(|it| it.is_stopped).then_some(REPAIR));
     Some(steps.join(". "))
@@ -93,10 +99,14 @@ fn place(lost: &OfflinePartition) -> String {
 pub(super) fn origin_note(lost: &OfflinePartition) -> Option<String> {
     let (place, broker) = (place(lost), lost.survivor.as_ref()?.broker);
     if let Some(log) = lost.kept_failed {
+        let more = match is_coordinator(lost) {
+            true => GROUPS_GO_BACK,
+            false => "It may have open transactions that are not listed",
+        };
         return Some(format!(
-            "{place} would continue with a failed replica, and lose what that cannot read too. It \
-             gets a leader once you have stopped broker {broker} after the recovery, run \
-             `highwater-broker repair --data-dir DIR --include-replicated --log {log} \
+            "{place} would continue with a failed replica, and lose what that cannot read too. \
+             {more}. It gets a leader once you have stopped broker {broker} after the recovery, \
+             run `highwater-broker repair --data-dir DIR --include-replicated --log {log} \
              --accept-loss`, and started it again"
         ));
     }

@@ -6,7 +6,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use highwater_client::{Admin, Error, OfflinePartition};
 use highwater_diagnosis::quoted;
 
-use super::is_coordinator;
+use super::{is_coordinator, is_unread};
 
 /// The maximum number of consumer groups named in text output.
 const GROUPS_SHOWN: usize = 20;
@@ -24,7 +24,7 @@ pub(super) fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
     groups.sort_unstable();
     let gone = "Groups that the kept replicas do not know yet are lost, and start like new ones";
     Some(match count {
-        _ if lossy().any(|lost| lost.is_stopped) => {
+        _ if lossy().any(is_unread) => {
             format!("any consumer group may lose its latest commits and read records again. {gone}")
         }
         0 => format!("the kept replicas know no consumer group. {gone}"),
