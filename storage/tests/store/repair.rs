@@ -57,8 +57,16 @@ enum Harm {
 struct Trial {
     history: History,
     written: BTreeMap<LogId, Written>,
-    /// Whether more segments are damaged after the first file.
-    is_widespread: bool,
+    extent: Extent,
+}
+
+/// What else is damaged after the first file.
+#[derive(Clone, Copy, PartialEq)]
+enum Extent {
+    Nothing,
+    Segments,
+    /// Further segments after each start too.
+    Growing,
 }
 
 impl Damage {
@@ -95,11 +103,11 @@ impl Written {
 }
 
 impl Trial {
-    fn run(seed: u64, is_widespread: bool) {
+    fn run(seed: u64, extent: Extent) {
         let mut trial = Self {
             history: History::new(seed),
             written: BTreeMap::new(),
-            is_widespread,
+            extent,
         };
         let (disk, intact) = trial.work_and_crash().unwrap();
         for _ in 0..DAMAGES {
@@ -139,14 +147,8 @@ impl Trial {
         let kinds = ["topics", "topics", "journal", ""];
         let kind = kinds.choose(&mut self.history.random).unwrap();
         let mut damages = vec![self.damage(&disk, kind)?];
-        if self.is_widespread {
-            for log in &intact.logs {
-                let directory = format!("{}/", log.log.spec().directory);
-                let has_files = || harmable(&disk).keys().any(|it| it.starts_with(&directory));
-                while has_files() && self.history.random.random_ratio(2, 3) {
-                    damages.push(self.damage(&disk, &directory)?);
-                }
-            }
+        if self.extent != Extent::Nothing {
+            damages.extend(self.damage_segments(&disk, intact, 2)?);
         }
         let first = open(&disk.crash(CrashMode::Process, 0), 0)?;
         let mut reported = Reported {
@@ -157,6 +159,9 @@ impl Trial {
             self.history.tell("a start");
             let _opened = open(&disk, self.history.random.random())?;
             (disk, ..) = self.history.crash(&disk);
+            if self.extent == Extent::Growing {
+                damages.extend(self.damage_segments(&disk, intact, 1)?);
+            }
         }
         while self.history.random.random_ratio(1, 3) {
             disk.record_images();
@@ -183,6 +188,19 @@ impl Trial {
         self.history
             .tell(&format!("{} is {:?}", damage.path, damage.harm));
         Ok(damage)
+    }
+
+    /// Damages one more file of each log with a chance of so many `thirds`, again and again.
+    fn damage_segments(&mut self, disk: &SimFs, of: &Opened, thirds: u32) -> Result<Vec<Damage>> {
+        let mut damages = vec![];
+        for found in &of.logs {
+            let directory = format!("{}/", found.log.spec().directory);
+            let has_files = || harmable(disk).keys().any(|it| it.starts_with(&directory));
+            while has_files() && self.history.random.random_ratio(thirds, 3) {
+                damages.push(self.damage(disk, &directory)?);
+            }
+        }
+        Ok(damages)
     }
 
     fn plan(&mut self, disk: &SimFs) -> Result<Repair> {
@@ -319,7 +337,7 @@ fn check_offsets(log: &Log, written: &Written) {
 fn logs_go_on_after_the_repair_of_any_one_file() {
     let seeds = seeds();
     for seed in (seeds.start * HISTORIES..seeds.end * HISTORIES).chain(KEPT) {
-        Trial::run(seed, false);
+        Trial::run(seed, Extent::Nothing);
     }
 }
 
@@ -327,6 +345,7 @@ fn logs_go_on_after_the_repair_of_any_one_file() {
 fn logs_go_on_after_the_repair_of_many_segments() {
     let seeds = seeds();
     for seed in (seeds.start * HISTORIES..seeds.end * HISTORIES).chain(KEPT_WIDESPREAD) {
-        Trial::run(seed, true);
+        Trial::run(seed, Extent::Segments);
+        Trial::run(seed, Extent::Growing);
     }
 }
