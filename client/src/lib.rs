@@ -134,7 +134,7 @@ pub use queue::{Confirmation, Job, Jobs, QueueBuilder, QueueWorker};
 #[doc(hidden)]
 pub use raw::RawClient;
 pub use recovery::{
-    FailedReplica, InterruptedTransaction, OfflinePartition, RemainingReplica, SilentBroker,
+    InterruptedTransaction, OfflinePartition, OtherReplica, RemainingReplica, SilentBroker,
     TransactionFate,
 };
 pub use tls::{Tls, TlsProblem};

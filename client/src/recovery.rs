@@ -33,9 +33,9 @@ pub struct OfflinePartition {
     /// damaged one can be kept with `highwater-broker repair`.
     pub failed: Vec<u32>,
     /// The failed replicas that may hold more than the remaining one.
-    pub repairable: Vec<FailedReplica>,
-    /// The brokers with a usable replica that is neither kept nor lost. Its files stay.
-    pub unused: Vec<u32>,
+    pub repairable: Vec<OtherReplica>,
+    /// The usable replicas that could be kept instead. Their files stay.
+    pub unused: Vec<OtherReplica>,
     /// The replica that it can be recovered from; `None` if none is left.
     pub survivor: Option<RemainingReplica>,
     /// For an internal partition with the offsets of consumer groups: the ids of the groups in the
@@ -51,12 +51,19 @@ pub struct OfflinePartition {
     /// Whether the remaining replica was stopped for a rebuild. Its groups and transactions are not
     /// known then.
     pub is_stopped: bool,
-    /// The log of the remaining replica if that has failed. The partition goes on after its repair.
-    pub kept_failed: Option<u64>,
+    /// Whether the remaining replica has failed. The partition goes on after its repair.
+    pub is_failed: bool,
     /// The transactions that are open in the remaining replica.
     pub transactions: Vec<InterruptedTransaction>,
     /// The request that recovers it.
     pub(crate) request: v1::RecoverPartitionRequest,
+}
+
+impl OfflinePartition {
+    /// The id of the remaining replica's log.
+    pub fn kept_log(&self) -> Option<u64> {
+        self.survivor.as_ref().map(|_| self.request.replica_id)
+    }
 }
 
 /// A replica that a partition can be recovered from.
@@ -73,19 +80,30 @@ pub struct RemainingReplica {
     pub high_watermark: u64,
 }
 
-/// A replica that has failed on a broker which is up.
+/// A replica on a broker which is up, other than the one that is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct FailedReplica {
+pub struct OtherReplica {
     /// Its broker.
     pub broker: u32,
-    /// The id of its log, for `highwater-broker repair --log`.
+    /// The id of its log, by which it can be [chosen](crate::Admin::lost_partitions_keeping).
     pub log: u64,
     /// The offset after its last record; `None` if that is known only after a restart.
     pub log_end_offset: Option<u64>,
-    /// Whether it was stopped for a rebuild. Such a one can be kept once it is repaired. Any other
-    /// would vote again then, so it is [chosen](crate::Admin::lost_partitions_keeping) first.
+    /// Whether it was stopped for a rebuild. If it has failed, it can be kept once it is repaired.
+    /// Any other would vote again then, so it is chosen first.
     pub is_stopped: bool,
+}
+
+impl OtherReplica {
+    fn new(broker: u32, state: &v1::ReplicaState, is_stopped: bool) -> Self {
+        Self {
+            broker,
+            log: state.replica_id,
+            log_end_offset: (state.last_index > 0).then_some(state.log_end_offset),
+            is_stopped,
+        }
+    }
 }
 
 /// A broker from which no other broker receives heartbeats.
@@ -163,8 +181,8 @@ pub(crate) fn elections(
 }
 
 /// The partitions that need recovery. A partition is left out if a majority of its replicas can
-/// still elect a leader, or if a broker with one of its replicas knows a leader. The failed
-/// replicas with the ids in `chosen` are kept whatever the others hold.
+/// still elect a leader, or if a broker with one of its replicas knows a leader. The replicas
+/// with the ids in `chosen` are kept whatever the others hold.
 pub(crate) fn plan(answers: &[Answer], chosen: &[u64]) -> Vec<OfflinePartition> {
     let answered: BTreeSet<u32> = answers.iter().map(|(broker, _)| *broker).collect();
     let lost = leaderless(answers).into_iter().filter_map(|(key, known)| {
@@ -284,8 +302,8 @@ enum Kind {
     Added,
     /// One that was stopped for a rebuild.
     Replaced,
-    /// One that has failed, and that the operator has chosen. It goes before all others.
-    Chosen,
+    /// One that has failed, and that the operator has chosen.
+    Failed,
 }
 
 /// The replicas that can be kept, by kind and then in the order of the placement.
@@ -295,13 +313,13 @@ fn candidates<'a>(election: &Election, known: &[Report<'a>], chosen: &[u64]) -> 
     for &(broker, report) in known {
         let is_chosen = |it: &v1::ReplicaState| chosen.contains(&it.replica_id);
         let kind = match election.standing(broker) {
-            Standing::Failed if report.replica.as_ref().is_some_and(is_chosen) => Kind::Chosen,
+            Standing::Failed if report.replica.as_ref().is_some_and(is_chosen) => Kind::Failed,
             Standing::Votes if place(broker).is_some() => Kind::Placed,
             _ => Kind::Added,
         };
         for (kind, state) in [(kind, &report.replica), (Kind::Replaced, &report.replaced)] {
             let state = state.as_ref().filter(|it| match kind {
-                Kind::Placed | Kind::Chosen => true,
+                Kind::Placed | Kind::Failed => true,
                 Kind::Added | Kind::Replaced => it.failure.is_empty() && it.last_index > 0,
             });
             all.extend(state.map(|state| Candidate {
@@ -329,7 +347,8 @@ fn of_partition(
     let all = candidates(&election, known, chosen);
     let well = Vec::from_iter(all.iter().copied().filter(|it| it.kind == Kind::Placed));
     // Among replicas with the same end an undamaged one wins, and then the first.
-    let rank = |it: &Candidate<'_>| (it.kind == Kind::Chosen, end(it.state), !it.state.is_damaged);
+    let is_chosen = |it: &Candidate<'_>| chosen.contains(&it.state.replica_id);
+    let rank = |it: &Candidate<'_>| (is_chosen(it), end(it.state), !it.state.is_damaged);
     let best = all.iter().copied().rev().max_by_key(rank);
     let mut lost = replicas.clone();
     lost.retain(|at| well.iter().chain(&best).all(|it| it.broker != *at));
@@ -340,7 +359,7 @@ fn of_partition(
     new.extend(lack.missing.keys());
     new.retain(|at| !replicas.contains(at) && best.is_none_or(|best| best.broker != *at));
     lost.extend(new);
-    let is_lossless = best.is_some_and(|best| is_lossless(best, &well, replicas.len()));
+    let is_lossless = best.is_some_and(|best| is_lossless(best, &all, replicas.len()));
     let request = v1::RecoverPartitionRequest {
         partition: placed.partition.clone(),
         epoch: placed.epoch,
@@ -349,8 +368,7 @@ fn of_partition(
         log_end_offset: best.map_or(0, |it| it.state.log_end_offset),
     };
     let is_stopped = best.is_some_and(|it| it.kind == Kind::Replaced);
-    let mut unused = Vec::from_iter(all.iter().map(|it| it.broker));
-    unused.retain(|at| !lost.contains(at) && best.is_some_and(|best| best.broker != *at));
+    let is_failed = best.is_some_and(|it| it.kind == Kind::Failed);
     let left = best.filter(|_| !is_stopped).map(|it| it.report);
     let transactions = left.into_iter().flat_map(|at| &at.transactions);
     Some(OfflinePartition {
@@ -365,12 +383,10 @@ fn of_partition(
         groups: left.map_or_else(Vec::new, |at| at.group_ids.clone()),
         group_count: left.map_or(0, |at| at.group_count),
         is_lossless,
-        is_damaged: best.is_some_and(|it| it.state.is_damaged || it.kind == Kind::Chosen),
+        is_damaged: best.is_some_and(|it| it.state.is_damaged) || is_failed,
         is_stopped,
-        kept_failed: best
-            .filter(|it| it.kind == Kind::Chosen)
-            .map(|it| it.state.replica_id),
-        unused,
+        is_failed,
+        unused: unused(&all, request.replica_id),
         transactions: transactions.map(Into::into).collect(),
         lost,
         survivor: best.map(|Candidate { broker, state, .. }| RemainingReplica {
@@ -388,21 +404,28 @@ fn end(state: &v1::ReplicaState) -> (u64, u64) {
     (state.last_term, state.last_index)
 }
 
-/// Whether `best` holds every committed record. `well` are those left of the `placed` replicas.
-fn is_lossless(best: Candidate<'_>, well: &[Candidate<'_>], placed: usize) -> bool {
+fn unused(all: &[Candidate<'_>], kept: u64) -> Vec<OtherReplica> {
+    let others = all.iter().filter(|it| it.state.replica_id != kept);
+    let described =
+        others.map(|it| OtherReplica::new(it.broker, it.state, it.kind == Kind::Replaced));
+    described.collect()
+}
+
+/// Whether `best` holds every committed record. The partition has so many `placed` replicas.
+fn is_lossless(best: Candidate<'_>, all: &[Candidate<'_>], placed: usize) -> bool {
+    let well = || all.iter().filter(|it| it.kind == Kind::Placed);
     // Half of the replicas have a member in every majority.
-    let whole = well.iter().filter(|it| !it.state.has_lost_cache);
-    let mut of_term = well
-        .iter()
-        .filter(|it| it.state.last_term == best.state.last_term);
+    let whole = well().filter(|it| !it.state.has_lost_cache);
+    let mut of_term = well().filter(|it| it.state.last_term == best.state.last_term);
     matches!(best.kind, Kind::Placed | Kind::Added)
+        && all.iter().all(|it| end(it.state) <= end(best.state))
         && !best.state.is_damaged
         && whole.count() * 2 >= placed
         && of_term.any(|it| it.state.is_placement_binding)
 }
 
 /// The failed replicas that may end later than the `best` of the others.
-fn repairable(known: &[Report<'_>], best: Option<Candidate<'_>>) -> Vec<FailedReplica> {
+fn repairable(known: &[Report<'_>], best: Option<Candidate<'_>>) -> Vec<OtherReplica> {
     let is_ahead = |state: &v1::ReplicaState| best.is_none_or(|best| end(state) > end(best.state));
     let mut failed = Vec::new();
     for (broker, at) in known {
@@ -411,12 +434,7 @@ fn repairable(known: &[Report<'_>], best: Option<Candidate<'_>>) -> Vec<FailedRe
         // One that has not been read since it was stopped tells nothing of its log.
         let replaced = (at.replaced.iter()).filter(|it| is_ahead(it) || it.last_index == 0);
         let states = own.chain(replaced).filter(|it| !it.failure.is_empty());
-        failed.extend(states.map(|state| FailedReplica {
-            broker: *broker,
-            log: state.replica_id,
-            log_end_offset: (state.last_index > 0).then_some(state.log_end_offset),
-            is_stopped: is_stopped(state),
-        }));
+        failed.extend(states.map(|it| OtherReplica::new(*broker, it, is_stopped(it))));
     }
     failed
 }

@@ -21,8 +21,9 @@ impl Admin {
         self.lost_partitions_keeping(topics, &[]).await
     }
 
-    /// The same, but the [failed replicas](OfflinePartition::repairable) with these `logs` are the
-    /// survivors of their partitions. Those go on only after `highwater-broker repair`.
+    /// The same, but the [unused](OfflinePartition::unused) or
+    /// [failed](OfflinePartition::repairable) replicas with these `logs` are the survivors of their
+    /// partitions. A failed one goes on only after `highwater-broker repair`.
     ///
     /// # Errors
     /// As [`Admin::lost_partitions`].

@@ -294,10 +294,29 @@ fn a_failed_replica_is_kept_only_if_it_is_chosen_and_then_never_without_a_loss()
         let known = answers(placed, &[(1, state(8, "")), (2, state(7, "zeros"))]);
         let kept = super::plan(&known, &[37]).remove(0);
         assert_eq!((kept.request.replica_id, kept.lost), (37, lost));
-        assert_eq!((kept.kept_failed, kept.is_lossless), (Some(37), false));
-        assert_eq!(kept.unused, [1]);
+        assert_eq!((kept.is_failed, kept.is_lossless), (true, false));
+        assert_eq!(Vec::from_iter(kept.unused.iter().map(|it| it.log)), [38]);
         // A whole one that is named is not taken for a failed one.
-        assert_eq!(super::plan(&known, &[38])[0].kept_failed, None);
+        assert!(!super::plan(&known, &[38])[0].is_failed);
+    }
+}
+
+#[test]
+fn a_chosen_replica_is_kept_although_another_ends_later_and_then_not_without_a_loss() {
+    let state = |last_index| {
+        holds(3, last_index).map(|state| v1::ReplicaState {
+            is_placement_binding: true,
+            ..state
+        })
+    };
+    let known = answers(&[1, 2, 3, 4], &[(1, state(8)), (2, state(7))]);
+    for (chosen, other, is_lossless) in [(38, 37, true), (37, 38, false)] {
+        let kept = super::plan(&known, &[chosen]).remove(0);
+        assert_eq!(
+            (kept.kept_log(), kept.is_lossless),
+            (Some(chosen), is_lossless)
+        );
+        assert_eq!((kept.unused[0].log, kept.lost), (other, vec![3, 4]));
     }
 }
 

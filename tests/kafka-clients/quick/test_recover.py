@@ -89,12 +89,12 @@ def test_a_failed_replica_is_chosen_before_its_repair_and_the_whole_one_stays(
         cluster.kill(1)
         log = damage(tmp_path, lost.encode())
         cluster.start(1, 2)
-        told(cluster, "cluster recover t --dry-run", f"log {log} on broker 1(?s:.*)--keep-failed")
-        refused = cluster.attempt("cluster recover t --yes --keep-failed 999")
-        assert (refused.returncode, "log 999 is no failed" in refused.stderr) == (1, True), refused
+        told(cluster, "cluster recover t --dry-run", f"log {log} on broker 1(?s:.*)--keep")
+        refused = cluster.attempt("cluster recover t --yes --keep 999")
+        assert (refused.returncode, "log 999 is no replica" in refused.stderr) == (1, True), refused
 
-        recovery = cluster.attempt(f"cluster recover t --yes --keep-failed {log}")
-        assert "the replicas on brokers 2 are not used" in recovery.stderr, recovery
+        recovery = cluster.attempt(f"cluster recover t --yes --keep {log}")
+        assert re.search(r"not used.*\n.*log \d+ on broker 2 ", recovery.stderr), recovery
         told(cluster, "cluster health", f"--include-replicated --log {log}")
         assert "first run the repair" in cluster.attempt("topic alter t -r 3").stderr
         cluster.stop(1)
@@ -105,6 +105,25 @@ def test_a_failed_replica_is_chosen_before_its_repair_and_the_whole_one_stays(
         assert committed(cluster) == [it for it in (LONG, "second", "third") if it != lost]
         told(cluster, "cluster health", r"warning +2 +UNKNOWN_REPLICA")
         assert len(list(tmp_path.glob("data-2/topics/*/0-*"))) == 2
+
+
+def test_a_replica_that_ends_earlier_is_kept_if_it_is_chosen(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 4, SETTINGS, seeds=1) as cluster:
+        cluster.cli("topic create t -r 4")
+        cluster.cli("cluster move t 0 --to 1,2,3,4 --wait")
+        cluster.cli("produce t --compression none", "first\n")
+        wait_for("its copy", lambda: is_stored(tmp_path / "data-2", b"first"))
+        cluster.stop(2)
+        cluster.cli("produce t", "second\n")
+        lose_disks(cluster, tmp_path, 3, 4)
+        cluster.stop(1)
+        cluster.start(1, 2)
+
+        log = told(cluster, "cluster recover t --dry-run", r"(?<=log )\d+(?= on broker 2)")
+        [recovered] = cluster.cli_json(f"cluster recover t --yes --keep {log}")
+        assert (recovered["survivor"], recovered["lossless"]) == (2, False)
+        cluster.cli("produce t", "last\n")
+        assert committed(cluster) == ["first", "last"]
 
 
 @pytest.mark.parametrize("change", [None, "topic alter t -r 3", "cluster move t 0 --to 2"])

@@ -87,7 +87,7 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
             spared.is_empty(),
             "no loss was accepted: start the broker, and see in `highwater cluster health` how \
              these logs are rebuilt. For one whose other replicas are lost too, add \
-             --include-replicated --log ID"
+             --include-replicated --log ID once health or `highwater cluster recover` says so"
         );
         println!("nothing is lost: there is nothing to repair");
         return Ok(());

@@ -49,10 +49,10 @@ pub(crate) struct Options {
     #[arg(long)]
     dry_run: bool,
 
-    /// Continue with this failed replica, which the command names, and repair it afterwards; may be
-    /// repeated
+    /// Continue with this replica, which the command names, and not with the one that ends last;
+    /// may be repeated
     #[arg(long, value_name = "LOG")]
-    keep_failed: Vec<u64>,
+    keep: Vec<u64>,
 
     #[command(flatten)]
     consent: Consent,
@@ -124,7 +124,7 @@ fn may_be_back(lost: &OfflinePartition) -> impl Iterator<Item = &SilentBroker> {
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect(WHAT).await?.admin();
     let lost = verified_plan(&admin, &options, context).await?;
-    check_chosen(&options.keep_failed, &lost)?;
+    check_chosen(&options.keep, &lost)?;
     let others = stuck_otherwise(&admin, &options.topics, &lost).await;
     if lost.is_empty() && others.is_none() {
         context.note(
@@ -158,13 +158,13 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 
 /// Fails unless each chosen log is kept: its partition would be recovered from another replica.
 fn check_chosen(logs: &[u64], lost: &[OfflinePartition]) -> Result<(), Failure> {
-    let is_kept = |log: &u64| lost.iter().any(|it| it.kept_failed == Some(*log));
+    let is_kept = |log: &u64| lost.iter().any(|it| it.kept_log() == Some(*log));
     let Some(log) = logs.iter().find(|log| !is_kept(log)) else {
         return Ok(());
     };
     let why = format!(
-        "log {log} is no failed replica that these partitions can continue with, or another one is \
-         chosen for its partition"
+        "log {log} is no replica that these partitions can continue with, or another one is chosen \
+         for its partition"
     );
     let remedy = "highwater cluster recover --dry-run names those, and what each needs";
     Err(Failure::new(WHAT, why).remedy(remedy))
@@ -285,7 +285,7 @@ async fn look(admin: &Admin, options: &Options) -> Result<Vec<OfflinePartition>,
     let give_up_at = Instant::now() + ANSWER_PATIENCE;
     loop {
         match admin
-            .lost_partitions_keeping(&options.topics, &options.keep_failed)
+            .lost_partitions_keeping(&options.topics, &options.keep)
             .await
         {
             Err(error) if error.is_retriable() && Instant::now() < give_up_at => {
@@ -404,18 +404,22 @@ fn table(lost: &[OfflinePartition]) -> String {
     ]);
     for partition in lost {
         let survivor = partition.survivor.as_ref();
+        let (without, from) = match partition.repairable.is_empty() {
+            true => ("nothing", "0"),
+            false => ("a repair", ""),
+        };
         table.row([
             &partition.topic as &dyn std::fmt::Display,
             &partition.partition,
             &numbers(&partition.replicas),
             &numbers(&partition.lost),
-            &survivor.map_or("nothing".to_owned(), |at| format!("broker {}", at.broker)),
+            &survivor.map_or(without.to_owned(), |at| format!("broker {}", at.broker)),
             &survivor.map_or(String::new(), |at| match is_coordinator(partition) {
                 true if is_unread(partition) => "not known".to_owned(),
                 true => counted(u64::from(partition.group_count), "group"),
                 false => format!("{}..{}", at.log_start_offset, at.log_end_offset),
             }),
-            &survivor.map_or("0".to_owned(), |at| match is_coordinator(partition) {
+            &survivor.map_or(from.to_owned(), |at| match is_coordinator(partition) {
                 _ if partition.is_lossless => "nothing".to_owned(),
                 true => String::new(),
                 false => lost_from(at),
@@ -441,7 +445,7 @@ fn is_coordinator(partition: &OfflinePartition) -> bool {
 
 /// Whether the kept replica does not run, so that its groups are not known.
 fn is_unread(partition: &OfflinePartition) -> bool {
-    partition.is_stopped || partition.kept_failed.is_some()
+    partition.is_stopped || partition.is_failed
 }
 
 fn numbers(brokers: &[u32]) -> String {

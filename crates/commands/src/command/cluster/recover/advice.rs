@@ -1,9 +1,8 @@
 //! What to do where no replica can be kept, or where a damaged one may hold more than the kept one.
 
-use std::collections::BTreeSet;
+use highwater_client::{OfflinePartition, OtherReplica};
 
-use highwater_client::{FailedReplica, OfflinePartition};
-
+use super::groups::some_of;
 use super::{is_coordinator, numbers};
 use crate::failure::Failure;
 
@@ -11,7 +10,7 @@ use crate::failure::Failure;
 const COMPARE: &str = "To see what a failed replica has lost, stop its broker, run \
     `highwater-broker repair --data-dir DIR`, and start it again";
 /// How one that would vote again after a repair is kept.
-const CHOOSE: &str = "To continue with one, add `--keep-failed LOG` to this command. Repair it \
+const CHOOSE: &str = "To continue with one, add `--keep LOG` to this command. Repair it \
     only afterwards: otherwise it votes beside the other replicas, which then differ from it or \
     lose what it lacks";
 /// How one that a rebuild has stopped is kept.
@@ -53,8 +52,9 @@ fn repair_advice(lost: &OfflinePartition) -> Option<(String, String)> {
         .filter(|_| lost.survivor.is_none())?;
     if lost.replicas.len() == 1 {
         let why = format!("broker {} is up, but its replica has failed", first.broker);
-        let remedy = "highwater cluster health says why it failed. If the log is damaged, it names \
-                      the highwater-broker repair that keeps the intact records";
+        let remedy = "highwater cluster health says why it failed. If the log is damaged, its \
+                      finding LOG_DAMAGED names the highwater-broker repair that keeps the intact \
+                      records";
         return Some((why, remedy.to_owned()));
     }
     let why = format!(
@@ -67,8 +67,8 @@ fn repair_advice(lost: &OfflinePartition) -> Option<(String, String)> {
     ))
 }
 
-fn listed(failed: &[FailedReplica]) -> String {
-    let described = failed.iter().map(|it| {
+fn listed(replicas: &[OtherReplica]) -> String {
+    let described = replicas.iter().map(|it| {
         let mut text = format!("log {} on broker {}", it.log, it.broker);
         let end = it.log_end_offset.filter(|end| *end > 0);
         text.extend(end.map(|end| format!(" up to offset {end}")));
@@ -98,7 +98,7 @@ fn place(lost: &OfflinePartition) -> String {
 /// What the table does not show of the kept replica.
 pub(super) fn origin_note(lost: &OfflinePartition) -> Option<String> {
     let (place, broker) = (place(lost), lost.survivor.as_ref()?.broker);
-    if let Some(log) = lost.kept_failed {
+    if let Some(log) = lost.kept_log().filter(|_| lost.is_failed) {
         let more = match is_coordinator(lost) {
             true => GROUPS_GO_BACK,
             false => "It may have open transactions that are not listed",
@@ -113,8 +113,8 @@ pub(super) fn origin_note(lost: &OfflinePartition) -> Option<String> {
     if lost.is_stopped {
         return Some(format!(
             "{place} would continue with the replica that a rebuild was replacing on broker \
-             {broker}, which holds more than its copy. It is stopped, so its open transactions \
-             cannot be listed. The copy is kept as UNKNOWN_REPLICA"
+             {broker}. It lacks what its repair has given up, although HOLDS includes that. It is \
+             stopped, so its open transactions cannot be listed"
         ));
     }
     (lost.lost.is_empty() && lost.replicas == [broker]).then(|| {
@@ -125,14 +125,17 @@ pub(super) fn origin_note(lost: &OfflinePartition) -> Option<String> {
     })
 }
 
-/// Tells of the usable replicas that are neither kept nor lost.
+/// Tells of the usable replicas that are not kept.
 pub(super) fn left_out(lost: &[OfflinePartition]) -> Option<String> {
-    let brokers = BTreeSet::from_iter(lost.iter().flat_map(|it| it.unused.iter().copied()));
-    brokers.first()?;
+    let with_unused = lost.iter().filter(|it| !it.unused.is_empty());
+    let lines = with_unused.map(|it| format!("{}: {}", place(it), listed(&it.unused)));
+    let lines = Vec::from_iter(lines);
+    lines.first()?;
     Some(format!(
-        "the replicas on brokers {} are not used, and stay as UNKNOWN_REPLICA. If a kept one is or \
-         was damaged, they may have records that it lacks: do not remove them while you need those",
-        numbers(&Vec::from_iter(brokers))
+        "these replicas are not used, and stay as UNKNOWN_REPLICA. If the kept one is or was \
+         damaged, they may have records that it lacks: `--keep LOG` continues with one of them \
+         instead\n  {}",
+        some_of(&lines, lines.len(), "\n  ")
     ))
 }
 

@@ -8,8 +8,8 @@ use highwater_diagnosis::quoted;
 
 use super::{is_coordinator, is_unread};
 
-/// The maximum number of consumer groups named in text output.
-const GROUPS_SHOWN: usize = 20;
+/// The most things that a note names.
+const MOST_SHOWN: usize = 20;
 /// How long the coordinators get to tell the groups' offsets.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Groups whose offsets are fetched at once.
@@ -98,8 +98,8 @@ async fn seeks(admin: &Admin, cut: &[&OfflinePartition]) -> Result<Vec<String>, 
 }
 
 /// The first of `count` things, and how many more there are.
-fn some_of(known: &[String], count: usize, separator: &str) -> String {
-    let shown = &known[..known.len().min(GROUPS_SHOWN)];
+pub(super) fn some_of(known: &[String], count: usize, separator: &str) -> String {
+    let shown = &known[..known.len().min(MOST_SHOWN)];
     match count.saturating_sub(shown.len()) {
         0 => shown.join(separator),
         more => format!("{}{separator}and {more} more", shown.join(separator)),
