@@ -146,6 +146,9 @@ pub enum TransactionFate {
     Forgotten,
     /// A coordinator does not answer.
     Unknown,
+    /// Its end may be lost, and it would then get the outcome of its producer's current
+    /// transaction. The recovery aborts that one, unless it is being committed.
+    Ambiguous,
 }
 
 impl From<&v1::InterruptedTransaction> for InterruptedTransaction {
@@ -159,9 +162,20 @@ impl From<&v1::InterruptedTransaction> for InterruptedTransaction {
                 v1::TransactionFate::Committed => TransactionFate::Committed,
                 v1::TransactionFate::Aborted => TransactionFate::Aborted,
                 v1::TransactionFate::Forgotten => TransactionFate::Forgotten,
+                v1::TransactionFate::Ambiguous => TransactionFate::Ambiguous,
                 v1::TransactionFate::Unspecified => TransactionFate::Unknown,
             },
         }
+    }
+}
+
+impl InterruptedTransaction {
+    /// The same in a replica that lacks no committed entry, and so no end of a transaction.
+    fn without_loss(mut self) -> Self {
+        if self.fate == TransactionFate::Ambiguous {
+            self.fate = TransactionFate::Open;
+        }
+        self
     }
 }
 
@@ -371,6 +385,7 @@ fn of_partition(
     let is_failed = best.is_some_and(|it| it.kind == Kind::Failed);
     let left = best.filter(|_| !is_stopped).map(|it| it.report);
     let transactions = left.into_iter().flat_map(|at| &at.transactions);
+    let transactions = transactions.map(InterruptedTransaction::from);
     Some(OfflinePartition {
         topic: key.topic.to_string(),
         partition: key.partition,
@@ -387,7 +402,10 @@ fn of_partition(
         is_stopped,
         is_failed,
         unused: unused(&all, request.replica_id),
-        transactions: transactions.map(Into::into).collect(),
+        transactions: match is_lossless {
+            true => Vec::from_iter(transactions.map(InterruptedTransaction::without_loss)),
+            false => transactions.collect(),
+        },
         lost,
         survivor: best.map(|Candidate { broker, state, .. }| RemainingReplica {
             broker,

@@ -1,10 +1,13 @@
-"""`cluster recover` keeps replicas that need a `repair`."""
+"""What `cluster recover` keeps of replicas that are behind, or need a `repair`."""
 
 import re
 import shutil
+from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 
 import pytest
+from confluent_kafka import KafkaException, Producer
 
 from harness.brokers import Highwater
 from harness.damage import (
@@ -18,7 +21,7 @@ from harness.damage import (
     zero_from,
     zero_journal_from,
 )
-from harness.processes import wait_for
+from harness.processes import TIMEOUT_S, wait_for
 
 SETTINGS = {"cluster.balancing": "off", "cluster.controller_voters": 1}
 # A log gets its first segment only when it has 4 KiB.
@@ -124,6 +127,38 @@ def test_a_replica_that_ends_earlier_is_kept_if_it_is_chosen(tmp_path: Path) -> 
         assert (recovered["survivor"], recovered["lossless"]) == (2, False)
         cluster.cli("produce t", "last\n")
         assert committed(cluster) == ["first", "last"]
+
+
+@pytest.mark.parametrize("is_end_lost", [False, True])
+def test_an_aborted_transaction_is_not_committed_with_the_next_one(
+    tmp_path: Path, is_end_lost: bool
+) -> None:
+    with Highwater(tmp_path, 5, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
+        cluster.cli("topic create t -r 3")
+        cluster.cli("cluster move t 0 --to 3,4,2 --wait")
+        settings = {"transactional.id": "x", "transaction.timeout.ms": 600_000}
+        producer = Producer({"bootstrap.servers": cluster.bootstrap, **settings})
+        producer.init_transactions(TIMEOUT_S)
+        cluster.cli("cluster move __consumer_groups 0 --to 1,5,3 --wait")
+        for value in (b"aborted", b"next"):
+            producer.begin_transaction()
+            producer.produce("t", value)
+            assert producer.flush(TIMEOUT_S) == 0
+            if value == (b"aborted" if is_end_lost else b"next"):
+                wait_for("its copy", partial(is_stored, tmp_path / "data-2", value))
+                cluster.stop(2)
+            if value == b"aborted":
+                producer.abort_transaction(TIMEOUT_S)
+        lose_disks(cluster, tmp_path, 3, 4)
+        cluster.start(2)
+
+        told(cluster, "cluster recover t --dry-run", "ambiguous" if is_end_lost else "ends it")
+        cluster.cli("cluster recover t --yes")
+        with pytest.raises(KafkaException) if is_end_lost else nullcontext():
+            producer.commit_transaction(TIMEOUT_S)
+        cluster.cli("produce t", "last\n")
+        wait_for("its end", lambda: "last" in committed(cluster))
+        assert committed(cluster) == (["last"] if is_end_lost else ["next", "last"])
 
 
 @pytest.mark.parametrize("change", [None, "topic alter t -r 3", "cluster move t 0 --to 2"])

@@ -43,6 +43,8 @@ pub enum Fate {
     Decided(Outcome),
     /// Its outcome is lost, so it is aborted.
     Forgotten,
+    /// It may be an earlier one than its coordinator is going to end, and would share that outcome.
+    Ambiguous,
 }
 
 impl Recovery {
@@ -68,15 +70,26 @@ impl Recovery {
             }
         }
         let Traces { found, failures } = self.steps.trace(&remnants).await;
-        for (((at, first_offset), remnant), traced) in places.into_iter().zip(remnants).zip(found) {
+        let answers = found.into_iter().zip(self.are_current(&remnants).await);
+        let all = places.into_iter().zip(remnants).zip(answers);
+        for (((at, first_offset), remnant), (traced, is_current)) in all {
             let unowned = failures.is_empty().then_some(Fate::Forgotten);
             partitions[at].transactions.push(InterruptedTransaction {
-                fate: traced.as_ref().map(fate).or(unowned),
+                fate: traced.as_ref().map(|it| fate(it, is_current)).or(unowned),
                 owner: traced.and_then(|traced| shown(caller, traced.owner)),
                 producer: remnant.producer,
                 first_offset,
             });
         }
+    }
+
+    /// For each remnant, whether it has the number of its coordinator's unfinished transaction. A
+    /// coordinator compares that only for staged offsets, because records know just their lowest.
+    async fn are_current(&self, remnants: &[Remnant]) -> Vec<bool> {
+        let as_staged = |it: &Remnant| Remnant::staged(it.producer.id, it.number);
+        let numbered = Vec::from_iter(remnants.iter().map(as_staged));
+        let found = self.steps.trace(&numbered).await.found.into_iter();
+        Vec::from_iter(found.map(|traced| traced.is_some_and(|it| it.is_unfinished)))
     }
 
     /// Whether transactions may be open in the replica to keep. A stopped one cannot tell.
@@ -122,11 +135,14 @@ impl Recovery {
     }
 }
 
-fn fate(traced: &Traced) -> Fate {
+fn fate(traced: &Traced, is_current: bool) -> Fate {
+    // Kafka's clients may write many transactions in one epoch. A member is never one of them.
+    let is_certain = is_current || matches!(traced.owner, Owner::Member { .. });
     match traced.marker {
         Some(marker) => Fate::Decided(marker.outcome),
-        None if traced.is_unfinished => Fate::Open,
-        None => Fate::Forgotten,
+        None if !traced.is_unfinished => Fate::Forgotten,
+        None if is_certain => Fate::Open,
+        None => Fate::Ambiguous,
     }
 }
 
