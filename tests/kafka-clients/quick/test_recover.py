@@ -96,6 +96,8 @@ def test_a_failed_replica_is_chosen_before_its_repair_and_the_whole_one_stays(
         refused = cluster.attempt("cluster recover t --yes --keep 999")
         assert (refused.returncode, "log 999 is no replica" in refused.stderr) == (1, True), refused
 
+        [planned] = cluster.cli_json(f"cluster recover t --dry-run --keep {log}")
+        assert (planned["survivor"], planned["needs_repair"]) == (1, True)
         recovery = cluster.attempt(f"cluster recover t --yes --keep {log}")
         assert re.search(r"not used.*\n.*log \d+ on broker 2 ", recovery.stderr), recovery
         told(cluster, "cluster health", f"--include-replicated --log {log}")
@@ -123,6 +125,8 @@ def test_a_replica_that_ends_earlier_is_kept_if_it_is_chosen(tmp_path: Path) -> 
         cluster.start(1, 2)
 
         log = told(cluster, "cluster recover t --dry-run", r"(?<=log )\d+(?= on broker 2)")
+        other = told(cluster, f"cluster recover t --dry-run --keep {log}", r"\d+(?= on broker 1)")
+        told(cluster, f"cluster recover t --yes --keep {log} --keep {other}", "is the second")
         [recovered] = cluster.cli_json(f"cluster recover t --yes --keep {log}")
         assert (recovered["survivor"], recovered["lossless"]) == (2, False)
         cluster.cli("produce t", "last\n")

@@ -17,7 +17,7 @@ use highwater_client::{
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
-use self::advice::{left_out, nothing_left, origin_note, repair_note, repair_steps};
+use self::advice::{check_chosen, left_out, nothing_left, origin_note, repair_note, repair_steps};
 use self::groups::{older_offsets, skipped_records, undone};
 use self::survivors::Survivors;
 use self::transactions::{TransactionRow, interrupted};
@@ -78,6 +78,8 @@ struct Row {
     groups: Vec<String>,
     /// Whether the survivor is certain to hold every committed record.
     lossless: bool,
+    /// Whether the survivor has damage whose loss `highwater-broker repair` must accept.
+    needs_repair: bool,
     /// The transactions that are open in the survivor.
     transactions: Vec<TransactionRow>,
 }
@@ -109,6 +111,7 @@ impl Row {
                 .collect(),
             groups: lost.groups.clone(),
             lossless: lost.is_lossless,
+            needs_repair: lost.is_damaged,
             transactions: lost.transactions.iter().map(Into::into).collect(),
         }
     }
@@ -154,20 +157,6 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         tell(skipped_records(&admin, &recovered, true).await, context);
     }
     answer(&recovered, context)
-}
-
-/// Fails unless each chosen log is kept: its partition would be recovered from another replica.
-fn check_chosen(logs: &[u64], lost: &[OfflinePartition]) -> Result<(), Failure> {
-    let is_kept = |log: &u64| lost.iter().any(|it| it.kept_log() == Some(*log));
-    let Some(log) = logs.iter().find(|log| !is_kept(log)) else {
-        return Ok(());
-    };
-    let why = format!(
-        "log {log} is no replica that these partitions can continue with, or another one is chosen \
-         for its partition"
-    );
-    let remedy = "highwater cluster recover --dry-run names those, and what each needs";
-    Err(Failure::new(WHAT, why).remedy(remedy))
 }
 
 /// Tells what is lost besides the records, and where a repair may keep more.

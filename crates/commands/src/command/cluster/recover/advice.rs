@@ -3,7 +3,7 @@
 use highwater_client::{OfflinePartition, OtherReplica};
 
 use super::groups::some_of;
-use super::{is_coordinator, numbers};
+use super::{WHAT, is_coordinator, numbers};
 use crate::failure::Failure;
 
 /// How the operator finds out what a failed replica has left.
@@ -20,6 +20,31 @@ const REPAIR: &str = "To continue with one that was being replaced, stop its bro
 /// Why a failed replica of a coordinator may keep less than a whole one that ends earlier.
 const GROUPS_GO_BACK: &str = "A repaired replica of consumer groups loses all commits after its \
     first lost entry that no checkpoint covers, so it may keep less than a whole one";
+
+/// Fails unless each chosen log is kept: its partition would be recovered from another replica.
+pub(super) fn check_chosen(logs: &[u64], lost: &[OfflinePartition]) -> Result<(), Failure> {
+    let is_kept = |log: &u64| lost.iter().any(|it| it.kept_log() == Some(*log));
+    let Some(&log) = logs.iter().find(|log| !is_kept(log)) else {
+        return Ok(());
+    };
+    let failed = || lost.iter().flat_map(|it| &it.repairable);
+    let mut named = lost.iter().flat_map(|it| &it.unused).chain(failed());
+    let (why, remedy) = if failed().any(|it| it.log == log && it.is_stopped) {
+        ("has failed, and needs its repair first", REPAIR)
+    } else if named.any(|it| it.log == log) {
+        (
+            "is the second that is chosen for its partition",
+            "choose one",
+        )
+    } else {
+        (
+            "is no replica of a partition that waits for a recovery",
+            "highwater cluster recover --dry-run names those. A recovery cannot be changed \
+             afterwards",
+        )
+    };
+    Err(Failure::new(WHAT, format!("log {log} {why}")).remedy(remedy))
+}
 
 pub(super) fn nothing_left(lost: &OfflinePartition) -> Failure {
     let what = format!("cannot recover {}", place(lost));
@@ -105,9 +130,10 @@ pub(super) fn origin_note(lost: &OfflinePartition) -> Option<String> {
         };
         return Some(format!(
             "{place} would continue with a failed replica, and lose what that cannot read too. \
-             {more}. It gets a leader once you have stopped broker {broker} after the recovery, \
-             run `highwater-broker repair --data-dir DIR --include-replicated --log {log} \
-             --accept-loss`, and started it again"
+             That can be all of HOLDS, so look first: `highwater-broker repair --data-dir DIR` on \
+             the stopped broker shows it. {more}. It gets a leader once you have stopped broker \
+             {broker} after the recovery, run `highwater-broker repair --data-dir DIR \
+             --include-replicated --log {log} --accept-loss`, and started it again"
         ));
     }
     if lost.is_stopped {
@@ -133,8 +159,8 @@ pub(super) fn left_out(lost: &[OfflinePartition]) -> Option<String> {
     lines.first()?;
     Some(format!(
         "these replicas are not used, and stay as UNKNOWN_REPLICA. If the kept one is or was \
-         damaged, they may have records that it lacks: `--keep LOG` continues with one of them \
-         instead\n  {}",
+         damaged, they may have records that it lacks: `--keep LOG` chooses one of them \
+         instead, but only before the recovery\n  {}",
         some_of(&lines, lines.len(), "\n  ")
     ))
 }
