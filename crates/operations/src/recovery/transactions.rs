@@ -70,12 +70,12 @@ impl Recovery {
             }
         }
         let Traces { found, failures } = self.steps.trace(&remnants).await;
-        let answers = found.into_iter().zip(self.are_current(&remnants).await);
+        let answers = found.into_iter().zip(self.trace_by_number(&remnants).await);
         let all = places.into_iter().zip(remnants).zip(answers);
-        for (((at, first_offset), remnant), (traced, is_current)) in all {
+        for (((at, first_offset), remnant), (traced, numbered)) in all {
             let unowned = failures.is_empty().then_some(Fate::Forgotten);
             partitions[at].transactions.push(InterruptedTransaction {
-                fate: traced.as_ref().map(|it| fate(it, is_current)).or(unowned),
+                fate: traced.as_ref().map(|it| fate(it, numbered)).or(unowned),
                 owner: traced.and_then(|traced| shown(caller, traced.owner)),
                 producer: remnant.producer,
                 first_offset,
@@ -83,13 +83,12 @@ impl Recovery {
         }
     }
 
-    /// For each remnant, whether it has the number of its coordinator's unfinished transaction. A
-    /// coordinator compares that only for staged offsets, because records know just their lowest.
-    async fn are_current(&self, remnants: &[Remnant]) -> Vec<bool> {
+    /// What the coordinators know of the transactions with the numbers of these remnants. They go
+    /// by that alone only for staged offsets, because records know just their lowest.
+    async fn trace_by_number(&self, remnants: &[Remnant]) -> Vec<Option<Traced>> {
         let as_staged = |it: &Remnant| Remnant::staged(it.producer.id, it.number);
         let numbered = Vec::from_iter(remnants.iter().map(as_staged));
-        let found = self.steps.trace(&numbered).await.found.into_iter();
-        Vec::from_iter(found.map(|traced| traced.is_some_and(|it| it.is_unfinished)))
+        self.steps.trace(&numbered).await.found
     }
 
     /// Whether transactions may be open in the replica to keep. A stopped one cannot tell.
@@ -135,12 +134,16 @@ impl Recovery {
     }
 }
 
-fn fate(traced: &Traced, is_current: bool) -> Fate {
+fn fate(traced: &Traced, numbered: Option<Traced>) -> Fate {
+    let current = numbered.filter(|it| it.is_unfinished);
+    // A recovered coordinator aborts what it finds open, although it may have lost its commit.
+    let marker = current.as_ref().and_then(|it| it.marker);
+    let is_retired = marker.is_some_and(|it| it.outcome == Outcome::Abort);
     // Kafka's clients may write many transactions in one epoch. A member is never one of them.
-    let is_certain = is_current || matches!(traced.owner, Owner::Member { .. });
+    let is_certain = current.is_some() || matches!(traced.owner, Owner::Member { .. });
     match traced.marker {
         Some(marker) => Fate::Decided(marker.outcome),
-        None if !traced.is_unfinished => Fate::Forgotten,
+        None if !traced.is_unfinished || is_retired => Fate::Forgotten,
         None if is_certain => Fate::Open,
         None => Fate::Ambiguous,
     }
@@ -184,4 +187,35 @@ fn shown(caller: &Caller, owner: Owner) -> Option<Owner> {
         Owner::Member { group, .. } => Resource::Group(group),
     };
     caller.can(Permission::Describe, resource).then_some(owner)
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_proto::transaction::Marker;
+
+    use super::*;
+
+    fn unfinished_with(outcome: Option<Outcome>) -> Traced {
+        Traced {
+            position: 0,
+            owner: Owner::Id("x".into()),
+            is_unfinished: true,
+            marker: outcome.map(|outcome| Marker {
+                producer: Producer::new(1, 0),
+                number: 0,
+                outcome,
+                ends_epoch: true,
+            }),
+        }
+    }
+
+    #[test]
+    fn records_are_open_only_while_the_transaction_of_their_number_is_undecided() {
+        let (open, aborted) = (unfinished_with(None), unfinished_with(Some(Outcome::Abort)));
+        assert_eq!(fate(&open, Some(open.clone())), Fate::Open);
+        assert_eq!(fate(&open, None), Fate::Ambiguous);
+        assert_eq!(fate(&open, Some(aborted.clone())), Fate::Forgotten);
+        let decided = fate(&aborted, Some(aborted.clone()));
+        assert_eq!(decided, Fate::Decided(Outcome::Abort));
+    }
 }

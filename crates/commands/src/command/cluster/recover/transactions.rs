@@ -72,6 +72,9 @@ fn words(fate: TransactionFate) -> (&'static str, &'static str) {
         TransactionFate::Aborted => ("aborted", "aborted, as its coordinator knows it"),
         TransactionFate::Forgotten => ("forgotten", "aborted here; it may be committed elsewhere"),
         TransactionFate::Ambiguous => ("ambiguous", "ambiguous: see below"),
-        _ => ("unknown", "not known while a coordinator has no leader"),
+        _ => (
+            "unknown",
+            "not known while a coordinator has no leader: recover __consumer_groups first",
+        ),
     }
 }
