@@ -210,6 +210,17 @@ fn a_failed_replica_can_be_kept_beside_a_whole_one_and_completes_no_majority() {
 
 #[test]
 fn an_only_replica_begins_again_without_giving_up_a_broker() {
+    let mut controller = with_topic(1);
+    let before = only(&controller);
+    controller.done(Command::RecoverPartition(recover(&controller, &[])));
+    controller.done(report(&controller));
+    let after = only(&controller);
+    assert!(after.group > before.group);
+    assert_eq!((after.replicas, after.recovery), (before.replicas, None));
+}
+
+#[test]
+fn an_only_replica_begins_again_also_while_a_move_waits_for_it() {
     for is_moving in [false, true] {
         let mut controller = with_topic(2);
         controller.done(Command::RecoverPartition(recover(&controller, &[2])));
