@@ -160,7 +160,7 @@ impl LogReplay {
                 ..
             } => {
                 self.begin_generation(next, first_removed);
-                // The frames that it removes no longer show whether others are missing before them.
+                // Only frames written after a truncation show whether any are missing before it.
                 self.last_frames_group = 0;
             }
             Record::HardStateSet { hard_state, .. } => {
