@@ -5,12 +5,15 @@
 //! one with the highest term, then index, holds all that a majority acknowledged: none with less
 //! could have been leader. A silent broker may still return; the plan says how long to wait for it.
 
+mod candidates;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use highwater_proto::election::{Election, Outlook, Standing};
 use highwater_proto::{TopicPartition, v1};
 
+use self::candidates::{Candidate, Kind, best, candidates, end, is_lossless, well};
 use crate::TransactionOwner;
 
 /// A partition that has lost the majority of its replicas, from
@@ -146,9 +149,6 @@ pub enum TransactionFate {
     Forgotten,
     /// A coordinator does not answer.
     Unknown,
-    /// Its end may be lost, and it would then get the outcome of its producer's current
-    /// transaction. The recovery aborts that one, unless it is being committed.
-    Ambiguous,
 }
 
 impl From<&v1::InterruptedTransaction> for InterruptedTransaction {
@@ -162,20 +162,9 @@ impl From<&v1::InterruptedTransaction> for InterruptedTransaction {
                 v1::TransactionFate::Committed => TransactionFate::Committed,
                 v1::TransactionFate::Aborted => TransactionFate::Aborted,
                 v1::TransactionFate::Forgotten => TransactionFate::Forgotten,
-                v1::TransactionFate::Ambiguous => TransactionFate::Ambiguous,
                 v1::TransactionFate::Unspecified => TransactionFate::Unknown,
             },
         }
-    }
-}
-
-impl InterruptedTransaction {
-    /// The same in a replica that lacks no committed entry, and so no end of a transaction.
-    fn without_loss(mut self) -> Self {
-        if self.fate == TransactionFate::Ambiguous {
-            self.fate = TransactionFate::Open;
-        }
-        self
     }
 }
 
@@ -298,56 +287,6 @@ fn election(known: &[Report<'_>]) -> Election {
     election
 }
 
-/// A replica that a recovery could keep.
-#[derive(Clone, Copy)]
-struct Candidate<'a> {
-    broker: u32,
-    kind: Kind,
-    state: &'a v1::ReplicaState,
-    report: &'a v1::LeaderlessPartition,
-}
-
-/// Among replicas that hold the same, an earlier kind is kept.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
-    /// A placed voter, or one that a move has just removed: that is whole up to that entry.
-    Placed,
-    /// One that a move or a rebuild adds.
-    Added,
-    /// One that was stopped for a rebuild.
-    Replaced,
-    /// One that has failed, and that the operator has chosen.
-    Failed,
-}
-
-/// The replicas that can be kept, by kind and then in the order of the placement.
-fn candidates<'a>(election: &Election, known: &[Report<'a>], chosen: &[u64]) -> Vec<Candidate<'a>> {
-    let place = |broker| election.replicas.iter().position(|at| *at == broker);
-    let mut all = Vec::new();
-    for &(broker, report) in known {
-        let is_chosen = |it: &v1::ReplicaState| chosen.contains(&it.replica_id);
-        let kind = match election.standing(broker) {
-            Standing::Failed if report.replica.as_ref().is_some_and(is_chosen) => Kind::Failed,
-            Standing::Votes if place(broker).is_some() => Kind::Placed,
-            _ => Kind::Added,
-        };
-        for (kind, state) in [(kind, &report.replica), (Kind::Replaced, &report.replaced)] {
-            let state = state.as_ref().filter(|it| match kind {
-                Kind::Placed | Kind::Failed => true,
-                Kind::Added | Kind::Replaced => it.failure.is_empty() && it.last_index > 0,
-            });
-            all.extend(state.map(|state| Candidate {
-                broker,
-                kind,
-                state,
-                report,
-            }));
-        }
-    }
-    all.sort_by_key(|it| (it.kind, place(it.broker)));
-    all
-}
-
 fn of_partition(
     key: &TopicPartition,
     known: &[Report<'_>],
@@ -359,13 +298,9 @@ fn of_partition(
     };
     let replicas = election.replicas.clone();
     let all = candidates(&election, known, chosen);
-    let well = Vec::from_iter(all.iter().copied().filter(|it| it.kind == Kind::Placed));
-    // Among replicas with the same end an undamaged one wins, and then the first.
-    let is_chosen = |it: &Candidate<'_>| chosen.contains(&it.state.replica_id);
-    let rank = |it: &Candidate<'_>| (is_chosen(it), end(it.state), !it.state.is_damaged);
-    let best = all.iter().copied().rev().max_by_key(rank);
+    let best = best(&all);
     let mut lost = replicas.clone();
-    lost.retain(|at| well.iter().chain(&best).all(|it| it.broker != *at));
+    lost.retain(|at| well(&all).chain(&best).all(|it| it.broker != *at));
     // A new replica that does not answer may hold more than any other, with or without a vote.
     let unheard = known.iter().flat_map(|(_, at)| &at.silent);
     let mut new = BTreeSet::from_iter(unheard.map(|it| it.broker_id));
@@ -385,7 +320,6 @@ fn of_partition(
     let is_failed = best.is_some_and(|it| it.kind == Kind::Failed);
     let left = best.filter(|_| !is_stopped).map(|it| it.report);
     let transactions = left.into_iter().flat_map(|at| &at.transactions);
-    let transactions = transactions.map(InterruptedTransaction::from);
     Some(OfflinePartition {
         topic: key.topic.to_string(),
         partition: key.partition,
@@ -402,10 +336,7 @@ fn of_partition(
         is_stopped,
         is_failed,
         unused: unused(&all, request.replica_id),
-        transactions: match is_lossless {
-            true => Vec::from_iter(transactions.map(InterruptedTransaction::without_loss)),
-            false => transactions.collect(),
-        },
+        transactions: transactions.map(InterruptedTransaction::from).collect(),
         lost,
         survivor: best.map(|Candidate { broker, state, .. }| RemainingReplica {
             broker,
@@ -418,28 +349,11 @@ fn of_partition(
     })
 }
 
-fn end(state: &v1::ReplicaState) -> (u64, u64) {
-    (state.last_term, state.last_index)
-}
-
 fn unused(all: &[Candidate<'_>], kept: u64) -> Vec<OtherReplica> {
     let others = all.iter().filter(|it| it.state.replica_id != kept);
     let described =
         others.map(|it| OtherReplica::new(it.broker, it.state, it.kind == Kind::Replaced));
     described.collect()
-}
-
-/// Whether `best` holds every committed record. The partition has so many `placed` replicas.
-fn is_lossless(best: Candidate<'_>, all: &[Candidate<'_>], placed: usize) -> bool {
-    let well = || all.iter().filter(|it| it.kind == Kind::Placed);
-    // Half of the replicas have a member in every majority.
-    let whole = well().filter(|it| !it.state.has_lost_cache);
-    let mut of_term = well().filter(|it| it.state.last_term == best.state.last_term);
-    matches!(best.kind, Kind::Placed | Kind::Added)
-        && all.iter().all(|it| end(it.state) <= end(best.state))
-        && !best.state.is_damaged
-        && whole.count() * 2 >= placed
-        && of_term.any(|it| it.state.is_placement_binding)
 }
 
 /// The failed replicas that may end later than the `best` of the others.

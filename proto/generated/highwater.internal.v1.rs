@@ -4410,6 +4410,19 @@ pub struct PartitionEvents {
     /// In order; applied as one.
     #[prost(message, repeated, tag = "2")]
     pub events: ::prost::alloc::vec::Vec<PartitionEvent>,
+    /// It stands outside the events, so that a replica which does not know it goes on without it.
+    #[prost(message, optional, tag = "3")]
+    pub announced: ::core::option::Option<TransactionAnnounced>,
+}
+/// The number of the transaction that a producer's next batch opens.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionAnnounced {
+    /// The producer.
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    /// The number of the transaction among those of its owner.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
 }
 /// One event. A replica that meets an event it does not know stops.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4653,6 +4666,9 @@ pub struct OpenTransaction {
     /// Offset of its first record.
     #[prost(uint64, tag = "2")]
     pub first_offset: u64,
+    /// Its number, if that was announced.
+    #[prost(uint64, optional, tag = "3")]
+    pub number: ::core::option::Option<u64>,
 }
 /// Where the records of an aborted transaction are.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4682,6 +4698,9 @@ pub struct ProducerFence {
     /// The first time that was noted after the last marker, in milliseconds since the Unix epoch.
     #[prost(int64, optional, tag = "3")]
     pub noted_ms: ::core::option::Option<i64>,
+    /// Whether the next transaction that opens has exactly this number.
+    #[prost(bool, tag = "4")]
+    pub is_announced: bool,
 }
 /// Asks for a broker's identity.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8074,6 +8093,9 @@ pub struct TransactionRemnant {
     /// The number of the transaction; for records, the lowest that it can be.
     #[prost(uint64, tag = "3")]
     pub number: u64,
+    /// Whether records are known to have exactly that number.
+    #[prost(bool, tag = "4")]
+    pub is_announced: bool,
 }
 /// What a coordinator knows of a remnant whose producer id belongs to one of its owners.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8093,6 +8115,9 @@ pub struct TracedTransaction {
     /// Its end, if it is decided and still known.
     #[prost(message, optional, tag = "5")]
     pub marker: ::core::option::Option<TransactionMarker>,
+    /// Whether a recovery of the coordinator has aborted it, and may have lost its commit.
+    #[prost(bool, tag = "6")]
+    pub is_given_up: bool,
 }
 /// The result of a step.
 #[derive(Clone, PartialEq, ::prost::Message)]

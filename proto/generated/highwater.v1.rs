@@ -10037,9 +10037,6 @@ pub enum TransactionFate {
     Aborted = 3,
     /// Its outcome is lost, so it is aborted, although it may be committed elsewhere.
     Forgotten = 4,
-    /// Its end may be lost, and it would then get the outcome of its producer's current transaction.
-    /// Abort that one before the recovery.
-    Ambiguous = 5,
 }
 impl TransactionFate {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -10053,7 +10050,6 @@ impl TransactionFate {
             Self::Committed => "TRANSACTION_FATE_COMMITTED",
             Self::Aborted => "TRANSACTION_FATE_ABORTED",
             Self::Forgotten => "TRANSACTION_FATE_FORGOTTEN",
-            Self::Ambiguous => "TRANSACTION_FATE_AMBIGUOUS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -10064,7 +10060,6 @@ impl TransactionFate {
             "TRANSACTION_FATE_COMMITTED" => Some(Self::Committed),
             "TRANSACTION_FATE_ABORTED" => Some(Self::Aborted),
             "TRANSACTION_FATE_FORGOTTEN" => Some(Self::Forgotten),
-            "TRANSACTION_FATE_AMBIGUOUS" => Some(Self::Ambiguous),
             _ => None,
         }
     }

@@ -38,7 +38,10 @@ async fn append(partition: &HostedPartition, Producer { id, epoch }: Producer) {
         header: BatchHeader::parse(&batch).unwrap(),
         batch,
         first_sequence: partition::FirstSequence::Zero,
-        transaction: Some(0),
+        transaction: Some(partition::Verification {
+            number: 0,
+            shares_epoch: false,
+        }),
     };
     partition
         .execute(produce, 0, Instant::now() + Duration::from_secs(60))

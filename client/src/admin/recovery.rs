@@ -1,12 +1,12 @@
 //! Recovery of partitions that lost the majority of their replicas.
 
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
 use highwater_proto::{ApiError, Reason, v1};
 use v1::recovery_service_client::RecoveryServiceClient;
 
 use super::Admin;
-use crate::recovery::{OfflinePartition, TransactionFate, plan};
-use crate::{Error, TransactionState, metadata};
+use crate::recovery::{OfflinePartition, plan};
+use crate::{Error, metadata};
 
 impl Admin {
     /// Lists the partitions that have no leader because the majority of their replicas is lost, of
@@ -48,8 +48,7 @@ impl Admin {
     }
 
     /// Recovers a partition from its one remaining replica. **Records that only the other replicas
-    /// held are lost permanently.** It first aborts the transactions that are
-    /// [ambiguous](TransactionFate::Ambiguous).
+    /// held are lost permanently.**
     ///
     /// # Errors
     /// `POLICY_VIOLATION` if the partition has changed since [`Admin::lost_partitions`], if it has
@@ -63,25 +62,10 @@ impl Admin {
             let message = "no replica of the partition is left to recover it from";
             Error::Api(ApiError::new(Reason::InvalidRequest, message))
         })?;
-        self.abort_ambiguous(lost).await?;
         let channel = self.cluster.channel(&metadata::address_of(holder))?;
         let request = self.cluster.request(lost.request.clone());
         let mut client = RecoveryServiceClient::new(channel);
         client.recover_partition(request).await?;
         Ok(())
-    }
-
-    /// Keeps a later commit from showing the records of a transaction that was aborted.
-    async fn abort_ambiguous(&self, lost: &OfflinePartition) -> Result<(), Error> {
-        let ambiguous =
-            (lost.transactions.iter()).filter(|it| it.fate == TransactionFate::Ambiguous);
-        let aborting = ambiguous.flat_map(|it| &it.owner).map(|owner| async {
-            let current = self.transaction(owner).await?;
-            if current.state == TransactionState::Open {
-                self.abort_transaction(&current).await?;
-            }
-            Ok(())
-        });
-        try_join_all(aborting).await.map(drop)
     }
 }

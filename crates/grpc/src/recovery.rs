@@ -93,7 +93,6 @@ fn interrupted_transaction(transaction: InterruptedTransaction) -> v1::Interrupt
         Some(Fate::Decided(Outcome::Commit)) => v1::TransactionFate::Committed,
         Some(Fate::Decided(Outcome::Abort)) => v1::TransactionFate::Aborted,
         Some(Fate::Forgotten) => v1::TransactionFate::Forgotten,
-        Some(Fate::Ambiguous) => v1::TransactionFate::Ambiguous,
     };
     v1::InterruptedTransaction {
         owner: transaction.owner.as_ref().map(name_owner),

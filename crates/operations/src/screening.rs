@@ -26,11 +26,11 @@ use bytes::Bytes;
 use highwater_cluster::TransactionSteps;
 use highwater_config::Config;
 use highwater_consensus::{Acks, GroupId, Reply, Request, SenderId};
-use highwater_coordinator::transaction::Participants;
+use highwater_coordinator::transaction::{Participants, Protocol};
 use highwater_machines::{self as replica, GroupMachine, HostedPartition};
 use highwater_net::budget::Charge;
 use highwater_net::metrics::Metrics;
-use highwater_partition as partition;
+use highwater_partition::{self as partition, PartitionRole, Verification};
 use highwater_proto::batch::{self, Records};
 use highwater_proto::{ApiError, ProducerEpoch, ProducerId};
 use highwater_storage::mutex::lock;
@@ -89,8 +89,16 @@ pub struct Lanes {
 #[derive(Debug, Default)]
 struct Held {
     waiting: HashMap<GroupId, VecDeque<Sending>>,
-    /// The last epoch for which a coordinator has enlisted the partition.
-    enlisted: HashMap<(GroupId, ProducerId), ProducerEpoch>,
+    /// The last transaction in which a coordinator has enlisted the partition.
+    enlisted: HashMap<(GroupId, ProducerId), Enlisted>,
+}
+
+#[derive(Debug)]
+struct Enlisted {
+    epoch: ProducerEpoch,
+    number: u64,
+    /// That of the partition when the coordinator was asked.
+    role: PartitionRole,
 }
 
 impl Screening {
@@ -258,22 +266,23 @@ impl Screening {
             return Ok(());
         };
         let added = Participants::partition(sending.partition.id());
-        of.number = Some(
-            self.steps
-                .enlist(
-                    &of.owner,
-                    of.producer,
-                    &added,
-                    of.protocol,
-                    of.client.as_ref(),
-                )
-                .await?,
-        );
+        let (role, client) = (sending.partition.shared.role(), of.client.as_ref());
+        let enlisting = (self.steps).enlist(&of.owner, of.producer, &added, of.protocol, client);
+        let (number, epoch) = (enlisting.await?, of.producer.epoch);
+        of.number = Some(number);
         let enlisted = &mut lanes.held().enlisted;
         if enlisted.len() >= MAX_ENLISTED {
             enlisted.clear();
         }
-        enlisted.insert((sending.partition.group, of.producer.id), of.producer.epoch);
+        let key = (sending.partition.group, of.producer.id);
+        enlisted.insert(
+            key,
+            Enlisted {
+                epoch,
+                number,
+                role,
+            },
+        );
         Ok(())
     }
 
@@ -306,7 +315,12 @@ impl Screening {
                 batch,
                 header,
                 first_sequence,
-                transaction: transaction.and_then(|enlistment| enlistment.number),
+                transaction: transaction.and_then(|enlistment| {
+                    Some(Verification {
+                        number: enlistment.number?,
+                        shares_epoch: enlistment.protocol == Protocol::V1,
+                    })
+                }),
             },
         };
         partition.shards.send(Request {
@@ -337,7 +351,8 @@ async fn on_thread<T: Send + 'static>(
 }
 
 impl Held {
-    /// An open transaction alone proves nothing: it may be the orphan of a parallel commit.
+    /// An open transaction alone proves nothing: it may be the orphan of a parallel commit, or one
+    /// whose end was written in another term and lost in a recovery.
     fn must_enlist(
         &self,
         Sending {
@@ -353,8 +368,11 @@ impl Held {
         };
         let producer = enlistment.producer;
         let open = partition.shared.transactions().open_of(producer.id);
-        open.is_none_or(|open| open.producer != producer)
-            || self.enlisted.get(&(partition.group, producer.id)) != Some(&producer.epoch)
+        let last = self.enlisted.get(&(partition.group, producer.id));
+        !open.zip(last).is_some_and(|(open, last)| {
+            let is_same_term = open.number.is_none() || last.role == partition.shared.role();
+            last.epoch == producer.epoch && open.may_be(producer, last.number) && is_same_term
+        })
     }
 }
 

@@ -49,7 +49,7 @@ pub use log::{
 };
 pub use lost_ends::{LogPart, LostEnds};
 pub use machine::{
-    Command, FirstSequence, Limits, NO_TIMESTAMP, PartitionMachine, Response, TrimTo,
+    Command, FirstSequence, Limits, NO_TIMESTAMP, PartitionMachine, Response, TrimTo, Verification,
     check_timestamp,
 };
 pub use marks::TimeMarks;

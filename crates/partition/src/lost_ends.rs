@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use highwater_proto::ProducerId;
 use highwater_proto::batch::BatchHeader;
 use highwater_proto::transaction::{Marker, Outcome, Producer};
 use highwater_storage::{Frame, FrameKind, MissingFrames, Offset, RaftIndex};
@@ -27,13 +28,14 @@ pub enum LogPart {
 pub struct LostEnds {
     /// Those in doubt: their first offset, and that of the loss.
     pub in_doubt: BTreeMap<Offset, Offset>,
-    /// The last entry at which one is ended, and the snapshot after it.
+    /// The last entry at which one is ended or loses its number, and the snapshot after it.
     pub snapshot: Option<(RaftIndex, Bytes)>,
 }
 
 /// What an entry shows of a producer's transactions.
 #[derive(Clone, Copy)]
 enum Sign {
+    Announcement(ProducerId),
     Batch(Producer),
     AbortBatch(Producer),
     End(Marker),
@@ -91,6 +93,7 @@ impl LostEnds {
                     has_changed = true;
                 }
             }
+            has_changed |= table.forget_announced(|id| may_go_on_as_another(id, &parts[at..]));
             if has_changed {
                 ends.snapshot = Some((lost.to.previous(), state.encode()));
             }
@@ -99,11 +102,18 @@ impl LostEnds {
     }
 }
 
+/// Whether a producer's batches after a loss may be of a transaction whose announcement is lost,
+/// and which is still open when the log ends. Its marker must not abort them as an orphan.
+fn may_go_on_as_another(id: ProducerId, rest: &[LogPart]) -> bool {
+    let mut signs = (rest.iter().filter_map(|part| Sign::own(id, part))).peekable();
+    signs.peek().is_some() && signs.all(|it| matches!(it, Sign::Batch(_)))
+}
+
 /// Judges a transaction by the `rest` of the log, which begins with a loss.
 fn judge(producer: Producer, lowest_number: u64, rest: &[LogPart]) -> Verdict {
-    let own_sign = |part| Sign::of(part).filter(|it| it.producer().id == producer.id);
+    let own_sign = |part| Sign::own(producer.id, part);
     let mut signs = rest.iter().filter_map(own_sign).peekable();
-    let has_ended = signs.peek().is_some_and(|it| it.producer() != producer);
+    let has_ended = signs.peek().is_some_and(|it| it.follows_end_of(producer));
     let next_end = signs.find_map(|sign| match sign {
         Sign::End(marker) => Some(marker),
         _ => None,
@@ -146,7 +156,11 @@ impl Sign {
             return None;
         };
         if frame.kind == FrameKind::Events {
-            return decode_events(&frame.payload).ok()?.marker.map(Self::End);
+            let events = decode_events(&frame.payload).ok()?;
+            let announced = events
+                .announced
+                .map(|it| Self::Announcement(it.producer_id));
+            return events.marker.map(Self::End).or(announced);
         }
         let header = BatchHeader::parse(&frame.payload).ok()?;
         let producer = header.producer?.into();
@@ -156,10 +170,20 @@ impl Sign {
         })
     }
 
-    fn producer(self) -> Producer {
+    fn own(id: ProducerId, part: &LogPart) -> Option<Self> {
+        Self::of(part).filter(|sign| match *sign {
+            Self::Announcement(its) => its == id,
+            Self::Batch(producer) | Self::AbortBatch(producer) => producer.id == id,
+            Self::End(marker) => marker.producer.id == id,
+        })
+    }
+
+    /// Whether it shows that the transaction which was open with this producer is over.
+    fn follows_end_of(self, open: Producer) -> bool {
         match self {
-            Self::Batch(producer) | Self::AbortBatch(producer) => producer,
-            Self::End(marker) => marker.producer,
+            Self::Announcement(_) => true,
+            Self::Batch(producer) | Self::AbortBatch(producer) => producer != open,
+            Self::End(marker) => marker.producer != open,
         }
     }
 }

@@ -25,7 +25,7 @@ use super::producers::{Progress, SequenceCheck};
 use super::state::{BadSnapshot, Events, State, decode_events, stored_batch};
 use super::transactions::ProposedStatuses;
 
-pub use command::{Command, FirstSequence, Response, TrimTo};
+pub use command::{Command, FirstSequence, Response, TrimTo, Verification};
 pub use topic_limits::{NO_TIMESTAMP, check_timestamp};
 
 /// Limits on a partition's state.
@@ -166,7 +166,7 @@ impl PartitionMachine {
         batch: Bytes,
         header: &BatchHeader,
         first: FirstSequence,
-        transaction: Option<u64>,
+        transaction: Option<Verification>,
         now: Timestamp,
     ) -> Result<Decision<Response>, Error> {
         if let Some(stamp) = &header.producer
@@ -174,8 +174,8 @@ impl PartitionMachine {
         {
             return Ok(answer);
         }
-        let control_batch = self.check_transaction(header, transaction)?;
-        let base_offset = self.log_end().plus(control_batch.is_some().into());
+        let opening = self.check_transaction(header, transaction)?;
+        let base_offset = self.log_end().plus(opening.orphan.is_some().into());
         check_size(config, batch.len() as u64)?;
         let mut facts = BatchFacts::from(header);
         let data = match config.timestamp_type {
@@ -195,7 +195,7 @@ impl PartitionMachine {
             data,
         };
         Ok(Decision::Propose {
-            entries: control_batch.into_iter().chain([entry]).collect(),
+            entries: opening.entries().chain([entry]).collect(),
             response: Response::Produced {
                 base_offset,
                 log_append_time: by_leader.then_some(now),
@@ -337,6 +337,9 @@ impl PartitionMachine {
                     decode_events(&entry.data).expect("decide proposes events of this version");
                 if let Some(marker) = &events.marker {
                     self.project_marker(index, marker);
+                }
+                if let Some(announced) = events.announced {
+                    self.project_announcement(index, announced);
                 }
                 self.pending.push_events(index, base_offset, events);
             }

@@ -20,7 +20,7 @@ use super::producer_limits::ProducerCount;
 use super::producers::{ProducerSummary, ProducerTable, StoredBatch};
 use super::queue::{self, Queues};
 use super::remote::{Object, Remote};
-use super::transactions::{OpenTransaction, TransactionTable};
+use super::transactions::{Announcement, OpenTransaction, TransactionTable};
 
 /// Form of the events and of the snapshot that this program writes and understands.
 pub(super) const VERSION: u32 = 1;
@@ -200,6 +200,9 @@ impl State {
         if let Some(marker) = &events.marker {
             self.transactions.apply_marker(marker, self.next_offset);
         }
+        if let Some(announced) = events.announced {
+            self.transactions.apply_announcement(announced);
+        }
         for id in events.expired.iter().filter(|_| events.are_evicted) {
             if let Some(progress) = self.producers.progress(*id) {
                 self.evicted.insert(*id, progress);
@@ -335,6 +338,8 @@ pub(super) struct Events {
     pub(super) log_start: Option<Offset>,
     /// The end of a transaction.
     pub(super) marker: Option<Marker>,
+    /// The number of a transaction that is about to open.
+    pub(super) announced: Option<Announcement>,
     /// Producers to forget.
     pub(super) expired: Vec<ProducerId>,
     /// Whether they make room for another.
@@ -391,6 +396,10 @@ impl Events {
         let message = wire::PartitionEvents {
             version: VERSION,
             events: events.into_iter().map(wrap).collect(),
+            announced: self.announced.map(|it| wire::TransactionAnnounced {
+                producer_id: it.producer_id.0,
+                number: it.number,
+            }),
         };
         message.encode_to_vec().into()
     }
@@ -406,7 +415,13 @@ pub(super) fn decode_events(data: &[u8]) -> Result<Events, String> {
             message.version
         ));
     }
-    let mut events = Events::default();
+    let mut events = Events {
+        announced: message.announced.map(|it| Announcement {
+            producer_id: ProducerId(it.producer_id),
+            number: it.number,
+        }),
+        ..Events::default()
+    };
     for event in message.events {
         match event.event {
             Some(Event::LogStartSet(set)) => events.log_start = Some(Offset(set.offset)),

@@ -3,6 +3,9 @@
 //!
 //! A transaction opens with its producer's first transactional batch. It ends with a [`Marker`] in
 //! an event, which takes no offset. If it is aborted, a control batch precedes that event.
+//!
+//! Batches do not tell apart the transactions of one epoch, so an [`Announcement`] precedes each of
+//! those. Without it, one whose end a recovery has lost would share the outcome of the next.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -22,6 +25,15 @@ pub struct OpenTransaction {
     pub producer: Producer,
     /// The offset of its first record.
     pub first_offset: Offset,
+    /// Its number, if that was announced.
+    pub number: Option<u64>,
+}
+
+/// The number of the transaction that a producer's next batch opens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Announcement {
+    pub(super) producer_id: ProducerId,
+    pub(super) number: u64,
 }
 
 /// What readers see of a partition's transactions.
@@ -37,13 +49,15 @@ pub struct TransactionView {
     pub log_start: Offset,
 }
 
-/// What a producer's markers have ruled out.
+/// What a producer's markers and announcements have ruled out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Fence {
     /// Earlier epochs are over.
     pub(super) epoch: ProducerEpoch,
     /// Transactions with lower numbers have ended.
     pub(super) number: u64,
+    /// Whether the next transaction that opens has exactly that number.
+    pub(super) is_announced: bool,
 }
 
 /// The transactions of one producer.
@@ -64,6 +78,13 @@ pub struct TransactionTable {
 /// This term's proposals that open or end a transaction, each with the status after it.
 #[derive(Debug, Default)]
 pub(super) struct ProposedStatuses(VecDeque<(RaftIndex, ProducerId, Status)>);
+
+impl OpenTransaction {
+    /// Whether it can be the transaction with this producer and number.
+    pub fn may_be(&self, producer: Producer, number: u64) -> bool {
+        self.producer == producer && self.number.is_none_or(|own| own == number)
+    }
+}
 
 impl TransactionView {
     /// The open transaction of a producer.
@@ -104,6 +125,24 @@ impl Fence {
         Self {
             epoch: self.epoch.max(next.epoch),
             number: marker.number.saturating_add(1),
+            is_announced: false,
+        }
+    }
+
+    pub(super) fn announcing(self, number: u64) -> Self {
+        Self {
+            number,
+            is_announced: true,
+            ..self
+        }
+    }
+
+    /// The transaction that a batch opens. It uses up the announcement.
+    pub(super) fn open(&mut self, producer: Producer, first_offset: Offset) -> OpenTransaction {
+        OpenTransaction {
+            producer,
+            first_offset,
+            number: std::mem::take(&mut self.is_announced).then_some(self.number),
         }
     }
 }
@@ -129,12 +168,34 @@ impl TransactionTable {
         if facts.is_control {
             self.close(stamp.id, Some(base_offset));
         } else if self.view.open_of(stamp.id).is_none() {
-            let open = OpenTransaction {
-                producer: stamp.into(),
-                first_offset: base_offset,
-            };
+            let mut none = Fence::default();
+            let fence = self.fences.get_mut(&stamp.id);
+            let fence = fence.map_or(&mut none, |(fence, _)| fence);
+            let open = fence.open(stamp.into(), base_offset);
             Arc::make_mut(&mut self.view).open.push(open);
         }
+    }
+
+    pub(super) fn apply_announcement(&mut self, announced: Announcement) {
+        let (fence, noted) = self.fences.entry(announced.producer_id).or_default();
+        (*fence, *noted) = (fence.announcing(announced.number), None);
+    }
+
+    /// Takes back the announcements of the producers for which `is_doubted`. Returns whether there
+    /// were any.
+    pub(super) fn forget_announced(&mut self, is_doubted: impl Fn(ProducerId) -> bool) -> bool {
+        let mut has_changed = false;
+        for (id, (fence, _)) in &mut self.fences {
+            if fence.is_announced && is_doubted(*id) {
+                (fence.is_announced, has_changed) = (false, true);
+            }
+        }
+        for open in &mut Arc::make_mut(&mut self.view).open {
+            if open.number.is_some() && is_doubted(open.producer.id) {
+                (open.number, has_changed) = (None, true);
+            }
+        }
+        has_changed
     }
 
     pub(super) fn apply_marker(&mut self, marker: &Marker, next_offset: Offset) {
@@ -240,6 +301,7 @@ impl TransactionTable {
         let open = self.view.open.iter().map(|open| wire::OpenTransaction {
             producer: Some(open.producer.into()),
             first_offset: open.first_offset.0,
+            number: open.number,
         });
         let fences = self
             .fences
@@ -248,6 +310,7 @@ impl TransactionTable {
                 producer: Some(Producer::new(id.0, fence.epoch.0).into()),
                 number: fence.number,
                 noted_ms: noted.map(|noted| noted.0),
+                is_announced: fence.is_announced,
             });
         let table = wire::PartitionTransactions {
             open: open.collect(),
@@ -263,16 +326,20 @@ impl TransactionTable {
         moved_below: Offset,
     ) -> Result<Self, String> {
         let open = table.open.into_iter().map(|open| {
-            let first_offset = Offset(open.first_offset);
             Producer::decode(open.producer).map(|producer| OpenTransaction {
                 producer,
-                first_offset,
+                first_offset: Offset(open.first_offset),
+                number: open.number,
             })
         });
-        let fences = table.fences.into_iter().map(|fence| {
-            let (Producer { id, epoch }, number) =
-                (Producer::decode(fence.producer)?, fence.number);
-            Ok((id, (Fence { epoch, number }, fence.noted_ms.map(Timestamp))))
+        let fences = table.fences.into_iter().map(|stored| {
+            let Producer { id, epoch } = Producer::decode(stored.producer)?;
+            let fence = Fence {
+                epoch,
+                number: stored.number,
+                is_announced: stored.is_announced,
+            };
+            Ok((id, (fence, stored.noted_ms.map(Timestamp))))
         });
         let view = TransactionView {
             open: open.collect::<Result<_, _>>()?,

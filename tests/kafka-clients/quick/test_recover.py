@@ -2,7 +2,7 @@
 
 import re
 import shutil
-from contextlib import nullcontext
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -133,9 +133,9 @@ def test_a_replica_that_ends_earlier_is_kept_if_it_is_chosen(tmp_path: Path) -> 
         assert committed(cluster) == ["first", "last"]
 
 
-@pytest.mark.parametrize("is_end_lost", [False, True])
+@pytest.mark.parametrize("next_one", ["is kept", "is lost", "is committing", "writes later"])
 def test_an_aborted_transaction_is_not_committed_with_the_next_one(
-    tmp_path: Path, is_end_lost: bool
+    tmp_path: Path, next_one: str
 ) -> None:
     with Highwater(tmp_path, 5, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
         cluster.cli("topic create t -r 3")
@@ -146,23 +146,33 @@ def test_an_aborted_transaction_is_not_committed_with_the_next_one(
         cluster.cli("cluster move __consumer_groups 0 --to 1,5,3 --wait")
         for value in (b"aborted", b"next"):
             producer.begin_transaction()
+            if value == b"next" and next_one == "writes later":
+                break
             producer.produce("t", value)
             assert producer.flush(TIMEOUT_S) == 0
-            if value == (b"aborted" if is_end_lost else b"next"):
+            if value == (b"next" if next_one == "is kept" else b"aborted"):
                 wait_for("its copy", partial(is_stored, tmp_path / "data-2", value))
                 cluster.stop(2)
             if value == b"aborted":
                 producer.abort_transaction(TIMEOUT_S)
+                wait_for("the abort", lambda: not cluster.cli_json("transaction list"))
         lose_disks(cluster, tmp_path, 3, 4)
         cluster.start(2)
+        if next_one == "writes later":
+            producer.produce("t", b"next")
+        elif next_one == "is committing":
+            with suppress(KafkaException):
+                producer.commit_transaction(1)
+            told(cluster, "transaction list", "committing")
 
-        told(cluster, "cluster recover t --dry-run", "ambiguous" if is_end_lost else "ends it")
+        fate = "ends it" if next_one == "is kept" else "aborted"
+        told(cluster, "cluster recover t --dry-run", rf"t +0 +x +\d+ .*{fate}")
         cluster.cli("cluster recover t --yes")
-        with pytest.raises(KafkaException) if is_end_lost else nullcontext():
-            producer.commit_transaction(TIMEOUT_S)
+        producer.commit_transaction(TIMEOUT_S)
         cluster.cli("produce t", "last\n")
         wait_for("its end", lambda: "last" in committed(cluster))
-        assert committed(cluster) == (["last"] if is_end_lost else ["next", "last"])
+        is_there = next_one in ("is kept", "writes later")
+        assert committed(cluster) == (["next", "last"] if is_there else ["last"])
 
 
 @pytest.mark.parametrize("change", [None, "topic alter t -r 3", "cluster move t 0 --to 2"])

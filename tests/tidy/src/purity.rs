@@ -125,6 +125,7 @@ const PURE: &[&str] = &[
     "client/src/queue/setbacks.rs",
     "client/src/leader_probe.rs",
     "client/src/recovery.rs",
+    "client/src/recovery/candidates.rs",
     "client/src/retry.rs",
     "client/src/admin/leadership.rs",
     "client/src/age.rs",

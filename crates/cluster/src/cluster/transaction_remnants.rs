@@ -164,6 +164,7 @@ pub async fn remnants_in(
             producer: open.producer,
             partition: Some(here.id()),
             number,
+            is_announced: open.number.is_some(),
         };
         (open, remnant)
     });

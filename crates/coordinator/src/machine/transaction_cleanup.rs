@@ -70,6 +70,7 @@ impl CoordinatorMachine {
                     owner: owner.clone(),
                     is_unfinished: transaction.is_going_to_end(&remnants[position]),
                     marker: transaction.marker_for(&remnants[position]),
+                    is_given_up: transaction.is_given_up(),
                 });
             }
         }

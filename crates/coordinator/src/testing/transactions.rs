@@ -138,6 +138,7 @@ impl TransactionStage {
             producer: producer(line.arguments[0]),
             partition: partition.and_then(|mut named| named.next()),
             number: number(line, "number", 0),
+            is_announced: line.arguments.contains(&"announced"),
         }
     }
 
@@ -181,7 +182,8 @@ fn show_traced(traced: &Traced) -> String {
     } else {
         "over"
     };
-    format!("{}: {state}, {end}", traced.owner)
+    let doubt = if traced.is_given_up { ", given up" } else { "" };
+    format!("{}: {state}, {end}{doubt}", traced.owner)
 }
 
 fn number(line: &Line<'_>, key: &str, default: u64) -> u64 {

@@ -17,6 +17,8 @@ pub struct Remnant {
     pub partition: Option<TopicIdPartition>,
     /// The number of the transaction; for records, the lowest that it can be.
     pub number: u64,
+    /// Whether records are known to have exactly that number.
+    pub is_announced: bool,
 }
 
 impl Remnant {
@@ -26,6 +28,7 @@ impl Remnant {
             producer: Producer::new(producer_id.0, 0),
             partition: None,
             number,
+            is_announced: false,
         }
     }
 }
@@ -41,6 +44,8 @@ pub struct Traced {
     pub is_unfinished: bool,
     /// The end of the transaction, if it is decided and still known.
     pub marker: Option<Marker>,
+    /// Whether a recovery of the coordinator has aborted it, and may have lost its commit.
+    pub is_given_up: bool,
 }
 
 impl Traced {
@@ -63,8 +68,10 @@ impl Transaction {
     /// Whether the remnant is part of the unfinished transaction.
     pub(crate) fn is_going_to_end(&self, remnant: &Remnant) -> bool {
         let writer = self.last_writer();
+        let has_number = self.number == remnant.number;
         let is_part = match &remnant.partition {
-            None => writer.id == remnant.producer.id && self.number == remnant.number,
+            None => writer.id == remnant.producer.id && has_number,
+            Some(_) if remnant.is_announced && !has_number => false,
             Some(at) => writer == remnant.producer && self.participants.partitions.contains(at),
         };
         self.phase.is_unfinished() && is_part
@@ -84,11 +91,13 @@ impl Transaction {
         if remnant.partition.is_none() {
             return (has_number && self.writer.id == remnant.producer.id).then_some(marker);
         }
-        // With version 1 of Kafka's protocol, transactions share an epoch. Their number tells them
-        // apart, unless a recovery has retired the producer and may have lost later ones.
+        // With version 1 of Kafka's protocol, transactions share an epoch. Their lowest number tells
+        // them apart, unless a recovery has retired the producer and may have lost later ones.
         let ended_epoch = marker.outcome == Outcome::Commit && self.previous == Some(self.writer);
-        let is_certain =
-            self.is_native || ended_epoch || has_number && !self.producer.is_exhausted();
+        let is_certain = match remnant.is_announced {
+            true => has_number,
+            false => self.is_native || ended_epoch || has_number && !self.producer.is_exhausted(),
+        };
         (is_certain && self.writer == remnant.producer).then_some(marker)
     }
 }

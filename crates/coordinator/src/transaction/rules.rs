@@ -188,6 +188,11 @@ impl Transaction {
         self.previous = None;
     }
 
+    /// Whether the last transaction is aborted, and its producer id may be [retired](Self::retire).
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.is_aborted() && self.producer.is_exhausted()
+    }
+
     pub(crate) fn decide(&mut self, outcome: Outcome, now_ms: i64) {
         self.phase = Phase::Prepare(outcome);
         self.awaited.clear();

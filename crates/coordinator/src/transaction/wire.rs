@@ -66,6 +66,7 @@ pub fn trace_step(remnants: &[Remnant]) -> Step {
         producer: Some(remnant.producer.into()),
         partition: remnant.partition.map(Into::into),
         number: remnant.number,
+        is_announced: remnant.is_announced,
     });
     Step::Trace(wire::TraceStep {
         remnants: remnants.collect(),
@@ -80,6 +81,7 @@ pub fn encode_traced(traced: &Traced) -> wire::TracedTransaction {
         member: encode_member(&traced.owner),
         is_unfinished: traced.is_unfinished,
         marker: traced.marker.map(Into::into),
+        is_given_up: traced.is_given_up,
     }
 }
 
@@ -90,6 +92,7 @@ pub fn decode_traced(traced: wire::TracedTransaction) -> Traced {
         owner: decode_owner(&traced.name, traced.member),
         is_unfinished: traced.is_unfinished,
         marker: Marker::decode(traced.marker).ok(),
+        is_given_up: traced.is_given_up,
     }
 }
 
@@ -99,6 +102,7 @@ fn decode_remnant(remnant: wire::TransactionRemnant) -> Result<Remnant, String> 
         producer: Producer::decode(remnant.producer)?,
         partition: partition.transpose()?,
         number: remnant.number,
+        is_announced: remnant.is_announced,
     })
 }
 

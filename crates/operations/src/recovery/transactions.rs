@@ -43,8 +43,6 @@ pub enum Fate {
     Decided(Outcome),
     /// Its outcome is lost, so it is aborted.
     Forgotten,
-    /// It may be an earlier one than its coordinator is going to end, and would share that outcome.
-    Ambiguous,
 }
 
 impl Recovery {
@@ -70,25 +68,16 @@ impl Recovery {
             }
         }
         let Traces { found, failures } = self.steps.trace(&remnants).await;
-        let answers = found.into_iter().zip(self.trace_by_number(&remnants).await);
-        let all = places.into_iter().zip(remnants).zip(answers);
-        for (((at, first_offset), remnant), (traced, numbered)) in all {
+        let all = places.into_iter().zip(remnants).zip(found);
+        for (((at, first_offset), remnant), traced) in all {
             let unowned = failures.is_empty().then_some(Fate::Forgotten);
             partitions[at].transactions.push(InterruptedTransaction {
-                fate: traced.as_ref().map(|it| fate(it, numbered)).or(unowned),
+                fate: traced.as_ref().map(fate).or(unowned),
                 owner: traced.and_then(|traced| shown(caller, traced.owner)),
                 producer: remnant.producer,
                 first_offset,
             });
         }
-    }
-
-    /// What the coordinators know of the transactions with the numbers of these remnants. They go
-    /// by that alone only for staged offsets, because records know just their lowest.
-    async fn trace_by_number(&self, remnants: &[Remnant]) -> Vec<Option<Traced>> {
-        let as_staged = |it: &Remnant| Remnant::staged(it.producer.id, it.number);
-        let numbered = Vec::from_iter(remnants.iter().map(as_staged));
-        self.steps.trace(&numbered).await.found
     }
 
     /// Whether transactions may be open in the replica to keep. A stopped one cannot tell.
@@ -134,18 +123,12 @@ impl Recovery {
     }
 }
 
-fn fate(traced: &Traced, numbered: Option<Traced>) -> Fate {
-    let current = numbered.filter(|it| it.is_unfinished);
-    // A recovered coordinator aborts what it finds open, although it may have lost its commit.
-    let marker = current.as_ref().and_then(|it| it.marker);
-    let is_retired = marker.is_some_and(|it| it.outcome == Outcome::Abort);
-    // Kafka's clients may write many transactions in one epoch. A member is never one of them.
-    let is_certain = current.is_some() || matches!(traced.owner, Owner::Member { .. });
+fn fate(traced: &Traced) -> Fate {
     match traced.marker {
+        _ if traced.is_given_up => Fate::Forgotten,
         Some(marker) => Fate::Decided(marker.outcome),
-        None if !traced.is_unfinished || is_retired => Fate::Forgotten,
-        None if is_certain => Fate::Open,
-        None => Fate::Ambiguous,
+        None if traced.is_unfinished => Fate::Open,
+        None => Fate::Forgotten,
     }
 }
 
@@ -195,27 +178,24 @@ mod tests {
 
     use super::*;
 
-    fn unfinished_with(outcome: Option<Outcome>) -> Traced {
-        Traced {
+    #[test]
+    fn an_abort_by_a_recovered_coordinator_is_no_known_outcome() {
+        let mut traced = Traced {
             position: 0,
             owner: Owner::Id("x".into()),
             is_unfinished: true,
-            marker: outcome.map(|outcome| Marker {
-                producer: Producer::new(1, 0),
-                number: 0,
-                outcome,
-                ends_epoch: true,
-            }),
-        }
-    }
-
-    #[test]
-    fn records_are_open_only_while_the_transaction_of_their_number_is_undecided() {
-        let (open, aborted) = (unfinished_with(None), unfinished_with(Some(Outcome::Abort)));
-        assert_eq!(fate(&open, Some(open.clone())), Fate::Open);
-        assert_eq!(fate(&open, None), Fate::Ambiguous);
-        assert_eq!(fate(&open, Some(aborted.clone())), Fate::Forgotten);
-        let decided = fate(&aborted, Some(aborted.clone()));
-        assert_eq!(decided, Fate::Decided(Outcome::Abort));
+            marker: None,
+            is_given_up: false,
+        };
+        assert_eq!(fate(&traced), Fate::Open);
+        traced.marker = Some(Marker {
+            producer: Producer::new(1, 0),
+            number: 0,
+            outcome: Outcome::Abort,
+            ends_epoch: true,
+        });
+        assert_eq!(fate(&traced), Fate::Decided(Outcome::Abort));
+        traced.is_given_up = true;
+        assert_eq!(fate(&traced), Fate::Forgotten);
     }
 }

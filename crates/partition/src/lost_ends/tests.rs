@@ -4,27 +4,53 @@ use highwater_storage::Term;
 use super::*;
 use crate::state::Events;
 use crate::testing::{batch, stamp};
+use crate::transactions::Announcement;
+
+/// What tells a producer's transactions apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Apart {
+    Epochs,
+    Announcements,
+    /// As in the log of a broker that announces nothing.
+    MarkersAlone,
+}
 
 /// The log of one producer, and for each of its records whether it was committed.
 #[derive(Debug, Default)]
 struct History {
     frames: Vec<Frame>,
     records: BTreeMap<Offset, bool>,
+    /// The number of each record's transaction.
+    numbers: BTreeMap<Offset, u64>,
 }
 
 impl History {
-    /// Transactions of two batches each, whose numbers are `step` apart.
-    fn new(commits: [bool; 3], ends_epoch: bool, step: u64) -> Self {
-        let mut history = Self::default();
+    /// Transactions whose numbers are `step` apart. Each has two entries before its end.
+    fn new(commits: [bool; 3], apart: Apart, step: u64) -> Self {
+        let (mut history, ends_epoch) = (Self::default(), apart == Apart::Epochs);
         for (count, commits) in (0_u8..).zip(commits) {
             let epoch = if ends_epoch { count.into() } else { 0 };
-            let producer = Producer::new(7, epoch);
-            for sequence in [2 * count, 2 * count + 1] {
+            let (producer, number) = (Producer::new(7, epoch), u64::from(count) * step);
+            let mut sequences = 2 * count..2 * count + 2;
+            if apart == Apart::Announcements {
+                let producer_id = producer.id;
+                let events = Events {
+                    announced: Some(Announcement {
+                        producer_id,
+                        number,
+                    }),
+                    ..Events::default()
+                };
+                history.push(FrameKind::Events, events.encode());
+                sequences = count..count + 1;
+            }
+            for sequence in sequences {
                 let stamp = stamp(7, epoch, sequence.into());
                 let mut bytes = batch(stamp, 1, 0).0.to_vec();
                 batch::set_transactional(&mut bytes, stamp.unwrap()).unwrap();
                 let offset = history.push(FrameKind::Batch, bytes.into());
                 history.records.insert(offset, commits);
+                history.numbers.insert(offset, number);
             }
             let mut outcome = Outcome::Commit;
             if !commits {
@@ -34,7 +60,7 @@ impl History {
             let events = Events {
                 marker: Some(Marker {
                     producer,
-                    number: u64::from(count) * step,
+                    number,
                     outcome,
                     ends_epoch,
                 }),
@@ -82,6 +108,13 @@ impl History {
                 false => state.apply_frame(frame).unwrap(),
             }
         }
+        for open in &state.transactions.view().open {
+            let kept = self.frames.iter().filter(|it| !is_lost(it));
+            let mut batches = kept.filter(|it| it.kind == FrameKind::Batch);
+            let is_alone = batches.all(|it| it.base_offset <= open.first_offset);
+            let is_its = |number| self.numbers[&open.first_offset] == number && is_alone;
+            assert!(open.number.is_none_or(is_its), "{open:?} without {lost:b}");
+        }
         let aborted = &state.transactions.view().aborted;
         let shows = |offset: Offset| {
             offset < state.last_stable_offset()
@@ -96,9 +129,11 @@ impl History {
 
 /// Calls `check` for each history with each set of lost entries.
 fn with_every_loss(check: impl Fn(&History, u32, &str)) {
-    for case in 0..32_u8 {
-        let [a, b, c, ends_epoch, skips] = [0, 1, 2, 3, 4].map(|bit| case >> bit & 1 == 1);
-        let history = History::new([a, b, c], ends_epoch, 1 + u64::from(skips));
+    for case in 0..48_u8 {
+        let [a, b, c, skips] = [0, 1, 2, 3].map(|bit| case >> bit & 1 == 1);
+        let apart = [Apart::Epochs, Apart::Announcements, Apart::MarkersAlone];
+        let apart = apart[usize::from(case >> 4)];
+        let history = History::new([a, b, c], apart, 1 + u64::from(skips));
         for lost in 0..1 << history.frames.len() {
             check(&history, lost, &format!("case {case:b}, lost {lost:b}"));
         }

@@ -25,9 +25,9 @@ pub enum Command {
         header: BatchHeader,
         /// Where its producer may begin if the partition does not know it.
         first_sequence: FirstSequence,
-        /// The number that the coordinator gave for the batch's transaction. Without one, a
-        /// transactional batch can only continue a transaction that is open here.
-        transaction: Option<u64>,
+        /// What the coordinator said of the batch's transaction. Without that, a transactional
+        /// batch can only continue a transaction that is open here.
+        transaction: Option<Verification>,
     },
     /// Append a batch without a producer, if nothing was appended since its sender read the log.
     ProduceAt {
@@ -85,6 +85,15 @@ pub enum Command {
     Capture,
     /// List the producers that are remembered.
     ListProducers,
+}
+
+/// A coordinator's word that a batch belongs to a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Verification {
+    /// The number of the transaction.
+    pub number: u64,
+    /// Whether other transactions may have the same epoch, as in version 1 of Kafka's protocol.
+    pub shares_epoch: bool,
 }
 
 /// The sequence with which a producer may begin in a partition that does not remember it.

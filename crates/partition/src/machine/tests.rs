@@ -596,6 +596,7 @@ fn events_and_snapshot_have_their_bytes() {
         expired: vec![ProducerId(3)],
         are_evicted: false,
         marker: None,
+        announced: None,
         noted: Some(Timestamp(9)),
         recorded: None,
     };

@@ -6,10 +6,31 @@ use highwater_proto::transaction::{Marker, Outcome, Producer};
 use highwater_proto::{ProducerId, Sequence};
 use highwater_storage::{Offset, RaftIndex};
 
-use super::{PartitionMachine, Response};
+use super::{PartitionMachine, Response, Verification, events_entry};
 use crate::error::Error;
 use crate::state::Events;
-use crate::transactions::{OpenTransaction, Status};
+use crate::transactions::{Announcement, OpenTransaction, Status};
+
+/// What must precede the batch that opens a transaction.
+#[derive(Default)]
+pub(super) struct Opening {
+    /// An earlier transaction of its producer that is still open, and is aborted.
+    pub(super) orphan: Option<OpenTransaction>,
+    announced: Option<Announcement>,
+}
+
+impl Opening {
+    pub(super) fn entries(self) -> impl Iterator<Item = NewEntry> {
+        let announcement = self.announced.map(|announced| {
+            events_entry(&Events {
+                announced: Some(announced),
+                ..Events::default()
+            })
+        });
+        let abort = self.orphan.map(control_batch);
+        abort.into_iter().chain(announcement)
+    }
+}
 
 impl PartitionMachine {
     /// A producer's transactions as the next decision must see them.
@@ -31,30 +52,40 @@ impl PartitionMachine {
         })
     }
 
-    /// Checks that a batch fits its producer's transaction. Returns the control batch that must
-    /// precede it if an earlier epoch has left an orphan.
+    /// Checks that a batch fits its producer's transaction.
     pub(super) fn check_transaction(
         &self,
         header: &BatchHeader,
-        verified: Option<u64>,
-    ) -> Result<Option<NewEntry>, Error> {
+        verified: Option<Verification>,
+    ) -> Result<Opening, Error> {
         let Some(producer) = header.producer.map(Producer::from) else {
-            return Ok(None);
+            return Ok(Opening::default());
         };
         let (Status { open, fence }, producer_id) = (self.status(producer.id), producer.id);
         if !header.transactional {
-            return open.map_or(Ok(None), |_| Err(Error::TransactionOpen { producer_id }));
+            return match open {
+                None => Ok(Opening::default()),
+                Some(_) => Err(Error::TransactionOpen { producer_id }),
+            };
         }
-        let continues = open.is_some_and(|open| open.producer == producer);
+        let number = verified.map_or(fence.number, |it| it.number);
+        let continues = open.is_some_and(|open| open.may_be(producer, number));
         let limit = self.limits.max_aborted;
         match verified {
-            Some(number) if number < fence.number => Err(Error::TransactionEnded { producer_id }),
-            _ if continues => Ok(None),
+            _ if number < fence.number => Err(Error::TransactionEnded { producer_id }),
+            _ if continues => Ok(Opening::default()),
             None => Err(Error::Unverified { producer_id }),
             Some(_) if self.state.transactions.view().aborted.len() >= limit => {
                 Err(Error::TooManyAborted { limit })
             }
-            Some(_) => Ok(open.map(control_batch)),
+            Some(verified) => Ok(Opening {
+                orphan: open,
+                // An earlier announcement whose batch was lost must not count for this one.
+                announced: (verified.shares_epoch || fence.is_announced).then_some(Announcement {
+                    producer_id,
+                    number,
+                }),
+            }),
         }
     }
 
@@ -63,9 +94,10 @@ impl PartitionMachine {
         if marker.number < fence.number {
             return self.answer_when_applied(Response::TransactionEnded);
         }
-        // An orphan of another epoch is no part of a commit.
-        let aborted = open
-            .filter(|open| marker.outcome == Outcome::Abort || open.producer != marker.producer);
+        // An orphan of another epoch or number is no part of a commit.
+        let aborted = open.filter(|open| {
+            marker.outcome == Outcome::Abort || !open.may_be(marker.producer, marker.number)
+        });
         let events = Events {
             marker: Some(marker),
             ..Events::default()
@@ -160,15 +192,17 @@ impl PartitionMachine {
         let Some(stamp) = facts.producer.filter(|_| facts.is_transactional) else {
             return;
         };
-        let (status, producer) = (self.status(stamp.id), stamp.into());
-        if facts.is_control || status.open.is_none() {
-            let open = (!facts.is_control).then_some(OpenTransaction {
-                producer,
-                first_offset,
-            });
-            self.statuses
-                .push(index, stamp.id, Status { open, ..status });
+        let Status { open, mut fence } = self.status(stamp.id);
+        if facts.is_control || open.is_none() {
+            let open = (!facts.is_control).then(|| fence.open(stamp.into(), first_offset));
+            self.statuses.push(index, stamp.id, Status { open, fence });
         }
+    }
+
+    pub(super) fn project_announcement(&mut self, index: RaftIndex, announced: Announcement) {
+        let mut status = self.status(announced.producer_id);
+        status.fence = status.fence.announcing(announced.number);
+        self.statuses.push(index, announced.producer_id, status);
     }
 
     pub(super) fn project_marker(&mut self, index: RaftIndex, marker: &Marker) {

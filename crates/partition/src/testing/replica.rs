@@ -19,7 +19,8 @@ use crate::compaction::{Activity, Error, Pass, PassLimits, Step, Survey};
 use crate::remote::{Cut, Name, Object, SimBucket, page};
 use crate::retention::SegmentAges;
 use crate::{
-    Command, FirstSequence, Limits, PartitionLog, PartitionReplica, PartitionShared, Tier, testing,
+    Command, FirstSequence, Limits, PartitionLog, PartitionReplica, PartitionShared, Tier,
+    Verification, testing,
 };
 
 const SEGMENT_BYTES: u64 = 8 << 10;
@@ -347,7 +348,10 @@ impl Replica {
             header: BatchHeader::parse(&batch).unwrap(),
             batch: batch.into(),
             first_sequence: FirstSequence::Zero,
-            transaction: producer.map(|_| 0),
+            transaction: producer.map(|_| Verification {
+                number: 0,
+                shares_epoch: false,
+            }),
         });
     }
 

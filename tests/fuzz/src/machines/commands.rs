@@ -54,7 +54,19 @@ pub(super) fn proposed<R>(decision: Result<Decision<R>, impl Debug>) -> Vec<Byte
 
 pub(super) fn event(event: Event) -> Bytes {
     let events = vec![wire::PartitionEvent { event: Some(event) }];
-    Bytes::from(wire::PartitionEvents { version: 1, events }.encode_to_vec())
+    entry(events, None)
+}
+
+fn entry(
+    events: Vec<wire::PartitionEvent>,
+    announced: Option<wire::TransactionAnnounced>,
+) -> Bytes {
+    let message = wire::PartitionEvents {
+        version: 1,
+        events,
+        announced,
+    };
+    message.encode_to_vec().into()
 }
 
 pub(crate) fn partition_seeds() -> Vec<Vec<u8>> {
@@ -68,9 +80,14 @@ pub(crate) fn partition_seeds() -> Vec<Vec<u8>> {
         outcome: Outcome::commit_if(false),
         ends_epoch: false,
     };
+    let announced = wire::TransactionAnnounced {
+        producer_id: stamp.id.0,
+        number: abort.number,
+    };
     let entries = vec![
         sample(Compression::None, Some(0)),
         event(Event::TimeNoted(wire::TimeNoted { timestamp_ms: 900 })),
+        entry(Vec::new(), Some(announced)),
         transactional.into(),
         batch::abort_marker(stamp.into()),
         event(Event::TransactionEnded(abort.into())),

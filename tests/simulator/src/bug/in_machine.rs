@@ -153,9 +153,9 @@ impl InMachine {
         match command {
             partition::Command::Produce {
                 header,
-                transaction: Some(number),
+                transaction: Some(verified),
                 ..
-            } => transactions.extend(header.producer.map(|stamp| (stamp.id, *number))),
+            } => transactions.extend(header.producer.map(|stamp| (stamp.id, verified.number))),
             partition::Command::EndTransaction(marker) => {
                 let latest = transactions.get(&marker.producer.id);
                 marker.number = marker.number.max(latest.copied().unwrap_or(0));

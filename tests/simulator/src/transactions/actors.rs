@@ -117,7 +117,7 @@ impl Client {
                 ))
                 .await?;
             self.link
-                .call(write(group, id, end.producer, sequence, number))
+                .call(write(group, id, &end, sequence, number))
                 .await?;
         }
         self.stage_offset(id, end.producer).await?;
@@ -162,7 +162,7 @@ impl Client {
             .collect();
         let number = self.number(Action::CheckEnd(end.clone())).await?;
         self.known.borrow_mut().asked.insert(id);
-        let send = |group| link.send(write(group, id, end.producer, Sequence(0), number));
+        let send = |group| link.send(write(group, id, &end, Sequence(0), number));
         let writes = TRANSACTIONAL_GROUPS.map(|group| survives().map(|()| send(group)));
         survives()?;
         let answer = link.act(&self.owner, Action::End(end)).await;
@@ -316,7 +316,7 @@ fn partitions() -> impl Iterator<Item = (TopicIdPartition, GroupId)> {
 
 /// Appends the records of a transaction, which carry `id` as their timestamp. One has a key of its
 /// own, so that compaction leaves a trace of each committed transaction.
-fn write(group: GroupId, id: u64, producer: Producer, sequence: Sequence, number: u64) -> Step {
+fn write(group: GroupId, id: u64, end: &End, sequence: Sequence, number: u64) -> Step {
     let mut builder = BatchBuilder::new();
     for key in [id, shared_key(id)].map(u64::to_be_bytes) {
         let record = NewRecord {
@@ -328,8 +328,8 @@ fn write(group: GroupId, id: u64, producer: Producer, sequence: Sequence, number
         builder.append(&record).expect("the record is small");
     }
     let stamp = ProducerStamp {
-        id: producer.id,
-        epoch: producer.epoch,
+        id: end.producer.id,
+        epoch: end.producer.epoch,
         sequence,
     };
     let batch = builder
@@ -343,7 +343,10 @@ fn write(group: GroupId, id: u64, producer: Producer, sequence: Sequence, number
             batch,
             header,
             first_sequence,
-            transaction: Some(number),
+            transaction: Some(partition::Verification {
+                number,
+                shares_epoch: end.protocol == Protocol::V1,
+            }),
         },
     )
 }

@@ -27,6 +27,8 @@ use crate::context::CommandContext;
 use crate::explain::explain;
 use crate::failure::Failure;
 
+/// The most things that a note names.
+const MOST_SHOWN: usize = 20;
 /// The error prefix if the whole command fails.
 const WHAT: &str = "cannot recover partitions";
 /// The polling interval while brokers may still return.
@@ -440,6 +442,15 @@ fn is_unread(partition: &OfflinePartition) -> bool {
 fn numbers(brokers: &[u32]) -> String {
     let brokers: Vec<String> = brokers.iter().map(u32::to_string).collect();
     brokers.join(",")
+}
+
+/// The first of `count` things, and how many more there are.
+fn some_of(known: &[String], count: usize, separator: &str) -> String {
+    let shown = &known[..known.len().min(MOST_SHOWN)];
+    match count.saturating_sub(shown.len()) {
+        0 => shown.join(separator),
+        more => format!("{}{separator}and {more} more", shown.join(separator)),
+    }
 }
 
 #[cfg(test)]

@@ -64,6 +64,7 @@ fn a_snapshot_with_transactions_outside_of_its_log_is_refused() {
             .map(|(id, first_offset)| wire::OpenTransaction {
                 producer: Some(Producer::new(id, 0).into()),
                 first_offset,
+                number: None,
             });
         let transactions = wire::PartitionTransactions {
             open: open.collect(),

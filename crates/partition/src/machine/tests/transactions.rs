@@ -1,5 +1,5 @@
 //! Golden scripts of transactions in a partition. A producer is written `id.epoch`. Proposals stay
-//! pending until `apply` or `failover`.
+//! pending until `apply` or `failover`. A `shared` batch is of version 1 of Kafka's protocol.
 
 use std::path::Path;
 
@@ -8,11 +8,28 @@ use highwater_proto::transaction::{Outcome, Producer};
 use highwater_testscript as script;
 
 use super::*;
-use crate::transactions::OpenTransaction;
+use crate::transactions::{Announcement, OpenTransaction};
 
 #[test]
 fn every_script_ends_as_written() {
     script::run_all::<Leader>(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/testscripts"));
+}
+
+#[test]
+fn an_announcement_is_no_event_that_an_older_broker_would_stop_at() {
+    let events = Events {
+        announced: Some(Announcement {
+            producer_id: ProducerId(3),
+            number: 5,
+        }),
+        ..Events::default()
+    };
+    #[rustfmt::skip]
+    assert_eq!(events.encode()[..], [
+        0x08, 1,                    // version
+        0x1a, 4, 0x08, 3, 0x10, 5,  // announced
+    ]);
+    assert_eq!(decode_events(&events.encode()), Ok(events));
 }
 
 impl Default for Leader {
@@ -61,6 +78,7 @@ impl Leader {
         let orphan = || OpenTransaction {
             producer,
             first_offset: Offset(value("at").unwrap()),
+            number: value("announced"),
         };
         match line.name {
             "plain" => produce(stamp, 1),
@@ -71,7 +89,10 @@ impl Leader {
                     header: validate(&bytes, &BatchLimits::default()).unwrap(),
                     batch: bytes.freeze(),
                     first_sequence: FirstSequence::Zero,
-                    transaction: value("number"),
+                    transaction: value("number").map(|number| Verification {
+                        number,
+                        shares_epoch: line.arguments.contains(&"shared"),
+                    }),
                 }
             }
             "commit" | "abort" => Command::EndTransaction(marker),

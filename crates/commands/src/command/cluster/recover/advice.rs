@@ -2,8 +2,7 @@
 
 use highwater_client::{OfflinePartition, OtherReplica};
 
-use super::groups::some_of;
-use super::{WHAT, is_coordinator, numbers};
+use super::{WHAT, is_coordinator, numbers, some_of};
 use crate::failure::Failure;
 
 /// How the operator finds out what a failed replica has left.

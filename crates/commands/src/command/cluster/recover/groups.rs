@@ -6,10 +6,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 use highwater_client::{Admin, Error, OfflinePartition};
 use highwater_diagnosis::quoted;
 
-use super::{is_coordinator, is_unread};
+use super::{is_coordinator, is_unread, some_of};
 
-/// The most things that a note names.
-const MOST_SHOWN: usize = 20;
 /// How long the coordinators get to tell the groups' offsets.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Groups whose offsets are fetched at once.
@@ -95,13 +93,4 @@ async fn seeks(admin: &Admin, cut: &[&OfflinePartition]) -> Result<Vec<String>, 
     let groups = groups.filter(|group| group.committed_partitions > 0);
     let fetched = stream::iter(groups).map(|group| of_group(group.id));
     fetched.buffered(AT_ONCE).try_concat().await
-}
-
-/// The first of `count` things, and how many more there are.
-pub(super) fn some_of(known: &[String], count: usize, separator: &str) -> String {
-    let shown = &known[..known.len().min(MOST_SHOWN)];
-    match count.saturating_sub(shown.len()) {
-        0 => shown.join(separator),
-        more => format!("{}{separator}and {more} more", shown.join(separator)),
-    }
 }

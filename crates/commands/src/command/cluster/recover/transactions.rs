@@ -4,11 +4,6 @@ use highwater_client::{InterruptedTransaction, OfflinePartition, TransactionFate
 use highwater_terminal::Table;
 use serde::Serialize;
 
-const AMBIGUOUS: &str = "an ambiguous one may have ended among the lost records, and gets the \
-    outcome of its producer's current transaction. The recovery aborts that, so restart the \
-    producer. If `highwater transaction list` shows it as committing already, these records are \
-    committed, even if their own transaction was aborted";
-
 /// A transaction, as JSON.
 #[derive(Debug, Serialize)]
 pub(super) struct TransactionRow {
@@ -54,13 +49,8 @@ pub(super) fn interrupted(lost: &[OfflinePartition]) -> Option<String> {
             ]);
         }
     }
-    let mut all = lost.iter().flat_map(|lost| &lost.transactions);
-    let why = match all.any(|it| it.fate == TransactionFate::Ambiguous) {
-        true => AMBIGUOUS,
-        false => "",
-    };
     Some(format!(
-        "these transactions are open in the replicas that are kept:\n{table}{why}"
+        "these transactions are open in the replicas that are kept:\n{table}"
     ))
 }
 
@@ -71,7 +61,6 @@ fn words(fate: TransactionFate) -> (&'static str, &'static str) {
         TransactionFate::Committed => ("committed", "committed, as its coordinator knows it"),
         TransactionFate::Aborted => ("aborted", "aborted, as its coordinator knows it"),
         TransactionFate::Forgotten => ("forgotten", "aborted here; it may be committed elsewhere"),
-        TransactionFate::Ambiguous => ("ambiguous", "ambiguous: see below"),
         _ => (
             "unknown",
             "not known while a coordinator has no leader: recover __consumer_groups first",
