@@ -166,8 +166,7 @@ impl Report<'_> {
                 start.index, entry.log_start
             ),
         )?;
-        let loaded = checkpoint::load_snapshot(self.fs, *log, applied);
-        let snapshot = loaded.ok().map(|loaded| loaded.bytes);
+        let snapshot = checkpoint::load_snapshot(self.fs, *log, applied).ok();
         let explained = snapshot.and_then(|bytes| (self.explain)(entry.log_start, &bytes));
         if let Some(text) = explained {
             self.line(2, text)?;

@@ -1,8 +1,9 @@
 //! Applied states that are too large to stand in a checkpoint.
 //!
 //! Both kept checkpoints name the same file for a log that was idle between them, so the older one
-//! cannot stand in for it. Each file therefore has a spare with the same bytes. A start checks
-//! both, and its checkpoint writes again the one that is damaged.
+//! cannot stand in for it. Each file therefore has a spare with the same bytes. A checkpoint that
+//! stores a snapshot checks the files that are there, and writes again those that are damaged. That
+//! of a start stores all.
 
 use std::path::{Path, PathBuf};
 
@@ -14,13 +15,6 @@ use crate::directory::Directory;
 use crate::error::{Error, Result};
 use crate::fs::Fs;
 use crate::{LogId, RaftIndex};
-
-/// A snapshot whose checksum is right.
-pub(crate) struct LoadedSnapshot {
-    pub(crate) bytes: Bytes,
-    /// The one of its two files that is damaged or missing, if any.
-    pub(crate) unusable: Option<PathBuf>,
-}
 
 /// Releases without spares remove a file of this name, as a snapshot that nothing names.
 pub(super) fn spare_of(path: &Path) -> PathBuf {
@@ -40,20 +34,19 @@ pub(super) fn store_snapshot(
     }
     let crc = crc32fast::hash(&snapshot);
     let path = snapshot_path(log, index, crc);
-    // An existing file is identical, because its name contains the index and CRC.
-    if fs.len(&path)? != Some(bytes) {
+    if !keep_if_whole(fs, &path, bytes, crc)? {
         write_with_reserve(directory, || write_whole(fs, &path, &snapshot))?;
     }
-    if let Err(error) = write_spare(directory, &spare_of(&path), &snapshot) {
+    if let Err(error) = write_spare(directory, &spare_of(&path), &snapshot, crc) {
         tracing::debug!(%log, %error, "a snapshot has no spare");
     }
     Ok(Snapshot::File { bytes, crc })
 }
 
 /// Takes no space below the disk's floor.
-fn write_spare(directory: &Directory, path: &Path, snapshot: &[u8]) -> Result<()> {
+fn write_spare(directory: &Directory, path: &Path, snapshot: &[u8], crc: u32) -> Result<()> {
     let (fs, bytes) = (&*directory.fs, snapshot.len() as u64);
-    if fs.len(path)?.is_none() {
+    if !keep_if_whole(fs, path, bytes, crc)? {
         directory.gauge.check(bytes)?;
         let file = fs.create(path, bytes)?;
         if let Err(error) = (file.write_all_at(snapshot, 0)).and_then(|()| file.sync_data()) {
@@ -68,24 +61,34 @@ fn write_spare(directory: &Directory, path: &Path, snapshot: &[u8]) -> Result<()
 ///
 /// # Errors
 /// [`Error::Corrupt`] if neither of its files is whole; a retriable one if they cannot be read now.
-pub(crate) fn load_snapshot(fs: &dyn Fs, log: LogId, applied: &Applied) -> Result<LoadedSnapshot> {
-    let (bytes, unusable) = match &applied.snapshot {
-        Snapshot::Inline(bytes) => (bytes.clone(), None),
-        Snapshot::File { bytes, crc } => {
-            let path = snapshot_path(log, applied.index, *crc);
-            let spare = spare_of(&path);
-            match [&path, &spare].map(|path| read_checked(fs, path, *bytes, *crc)) {
-                [Err(error), _] | [_, Err(error)] if error.is_retriable() => return Err(error),
-                [Err(error), Err(_)] => return Err(error),
-                [Ok(read), of_spare] => (read, of_spare.is_err().then_some(spare)),
-                [Err(error), Ok(read)] => {
-                    tracing::warn!(%error, "a snapshot is damaged; its spare is used");
-                    (read, Some(path))
-                }
-            }
-        }
+pub(crate) fn load_snapshot(fs: &dyn Fs, log: LogId, applied: &Applied) -> Result<Bytes> {
+    let (bytes, crc) = match &applied.snapshot {
+        Snapshot::Inline(bytes) => return Ok(bytes.clone()),
+        Snapshot::File { bytes, crc } => (*bytes, *crc),
     };
-    Ok(LoadedSnapshot { bytes, unusable })
+    let path = snapshot_path(log, applied.index, crc);
+    let error = match read_checked(fs, &path, bytes, crc) {
+        Err(error) if !error.is_retriable() => error,
+        read => return read,
+    };
+    match read_checked(fs, &spare_of(&path), bytes, crc) {
+        Err(of_spare) if !of_spare.is_retriable() => Err(error),
+        read => {
+            read.inspect(|_| tracing::warn!(%error, "a snapshot is damaged; its spare is used"))
+        }
+    }
+}
+
+/// Whether the file has this snapshot. One that is damaged is removed.
+fn keep_if_whole(fs: &dyn Fs, path: &Path, bytes: u64, crc: u32) -> Result<bool> {
+    if fs.len(path)?.is_none() {
+        return Ok(false);
+    }
+    match read_checked(fs, path, bytes, crc) {
+        Ok(_) => Ok(true),
+        Err(error) if error.is_retriable() => Err(error),
+        Err(_) => Ok(fs.remove_file(path).map(|()| false)?),
+    }
 }
 
 fn read_checked(fs: &dyn Fs, path: &Path, bytes: u64, crc: u32) -> Result<Bytes> {

@@ -201,13 +201,7 @@ impl Loaded {
             let mut entry = entry.ok_or_else(|| corrupt("a log entry is invalid"))?;
             snapshots.extend(entry.snapshot_file());
             let snapshot = checkpoint::load_snapshot(fs, entry.log, &entry.applied)?;
-            if let Some(path) = snapshot.unusable
-                && fs.len(&path)?.is_some()
-            {
-                // This start's checkpoint writes it again.
-                fs.remove_file(&path)?;
-            }
-            entry.applied.snapshot = Snapshot::Inline(snapshot.bytes);
+            entry.applied.snapshot = Snapshot::Inline(snapshot);
             let replay =
                 LogReplay::from_entry(entry).ok_or_else(|| corrupt("a log head is invalid"))?;
             logs.insert(replay.log, replay);

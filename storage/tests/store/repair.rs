@@ -2,13 +2,14 @@
 //!
 //! What a log must hold is what a start finds on a copy of the disk without the damage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use highwater_storage::fs::{CrashMode, Fs, SimFs};
 use highwater_storage::{
-    Finding, Frame, FrameKind, Log, LogId, Offset, Opened, RaftIndex, RecoveredLog, Repair, Result,
+    Error, Finding, Frame, FrameKind, Log, LogId, Offset, Opened, RaftIndex, RecoveredLog, Repair,
+    Result,
 };
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
@@ -24,6 +25,7 @@ const DAMAGES: usize = 3;
 /// Histories that have found faults.
 const KEPT: [u64; 7] = [267, 405, 1086, 1998, 3919, 4262, 5243];
 const KEPT_WIDESPREAD: [u64; 6] = [3466, 6126, 9710, 11602, 13650, 25777];
+const KEPT_OF_ANY_KIND: [u64; 2] = [1585, 4533];
 
 /// What one log was given in all its runs.
 #[derive(Default)]
@@ -67,6 +69,8 @@ enum Extent {
     Segments,
     /// Further segments after each start too.
     Growing,
+    /// Files of any kind.
+    Anything,
 }
 
 impl Damage {
@@ -77,6 +81,14 @@ impl Damage {
             && intact.write_caching()
             && log.last_index().next() == intact.last_index()
     }
+}
+
+/// Whether the end of the journal may be gone together with the file that shows that it went on.
+/// The manual says that this goes unnoticed.
+fn may_hide_the_end(damages: &[Damage]) -> bool {
+    let paths = damages.iter().map(|it| it.path.as_str());
+    let witnesses = paths.filter(|path| *path == "synced" || path.starts_with("journal"));
+    BTreeSet::from_iter(witnesses).len() > 1
 }
 
 impl Written {
@@ -103,16 +115,20 @@ impl Written {
 }
 
 impl Trial {
-    fn run(seed: u64, extent: Extent) {
+    fn run(seed: u64, extents: &[Extent]) {
         let mut trial = Self {
             history: History::new(seed),
             written: BTreeMap::new(),
-            extent,
+            extent: Extent::Nothing,
         };
         let (disk, intact) = trial.work_and_crash().unwrap();
-        for _ in 0..DAMAGES {
-            let copy = disk.crash(CrashMode::Process, 0);
-            trial.damage_and_repair(copy, &intact).unwrap();
+        let random = trial.history.random.clone();
+        for extent in extents {
+            (trial.extent, trial.history.random) = (*extent, random.clone());
+            for _ in 0..DAMAGES {
+                let copy = disk.crash(CrashMode::Process, 0);
+                trial.damage_and_repair(copy, &intact).unwrap();
+            }
         }
     }
 
@@ -144,13 +160,13 @@ impl Trial {
     }
 
     fn damage_and_repair(&mut self, mut disk: SimFs, intact: &Opened) -> Result<()> {
-        let kinds = ["topics", "topics", "journal", ""];
-        let kind = kinds.choose(&mut self.history.random).unwrap();
-        let mut damages = vec![self.damage(&disk, kind)?];
-        if self.extent != Extent::Nothing {
-            damages.extend(self.damage_segments(&disk, intact, 2)?);
-        }
-        let first = open(&disk.crash(CrashMode::Process, 0), 0)?;
+        let mut damages = self.first_damages(&disk, intact)?;
+        let checkpoints = (damages.iter()).filter(|it| it.path.starts_with("checkpoint"));
+        let first = match open(&disk.crash(CrashMode::Process, 0), 0) {
+            // No checkpoint is left, and so the directory is refused.
+            Err(Error::Corrupt { .. }) if checkpoints.count() > 1 => return Ok(()),
+            first => first?,
+        };
         let mut reported = Reported {
             findings: vec![],
             is_journal_damaged: first.damage.is_some(),
@@ -173,7 +189,9 @@ impl Trial {
         let left = self.plan(&disk.crash(CrashMode::Process, 0))?;
         assert_eq!(left.findings(), [], "left to repair");
         let opened = open(&disk, self.history.random.random())?;
-        self.check(&opened, intact, &reported, &damages);
+        if reported.is_journal_damaged || !may_hide_the_end(&damages) {
+            self.check(&opened, intact, &reported, &damages);
+        }
         // The directory of a log whose creation is lost is kept, and not used again.
         let opened = Opened {
             unknown_directories: vec![],
@@ -181,6 +199,26 @@ impl Trial {
         };
         works_on(disk, opened, self.history.random.random());
         Ok(())
+    }
+
+    fn first_damages(&mut self, disk: &SimFs, intact: &Opened) -> Result<Vec<Damage>> {
+        let kinds = ["topics", "topics", "journal", ""];
+        let kind = kinds.choose(&mut self.history.random).unwrap();
+        let mut damages = vec![self.damage(disk, kind)?];
+        match self.extent {
+            Extent::Nothing => {}
+            Extent::Segments | Extent::Growing => {
+                damages.extend(self.damage_segments(disk, intact, 2)?);
+            }
+            Extent::Anything => {
+                for _ in 0..self.history.random.random_range(1..4) {
+                    let kinds = ["topics", "journal", "checkpoint", ""];
+                    let kind = kinds.choose(&mut self.history.random).unwrap();
+                    damages.push(self.damage(disk, kind)?);
+                }
+            }
+        }
+        Ok(damages)
     }
 
     fn damage(&mut self, disk: &SimFs, directory: &str) -> Result<Damage> {
@@ -337,7 +375,7 @@ fn check_offsets(log: &Log, written: &Written) {
 fn logs_go_on_after_the_repair_of_any_one_file() {
     let seeds = seeds();
     for seed in (seeds.start * HISTORIES..seeds.end * HISTORIES).chain(KEPT) {
-        Trial::run(seed, Extent::Nothing);
+        Trial::run(seed, &[Extent::Nothing]);
     }
 }
 
@@ -345,7 +383,14 @@ fn logs_go_on_after_the_repair_of_any_one_file() {
 fn logs_go_on_after_the_repair_of_many_segments() {
     let seeds = seeds();
     for seed in (seeds.start * HISTORIES..seeds.end * HISTORIES).chain(KEPT_WIDESPREAD) {
-        Trial::run(seed, Extent::Segments);
-        Trial::run(seed, Extent::Growing);
+        Trial::run(seed, &[Extent::Segments, Extent::Growing]);
+    }
+}
+
+#[test]
+fn logs_go_on_after_the_repair_of_several_files_of_any_kind() {
+    let seeds = seeds();
+    for seed in (seeds.start * HISTORIES..seeds.end * HISTORIES).chain(KEPT_OF_ANY_KIND) {
+        Trial::run(seed, &[Extent::Anything]);
     }
 }
