@@ -185,6 +185,10 @@ fn scan_files(
             .map(|(_, later)| later.first_group)
             .min()
             .unwrap_or(u64::MAX);
+        if scan.next_group < header.first_group {
+            // A file is begun when the groups before it are synced, and it may have none yet.
+            scan.synced_through = scan.synced_through.max(header.first_group - 1);
+        }
         scan_file(&**file, header, end, &mut scan, visit)?;
     }
     Ok(scan)

@@ -81,14 +81,21 @@ impl Damage {
             && intact.write_caching()
             && log.last_index().next() == intact.last_index()
     }
+
+    /// Whether it may have removed, without a trace, the only record of where a cached log ends.
+    fn forgets_the_end(&self, intact: &Log) -> bool {
+        let is_removed = matches!(self.harm, Harm::Removed);
+        is_removed && self.path.ends_with(".checkpoint") && intact.write_caching()
+    }
 }
 
-/// Whether the end of the journal may be gone together with the file that shows that it went on.
-/// The manual says that this goes unnoticed.
-fn may_hide_the_end(damages: &[Damage]) -> bool {
-    let paths = damages.iter().map(|it| it.path.as_str());
-    let witnesses = paths.filter(|path| *path == "synced" || path.starts_with("journal"));
-    BTreeSet::from_iter(witnesses).len() > 1
+/// Whether the last writes may be gone together with the files that tell of them. The manual says
+/// that this can go unnoticed.
+fn may_hide_the_end(damages: &[Damage], is_journal_damaged: bool) -> bool {
+    let paths = BTreeSet::from_iter(damages.iter().map(|it| it.path.as_str()));
+    let count = |kind| paths.iter().filter(|path| path.starts_with(kind)).count();
+    let [journal, mark, checkpoint] = ["journal", "synced", "checkpoint"].map(count);
+    journal > 0 && mark > 0 || !is_journal_damaged && journal + mark + checkpoint > 1
 }
 
 impl Written {
@@ -189,9 +196,7 @@ impl Trial {
         let left = self.plan(&disk.crash(CrashMode::Process, 0))?;
         assert_eq!(left.findings(), [], "left to repair");
         let opened = open(&disk, self.history.random.random())?;
-        if reported.is_journal_damaged || !may_hide_the_end(&damages) {
-            self.check(&opened, intact, &reported, &damages);
-        }
+        self.check(&opened, intact, &reported, &damages);
         // The directory of a log whose creation is lost is kept, and not used again.
         let opened = Opened {
             unknown_directories: vec![],
@@ -263,10 +268,12 @@ impl Trial {
     }
 
     fn check(&self, opened: &Opened, intact: &Opened, reported: &Reported, damages: &[Damage]) {
+        let is_excused = may_hide_the_end(damages, reported.is_journal_damaged);
         for RecoveredLog { log: intact, .. } in &intact.logs {
             let id = intact.id();
             let Some(found) = opened.logs.iter().find(|it| it.log.id() == id) else {
-                assert!(reported.is_journal_damaged, "log {id} is gone in silence");
+                let is_told = reported.is_journal_damaged;
+                assert!(is_told || is_excused, "log {id} is gone in silence");
                 continue;
             };
             let [now, before] = [&found.log, intact].map(|log| describe(&frames_of(log)));
@@ -276,7 +283,9 @@ impl Trial {
             ));
             let findings = Vec::from_iter(reported.findings.iter().filter(|it| it.log == id));
             check_frames(found, &self.written[&id]);
-            if !(damages.iter()).any(|it| it.passes_for_the_end(&found.log, intact)) {
+            let passes = |it: &Damage| it.passes_for_the_end(&found.log, intact);
+            let is_forgotten = |it: &Damage| damages.len() > 1 && it.forgets_the_end(intact);
+            if !is_excused && !damages.iter().any(|it| passes(it) || is_forgotten(it)) {
                 check_reported(&found.log, intact, &findings);
                 check_offsets(&found.log, &self.written[&id]);
             }

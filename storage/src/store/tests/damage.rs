@@ -224,6 +224,21 @@ fn damaged_last_group_is_damage_once_the_journal_was_idle() {
 }
 
 #[test]
+fn damaged_last_group_is_damage_once_a_start_has_begun_the_next_file() {
+    let fs = SimFs::new(1);
+    let opened = open(&fs);
+    let mut log = create(&opened.store, 7);
+    append_synced(&opened.store, &mut log, &[batch(1, 1, 300)]);
+    append_synced(&opened.store, &mut log, &[batch(2, 1, 300)]);
+    let fs = crash(&fs, CrashMode::PowerDropped);
+    let _started = open(&fs);
+    let fs = crash(&fs, CrashMode::Process);
+    damage_newest_checkpoint(&fs);
+    flip_in_journal(&fs, &batch(2, 1, 300).payload[30..]);
+    assert!(open(&fs).damage.is_some());
+}
+
+#[test]
 fn frames_missing_below_a_later_truncation_are_not_missing() {
     let fs = SimFs::new(1);
     let opened = open(&fs);
