@@ -127,6 +127,7 @@ impl HostedPartition {
             self.shared.role(),
             PartitionRole::Following { leader: None, .. }
         ) {
+            self.shared.note_leader_wanted();
             let operation = ShardOperation::ElectIfNeeded { group: self.group };
             if let Err(error) = self.shards.operate(self.group, operation) {
                 debug!(

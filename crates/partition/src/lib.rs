@@ -19,6 +19,7 @@ mod aborted;
 pub mod compaction;
 mod error;
 mod evicted;
+mod leaderless;
 mod leaderships;
 mod log;
 mod lost_ends;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use highwater_consensus::ReplicaId;
 use highwater_consensus::machine::Role;
@@ -15,6 +15,7 @@ use highwater_topic::TopicConfig;
 use tokio::sync::Notify;
 
 use super::compaction::{self, DeleteHorizon};
+use super::leaderless::Leaderless;
 use super::leaderships::Leaderships;
 use super::log::Searches;
 use super::marks::TimeMarks;
@@ -95,7 +96,7 @@ pub struct PartitionShared {
     role: AtomicU64,
     leader: AtomicU64,
     /// Since when no leader is known. Locked only when that changes or is queried.
-    leaderless_since: Mutex<Option<Instant>>,
+    leaderless: Leaderless,
     high_watermark: AtomicU64,
     last_stable_offset: AtomicU64,
     transactions: ArcSwap<TransactionView>,
@@ -131,7 +132,7 @@ impl PartitionShared {
         Self {
             role: AtomicU64::new(FOLLOWING),
             leader: AtomicU64::new(NO_LEADER),
-            leaderless_since: Mutex::new(Some(Instant::now())),
+            leaderless: Leaderless::new(),
             high_watermark: AtomicU64::new(0),
             last_stable_offset: AtomicU64::new(0),
             transactions: ArcSwap::default(),
@@ -191,9 +192,18 @@ impl PartitionShared {
     /// For how long the replica has known no leader; `None` while it leads, knows the leader, or is
     /// quarantined.
     pub fn leaderless_for(&self) -> Option<Duration> {
-        let since = self.leaderless_since.lock();
-        let since = since.unwrap_or_else(PoisonError::into_inner);
-        since.map(|since| since.elapsed())
+        self.leaderless.unknown_for()
+    }
+
+    /// Notes that something waits for a leader, if none is known.
+    pub fn note_leader_wanted(&self) {
+        self.leaderless.note_wanted();
+    }
+
+    /// For how long that has been in vain. An only replica becomes the leader on demand, so this
+    /// tells one that cannot from one that is idle.
+    pub fn leader_wanted_for(&self) -> Option<Duration> {
+        self.leaderless.wanted_for()
     }
 
     /// First offset that is not committed and applied.
@@ -418,17 +428,11 @@ impl PartitionShared {
         let word = term.0 << KIND_BITS | kind;
         let word_before = self.role.swap(word, Ordering::SeqCst);
         if (word_before, leader_before) != (word, leader) {
-            self.note_leaderless(kind == FOLLOWING && leader == NO_LEADER);
+            self.leaderless
+                .set(kind == FOLLOWING && leader == NO_LEADER);
             self.watchers.wake();
             self.leaderships.changed();
         }
-    }
-
-    /// The timer keeps running across terms that elect no leader.
-    fn note_leaderless(&self, is_leaderless: bool) {
-        let since = self.leaderless_since.lock();
-        let mut since = since.unwrap_or_else(PoisonError::into_inner);
-        *since = is_leaderless.then(|| since.unwrap_or_else(Instant::now));
     }
 
     /// Shows readers the parts of the state that they hold by reference.

@@ -206,9 +206,12 @@ def test_an_only_replica_goes_on_although_it_has_lost_that_the_others_left(
             cluster.cli(change)
         for command in ("cluster health", "topic explain t"):
             told(cluster, command, "still names other voters.*highwater cluster recover t`")
+        leaderless = partial(cluster.metric, 1, "highwater_partitions_without_leader")
+        wait_for("the metric", lambda: leaderless() == 1)
         [recovered] = cluster.cli_json("cluster recover t --yes")
         assert (recovered["survivor"], recovered["lost"], recovered["lossless"]) == (1, [], False)
         cluster.cli("produce t", "last\n")
+        assert leaderless() == 0
         wait_for("the move", lambda: cluster.attempt("topic alter t -r 3 --wait").returncode == 0)
         cluster.cli("cluster transfer-leader t 0 --to 3")
         assert committed(cluster) == [LONG, "last"]

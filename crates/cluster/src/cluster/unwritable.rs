@@ -5,7 +5,7 @@ use highwater_consensus::ReplicaId;
 use highwater_controller::{Partition, ReplicaAssignment};
 use highwater_machines::HostedPartition;
 use highwater_partition::PartitionRole;
-use highwater_proto::election::{Election, Outlook, Standing};
+use highwater_proto::election::{Election, Outlook, PATIENCE, Standing};
 use highwater_proto::{PartitionIndex, TopicId};
 
 use super::leaders::Leaders;
@@ -30,7 +30,8 @@ impl Partitions {
             for (index, partition) in topic.numbered() {
                 let here = hosted.replica(topic.id, index).map(AsRef::as_ref);
                 let election = self.election(topic.id, index, partition);
-                if election.is_some_and(|election| election.is_stuck()) {
+                let is_stuck = election.is_some_and(|election| election.is_stuck());
+                if is_stuck || here.is_some_and(fails_alone) {
                     counted.leaderless += 1;
                 } else if here.is_some_and(|here| self.is_below_min_in_sync(partition, here)) {
                     counted.below_min_in_sync += 1;
@@ -62,6 +63,13 @@ impl Partitions {
         here.shared.role().is_serving()
             && (1..wanted).contains(&self.leaders.in_sync(partition).len())
     }
+}
+
+/// Whether an only replica does not become the leader on demand, as when its log still names other
+/// voters.
+fn fails_alone(here: &HostedPartition) -> bool {
+    let is_overdue = |waited| waited >= PATIENCE;
+    here.is_sole_replica && here.shared.leader_wanted_for().is_some_and(is_overdue)
 }
 
 /// As [`Partitions::election`]. `here` is the replica on this broker.
