@@ -10,13 +10,12 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cluster::{MAX_QUESTIONS, ask_about_transaction};
-use highwater_coordinator::transaction::{Answer, Command, Remnant, Traced};
+use highwater_cluster::{MAX_QUESTIONS, Staged, ask_about_transaction};
+use highwater_coordinator::transaction::{Answer, Command, Remnant};
 use highwater_machines::{HostedCoordinator, HostedPartition};
 use highwater_partition::{self as partition, OpenTransaction};
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::transaction::{Marker, Outcome};
-use highwater_proto::{ApiError, ProducerId, Reason, TopicIdPartition};
+use highwater_proto::{ApiError, Reason, TopicIdPartition};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
@@ -30,8 +29,6 @@ const INTERVAL: Duration = Duration::from_secs(4);
 const CLAIM_LIMIT: Duration = Duration::from_secs(10);
 
 type Open = (TopicIdPartition, OpenTransaction);
-/// A group, and the producer id and number of a transaction that has staged offsets in it.
-type Staged = (Arc<str>, ProducerId, u64);
 
 impl TransactionUpkeep {
     /// Runs until it is dropped.
@@ -136,35 +133,25 @@ impl TransactionUpkeep {
     }
 
     async fn end_staged_at(&self, coordinator: &HostedCoordinator, suspects: Vec<Staged>) {
-        let remnant = |(_, id, number): &Staged| Remnant::staged(*id, *number);
-        let remnants: Vec<_> = suspects.iter().map(remnant).collect();
-        let traces = self.steps.trace(&remnants).await;
+        let committing = self.steps.commit_staged_orphans(coordinator, suspects);
+        let (others, traces) = committing.await;
         if !traces.failures.is_empty() {
             return;
         }
-        for (staged, traced) in suspects.into_iter().zip(traces.found) {
+        for ((group, id, number), traced) in others.into_iter().zip(traces.found) {
             if traced.as_ref().is_some_and(|traced| traced.is_unfinished) {
                 continue;
             }
-            let commit = traced.as_ref().and_then(Traced::lost_commit);
-            let marker = commit.unwrap_or(Marker {
-                producer: remnant(&staged).producer,
-                number: staged.2,
-                outcome: Outcome::Abort,
-                ends_epoch: false,
-            });
             // This changes nothing if the transaction's own marker has come meanwhile.
-            let end = Command::EndInGroup(Arc::clone(&staged.0), marker);
-            if let Ok(Answer::Done) = ask_about_transaction(coordinator, end, 0, None).await {
-                if commit.is_none() {
-                    self.metrics.orphans.inc();
-                }
+            let abort =
+                Command::EndInGroup(Arc::clone(&group), Remnant::staged(id, number).abort());
+            if let Ok(Answer::Done) = ask_about_transaction(coordinator, abort, 0, None).await {
+                self.metrics.orphans.inc();
                 warn!(
-                    group = &*staged.0,
+                    group = &*group,
                     owner = traced.map(|traced| traced.owner.to_string()),
-                    producer_id = %staged.1,
-                    outcome = ?marker.outcome,
-                    "ended the staged offsets of a transaction that no coordinator was going to end"
+                    producer_id = %id,
+                    "dropped the staged offsets of a transaction that no coordinator was going to end"
                 );
             }
         }

@@ -2,12 +2,12 @@
 
 import re
 import shutil
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
 import pytest
-from confluent_kafka import KafkaException, Producer
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from harness.brokers import Highwater
 from harness.damage import (
@@ -173,6 +173,43 @@ def test_an_aborted_transaction_is_not_committed_with_the_next_one(
         wait_for("its end", lambda: "last" in committed(cluster))
         is_there = next_one in ("is kept", "writes later")
         assert committed(cluster) == (["next", "last"] if is_there else ["last"])
+
+
+@pytest.mark.parametrize("is_committed", [False, True])
+def test_staged_offsets_whose_end_is_lost_keep_their_own_outcome(
+    tmp_path: Path, is_committed: bool
+) -> None:
+    with Highwater(tmp_path, 5, {**SETTINGS, "groups.coordinators": 2}, seeds=1) as cluster:
+        cluster.cli("topic create t -p 2")
+        settings = {"bootstrap.servers": cluster.bootstrap}
+        producer = Producer({**settings, "transactional.id": "x"})
+        producer.init_transactions(TIMEOUT_S)
+        # The first one coordinates `g`, the second one `x`.
+        cluster.cli("cluster move __consumer_groups 0 --to 3,4,2 --wait")
+        cluster.cli("cluster move __consumer_groups 1 --to 1,5,3 --wait")
+        with closing(Consumer({**settings, "group.id": "g"})) as consumer:
+            group = consumer.consumer_group_metadata()
+
+        def stage(partition: int, metadata: str) -> None:
+            producer.begin_transaction()
+            offsets = [TopicPartition("t", partition, 7, metadata=metadata)]
+            producer.send_offsets_to_transaction(offsets, group, TIMEOUT_S)
+
+        stage(0, "the first")
+        wait_for("its copy", partial(is_stored, tmp_path / "data-2", b"the first"))
+        cluster.stop(2)
+        (producer.commit_transaction if is_committed else producer.abort_transaction)(TIMEOUT_S)
+        wait_for("its end", lambda: not cluster.cli_json("transaction list"))
+        lose_disks(cluster, tmp_path, 3, 4)
+        cluster.start(2)
+
+        told(cluster, "cluster recover __consumer_groups --dry-run", "as its coordinator knows")
+        cluster.cli("cluster recover __consumer_groups --yes")
+        stage(1, "the next")
+        producer.commit_transaction(TIMEOUT_S)
+        [described] = cluster.cli_json("group describe g")
+        kept = [it["partition"] for it in described["partitions"] if it["committed"] == 7]
+        assert kept == ([0, 1] if is_committed else [1])
 
 
 @pytest.mark.parametrize("change", [None, "topic alter t -r 3", "cluster move t 0 --to 2"])

@@ -1,27 +1,31 @@
 //! Finds out what became of transactions that are still open in a replica, or have offsets staged.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use highwater_consensus::ShardOperation;
-use highwater_coordinator::transaction::{self, Remnant, Traced};
-use highwater_machines::HostedPartition;
+use highwater_coordinator::transaction::{self, Answer, Command, Remnant, Traced};
+use highwater_machines::{HostedCoordinator, HostedPartition};
 use highwater_partition::{self as partition, OpenTransaction, State};
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{ApiError, Reason, TopicIdPartition};
+use highwater_proto::{ApiError, ProducerId, Reason, TopicIdPartition};
 use highwater_storage::RaftIndex;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 use wire::take_step_request::Step;
 
-use super::transaction_commands::{COMMAND_BYTES, STEP_LIMIT};
+use super::transaction_commands::{COMMAND_BYTES, STEP_LIMIT, ask_about_transaction};
 use super::{MAX_QUESTIONS, TransactionSteps};
 
 /// How long the coordinators may take to answer a trace. One of them may be without a leader.
 const TRACE_LIMIT: Duration = Duration::from_secs(3);
 /// Bytes of frames read at once.
 const READ_BYTES: u64 = 1 << 20;
+
+/// A group, and the producer id and number of a transaction that has staged offsets in it.
+pub type Staged = (Arc<str>, ProducerId, u64);
 
 /// What the coordinators know of some remnants.
 pub struct Traces {
@@ -137,6 +141,33 @@ impl TransactionSteps {
         }
         let (open, found) = others.into_iter().unzip();
         Some((open, Traces { found, failures }))
+    }
+
+    /// The same for offsets that are staged at a coordinator.
+    pub async fn commit_staged_orphans(
+        &self,
+        coordinator: &HostedCoordinator,
+        staged: Vec<Staged>,
+    ) -> (Vec<Staged>, Traces) {
+        let remnants = Vec::from_iter(staged.iter().map(|it| Remnant::staged(it.1, it.2)));
+        let Traces { found, failures } = self.trace(&remnants).await;
+        let mut others = Vec::new();
+        for (staged, traced) in staged.into_iter().zip(found) {
+            let Some(marker) = traced.as_ref().and_then(Traced::lost_commit) else {
+                others.push((staged, traced));
+                continue;
+            };
+            let commit = Command::EndInGroup(Arc::clone(&staged.0), marker);
+            if let Ok(Answer::Done) = ask_about_transaction(coordinator, commit, 0, None).await {
+                warn!(
+                    group = &*staged.0,
+                    owner = traced.map(|traced| traced.owner.to_string()),
+                    "committed the staged offsets of a transaction whose marker was lost"
+                );
+            }
+        }
+        let (staged, found) = others.into_iter().unzip();
+        (staged, Traces { found, failures })
     }
 }
 

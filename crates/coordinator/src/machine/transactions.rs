@@ -14,7 +14,7 @@ use crate::event::{self, Event};
 use crate::group::Kind;
 use crate::transaction::table::{Change, Staged};
 use crate::transaction::{
-    self, Action, Answer, Command, End, Init, OffsetsToStage, Owner, Participants, Phase,
+    self, Action, Answer, Command, End, Init, OffsetsToStage, Owner, Participants, Phase, Remnant,
     Transaction,
 };
 use crate::{Error, commit};
@@ -286,20 +286,40 @@ impl CoordinatorMachine {
         if self.view(&group).is_none() {
             self.check_room()?;
         }
-        Ok((
-            Answer::Done,
-            vec![Change::Staged(id, Staged::new(number, now_ms, items)).of(&group)],
-        ))
+        let mut events = Vec::from_iter(self.abort_of_earlier(&group, id, number, now_ms));
+        events.push(Change::Staged(id, Staged::new(number, now_ms, items)).of(&group));
+        Ok((Answer::Done, events))
     }
 
     fn end_in_group(&self, group: &Arc<str>, marker: Marker, now_ms: i64) -> Verdict {
         if self.has_staging_ended(group, marker.producer.id, marker.number) {
             return (Answer::Unchanged, Vec::new());
         }
-        (
-            Answer::Done,
-            vec![Change::StagingEnded(marker, now_ms).of(group)],
-        )
+        let abort = self.abort_of_earlier(group, marker.producer.id, marker.number, now_ms);
+        let end = Change::StagingEnded(marker, now_ms).of(group);
+        (Answer::Done, abort.into_iter().chain([end]).collect())
+    }
+
+    /// Drops the offsets of a transaction before this one whose marker a recovery has lost. They
+    /// would share the outcome of this one.
+    fn abort_of_earlier(
+        &self,
+        group: &Arc<str>,
+        id: ProducerId,
+        number: u64,
+        now_ms: i64,
+    ) -> Option<Event> {
+        let mut applied = self.applied.transactions.staged(group);
+        let mut staged = applied.find_map(|(by, stager, _)| (by == id).then_some(stager.number));
+        for change in self.proposed_in(group) {
+            match change {
+                Change::Staged(by, added) if *by == id => staged = Some(added.number),
+                Change::StagingEnded(marker, _) if marker.producer.id == id => staged = None,
+                _ => {}
+            }
+        }
+        let abort = Remnant::staged(id, staged.filter(|earlier| *earlier < number)?).abort();
+        Some(Change::StagingEnded(abort, now_ms).of(group))
     }
 
     /// Whether the group has received the marker of this transaction or of a later one.

@@ -31,6 +31,16 @@ impl Remnant {
             is_announced: false,
         }
     }
+
+    /// The marker that aborts it, and leaves its producer's epoch alone.
+    pub fn abort(&self) -> Marker {
+        Marker {
+            producer: self.producer,
+            number: self.number,
+            outcome: Outcome::Abort,
+            ends_epoch: false,
+        }
+    }
 }
 
 /// What a coordinator knows of a remnant whose producer id belongs to one of its owners.

@@ -80,10 +80,11 @@ impl Recovery {
         }
     }
 
-    /// Whether transactions may be open in the replica to keep. A stopped one cannot tell.
+    /// Whether transactions may be open in the replica to keep. A stopped one cannot tell, nor can a
+    /// coordinator before it has applied its whole log.
     pub(super) async fn has_open_transactions(&self, recover: &RecoverPartition) -> bool {
         let Some(here) = self.kept(recover) else {
-            return false;
+            return self.kept_coordinator(recover).is_some();
         };
         if here.reader.id().0 != recover.survivor.0 {
             return true;
@@ -103,6 +104,13 @@ impl Recovery {
                 self.steps.commit_orphans(&here).await;
                 return;
             }
+            if let Some(coordinator) = self.kept_coordinator(recover)
+                && coordinator.partition.shared.role().is_serving()
+            {
+                let staged = Vec::from_iter(coordinator.view.transactions.stagers());
+                self.steps.commit_staged_orphans(&coordinator, staged).await;
+                return;
+            }
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -110,6 +118,16 @@ impl Recovery {
     fn kept(&self, recover: &RecoverPartition) -> Option<Arc<HostedPartition>> {
         let image = self.partitions.cluster.image();
         self.transactional(image.topic_named(&recover.topic)?.id, recover.partition)
+    }
+
+    fn kept_coordinator(&self, recover: &RecoverPartition) -> Option<HostedCoordinator> {
+        let image = self.partitions.cluster.image();
+        let topic = image.any_topic_named(&recover.topic)?;
+        let hosted = self.partitions.hosted.load();
+        let coordinator = hosted.coordinator(recover.partition).cloned();
+        coordinator.filter(|it| {
+            it.partition.topic.id == topic.id && image.has_feature(Feature::Transactions)
+        })
     }
 
     /// The local replica of a partition, if it can hold transactions.
