@@ -151,7 +151,7 @@ impl TransactionUpkeep {
                     group = &*group,
                     owner = traced.map(|traced| traced.owner.to_string()),
                     producer_id = %id,
-                    "dropped the staged offsets of a transaction that no coordinator was going to end"
+                    "dropped staged offsets whose transaction no coordinator was going to end"
                 );
             }
         }

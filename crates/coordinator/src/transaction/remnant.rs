@@ -101,8 +101,8 @@ impl Transaction {
         if remnant.partition.is_none() {
             return (has_number && self.writer.id == remnant.producer.id).then_some(marker);
         }
-        // With version 1 of Kafka's protocol, transactions share an epoch. Their lowest number tells
-        // them apart, unless a recovery has retired the producer and may have lost later ones.
+        // With version 1 of Kafka's protocol, transactions share an epoch. Even their lowest
+        // number tells them apart, unless a recovery has retired the producer and lost later ones.
         let ended_epoch = marker.outcome == Outcome::Commit && self.previous == Some(self.writer);
         let is_certain = match remnant.is_announced {
             true => has_number,

@@ -80,8 +80,8 @@ impl Recovery {
         }
     }
 
-    /// Whether transactions may be open in the replica to keep. A stopped one cannot tell, nor can a
-    /// coordinator before it has applied its whole log.
+    /// Whether transactions may be open in the replica to keep. A stopped one cannot tell, nor can
+    /// a coordinator before it has applied its whole log.
     pub(super) async fn has_open_transactions(&self, recover: &RecoverPartition) -> bool {
         let Some(here) = self.kept(recover) else {
             return self.kept_coordinator(recover).is_some();
