@@ -370,8 +370,9 @@ impl Held {
         let open = partition.shared.transactions().open_of(producer.id);
         let last = self.enlisted.get(&(partition.group, producer.id));
         !open.zip(last).is_some_and(|(open, last)| {
-            let is_same_term = open.number.is_none() || last.role == partition.shared.role();
-            last.epoch == producer.epoch && open.may_be(producer, last.number) && is_same_term
+            // Only an announced transaction can be followed by another of its epoch.
+            let may_have_ended = open.number.is_some() && last.role != partition.shared.role();
+            last.epoch == producer.epoch && open.may_be(producer, last.number) && !may_have_ended
         })
     }
 }
