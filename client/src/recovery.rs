@@ -139,7 +139,8 @@ pub struct InterruptedTransaction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TransactionFate {
-    /// It is not decided yet, and its coordinator ends it as usual.
+    /// It is not decided yet. Its coordinator ends it, and aborts it unless the recovery is
+    /// [lossless](OfflinePartition::is_lossless).
     Open,
     /// Its coordinator knows it as committed, so it is committed.
     Committed,
@@ -315,6 +316,7 @@ fn of_partition(
         replica_id: best.map_or(0, |it| it.state.replica_id),
         lost_broker_ids: lost.clone(),
         log_end_offset: best.map_or(0, |it| it.state.log_end_offset),
+        is_lossless,
     };
     let is_stopped = best.is_some_and(|it| it.kind == Kind::Replaced);
     let is_failed = best.is_some_and(|it| it.kind == Kind::Failed);

@@ -7968,7 +7968,7 @@ pub struct TakeStepRequest {
     #[prost(message, optional, tag = "3")]
     pub target: ::core::option::Option<PartitionOfTopic>,
     /// Which step.
-    #[prost(oneof = "take_step_request::Step", tags = "4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "take_step_request::Step", tags = "4, 5, 6, 7, 8, 9, 10, 11")]
     pub step: ::core::option::Option<take_step_request::Step>,
 }
 /// Nested message and enum types in `TakeStepRequest`.
@@ -7997,6 +7997,10 @@ pub mod take_step_request {
         /// At any coordinator.
         #[prost(message, tag = "10")]
         Trace(super::TraceStep),
+        /// At any coordinator: aborts the undecided transactions that have this partition, or a group
+        /// of this coordinator.
+        #[prost(message, tag = "11")]
+        AbortAllIn(super::PartitionOfTopic),
     }
 }
 /// Adds partitions and groups to a transaction.

@@ -10019,6 +10019,10 @@ pub struct RecoverPartitionRequest {
     /// The replica's log end when the caller inspected it. It is recorded to show later what was lost.
     #[prost(uint64, tag = "5")]
     pub log_end_offset: u64,
+    /// Whether the caller has found that the replica holds every committed record. Otherwise the
+    /// undecided transactions that have the partition are aborted: they may have lost a part.
+    #[prost(bool, tag = "6")]
+    pub is_lossless: bool,
 }
 /// The recovery is decided.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10029,7 +10033,7 @@ pub struct RecoverPartitionResponse {}
 pub enum TransactionFate {
     /// Not known, because a coordinator does not answer.
     Unspecified = 0,
-    /// It is not decided yet, and its coordinator ends it as usual.
+    /// It is not decided yet. Its coordinator ends it, and aborts it unless the recovery is lossless.
     Open = 1,
     /// Its coordinator knows it as committed, so it is committed.
     Committed = 2,

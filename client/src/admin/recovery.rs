@@ -48,7 +48,8 @@ impl Admin {
     }
 
     /// Recovers a partition from its one remaining replica. **Records that only the other replicas
-    /// held are lost permanently.**
+    /// held are lost permanently.** Unless none can be, the undecided transactions that have the
+    /// partition are aborted.
     ///
     /// # Errors
     /// `POLICY_VIOLATION` if the partition has changed since [`Admin::lost_partitions`], if it has

@@ -14,6 +14,7 @@ mod ranges;
 mod redundancy;
 mod relay;
 mod schema_log;
+mod transaction_aborts;
 mod transaction_commands;
 mod transaction_completion;
 mod transaction_remnants;

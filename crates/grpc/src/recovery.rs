@@ -51,7 +51,9 @@ impl Recovery {
             log_end_offset: request.log_end_offset,
             traces: BTreeMap::new(),
         };
-        self.0.recover(&caller, recover).await?;
+        self.0
+            .recover(&caller, recover, request.is_lossless)
+            .await?;
         Ok(Response::new(v1::RecoverPartitionResponse {}))
     }
 }

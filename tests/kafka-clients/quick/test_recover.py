@@ -2,7 +2,7 @@
 
 import re
 import shutil
-from contextlib import closing, suppress
+from contextlib import closing, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 
@@ -133,7 +133,7 @@ def test_a_replica_that_ends_earlier_is_kept_if_it_is_chosen(tmp_path: Path) -> 
         assert committed(cluster) == ["first", "last"]
 
 
-@pytest.mark.parametrize("next_one", ["is kept", "is lost", "is committing", "writes later"])
+@pytest.mark.parametrize("next_one", ["is kept", "is lost", "is committing", "begins later"])
 def test_an_aborted_transaction_is_not_committed_with_the_next_one(
     tmp_path: Path, next_one: str
 ) -> None:
@@ -146,7 +146,7 @@ def test_an_aborted_transaction_is_not_committed_with_the_next_one(
         cluster.cli("cluster move __consumer_groups 0 --to 1,5,3 --wait")
         for value in (b"aborted", b"next"):
             producer.begin_transaction()
-            if value == b"next" and next_one == "writes later":
+            if value == b"next" and next_one == "begins later":
                 break
             producer.produce("t", value)
             assert producer.flush(TIMEOUT_S) == 0
@@ -158,21 +158,22 @@ def test_an_aborted_transaction_is_not_committed_with_the_next_one(
                 wait_for("the abort", lambda: not cluster.cli_json("transaction list"))
         lose_disks(cluster, tmp_path, 3, 4)
         cluster.start(2)
-        if next_one == "writes later":
-            producer.produce("t", b"next")
-        elif next_one == "is committing":
+        if next_one == "is committing":
             with suppress(KafkaException):
                 producer.commit_transaction(1)
             told(cluster, "transaction list", "committing")
 
-        fate = "ends it" if next_one == "is kept" else "aborted"
+        fate = "the recovery aborts it" if next_one == "is kept" else "aborted"
         told(cluster, "cluster recover t --dry-run", rf"t +0 +x +\d+ .*{fate}")
         cluster.cli("cluster recover t --yes")
-        producer.commit_transaction(TIMEOUT_S)
+        if next_one == "begins later":
+            producer.produce("t", b"next")
+        is_cut = next_one in ("is kept", "is lost")
+        with pytest.raises(KafkaException, match="FENCED") if is_cut else nullcontext():
+            producer.commit_transaction(TIMEOUT_S)
         cluster.cli("produce t", "last\n")
         wait_for("its end", lambda: "last" in committed(cluster))
-        is_there = next_one in ("is kept", "writes later")
-        assert committed(cluster) == (["next", "last"] if is_there else ["last"])
+        assert committed(cluster) == (["next", "last"] if next_one == "begins later" else ["last"])
 
 
 @pytest.mark.parametrize("is_committed", [False, True])

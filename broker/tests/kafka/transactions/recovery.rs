@@ -121,6 +121,7 @@ impl Scene {
             replica_id: replica.replica_id,
             lost_broker_ids: self.lost.clone(),
             log_end_offset: replica.log_end_offset,
+            is_lossless: false,
         };
         let mut recovery = RecoveryServiceClient::new(channel);
         // It is refused until the brokers have been silent for long enough.
@@ -173,6 +174,14 @@ async fn coordinator(brokers: &BTreeMap<u32, Broker>, (key_type, key): (i8, &str
 async fn a_recovered_coordinator_names_its_open_transaction_and_drops_the_staged_offsets() {
     let scene = Scene::with_coordinators(1).await;
     scene.assert_listed(TransactionFate::Forgotten).await;
+    scene.recover().await;
+    assert_eq!(scene.stable_offset().await, -1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undecided_transaction_with_a_group_of_the_recovered_coordinator_is_aborted() {
+    let scene = Scene::with_coordinators(2).await;
+    scene.assert_listed(TransactionFate::Open).await;
     scene.recover().await;
     assert_eq!(scene.stable_offset().await, -1);
 }

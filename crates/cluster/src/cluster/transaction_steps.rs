@@ -126,6 +126,11 @@ impl TransactionSteps {
             return at_partition(partition, command).await;
         }
         let coordinator = hosted.coordinator(target.index).ok_or_else(no_leader)?;
+        if let Step::AbortAllIn(recovered) = step {
+            let recovered = decode_partition(Some(recovered)).map_err(malformed)?;
+            self.abort_all_here(coordinator, recovered).await?;
+            return Ok(Taken::default());
+        }
         if let Step::Enlist(enlist) = &step
             && let Some(member) = &enlist.member
             && !enlist.principal.is_empty()

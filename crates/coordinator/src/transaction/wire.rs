@@ -159,8 +159,8 @@ pub fn decode_step(step: Step) -> Result<Command, String> {
             let remnants = step.remnants.into_iter().map(decode_remnant);
             Command::Trace(remnants.collect::<Result<_, String>>()?)
         }
-        Step::EndInPartition(_) | Step::Probe(_) => {
-            return Err("the step is not for a coordinator".to_owned());
+        Step::EndInPartition(_) | Step::Probe(_) | Step::AbortAllIn(_) => {
+            return Err("the step is no command of a coordinator".to_owned());
         }
     })
 }

@@ -346,9 +346,11 @@ fn waits(lost: &[OfflinePartition]) -> Vec<String> {
 
 async fn recover(
     admin: &Admin,
-    lost: Vec<OfflinePartition>,
+    mut lost: Vec<OfflinePartition>,
     context: &CommandContext,
 ) -> Vec<OfflinePartition> {
+    // The recovery of the others asks the coordinators about transactions.
+    lost.sort_by_key(|it| !is_coordinator(it));
     let mut recovered = Vec::new();
     for partition in lost {
         match admin.recover_partition(&partition).await {

@@ -45,7 +45,10 @@ pub(super) fn interrupted(lost: &[OfflinePartition]) -> Option<String> {
                 &partition.partition,
                 &owner.unwrap_or_else(|| format!("of producer id {}", transaction.producer_id)),
                 &first_offset.unwrap_or_default(),
-                &words(transaction.fate).1,
+                &match (transaction.fate, partition.is_lossless) {
+                    (TransactionFate::Open, false) => "undecided, so the recovery aborts it",
+                    (fate, _) => words(fate).1,
+                },
             ]);
         }
     }
