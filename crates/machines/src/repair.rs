@@ -31,6 +31,8 @@ pub use transactions::Settlement;
 pub struct Aftermath {
     /// Whether the controller goes back, perhaps to a retention that deletes more.
     pub loses_configs: bool,
+    /// Whether a coordinator goes back, and with it committed offsets and transactions.
+    pub loses_commits: bool,
     /// Whether the controller's log has lost entries that other brokers may have.
     pub needs_recovery: bool,
     /// Whether transactional producers must be stopped, because they cannot be fenced.
@@ -47,6 +49,7 @@ impl Aftermath {
         };
         Self {
             loses_configs: due.controller.is_some(),
+            loses_commits: due.loses_commits,
             needs_recovery: !due.controller.iter().all(is_amendable),
             has_unfenced_producers: due.has_unknown_coordinators
                 || !due.coordinators.iter().all(is_amendable),
@@ -58,6 +61,8 @@ impl Aftermath {
 struct Amendments {
     controller: Option<LogId>,
     coordinators: BTreeSet<LogId>,
+    /// Whether one of those goes back, and is not only fenced.
+    loses_commits: bool,
     /// The entry that names them may be lost.
     has_unknown_coordinators: bool,
 }
@@ -70,6 +75,7 @@ impl Amendments {
         let controller = controller_log(plan.logs()).map(|it| it.log.id());
         Self {
             controller: controller.filter(|log| is_shortened(plan, *log)),
+            loses_commits: (coordinators.iter().flatten()).any(|log| is_shortened(plan, *log)),
             has_unknown_coordinators: coordinators.is_none()
                 && (!settlement.in_doubt.is_empty() || plan.logs().iter().any(may_be_one)),
             coordinators: coordinators
@@ -137,6 +143,7 @@ pub fn accept_loss(
     })?;
     Ok(Aftermath {
         loses_configs: due.controller.is_some(),
+        loses_commits: due.loses_commits,
         needs_recovery,
         has_unfenced_producers: due.has_unknown_coordinators || !unfenced.is_empty(),
     })

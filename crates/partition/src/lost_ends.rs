@@ -26,8 +26,8 @@ pub enum LogPart {
 /// What becomes of the transactions that are open at the losses of a log.
 #[derive(Debug, Default)]
 pub struct LostEnds {
-    /// Those in doubt: their first offset, and that of the loss.
-    pub in_doubt: BTreeMap<Offset, Offset>,
+    /// Those in doubt: their first offset, that of the loss, and their producer.
+    pub in_doubt: BTreeMap<Offset, (Offset, ProducerId)>,
     /// The last entry at which one is ended or loses its number, and the snapshot after it.
     pub snapshot: Option<(RaftIndex, Bytes)>,
 }
@@ -79,7 +79,8 @@ impl LostEnds {
                     Verdict::InDoubt {
                         may_have_lost_abort,
                     } => {
-                        ends.in_doubt.insert(open.first_offset, from);
+                        ends.in_doubt
+                            .insert(open.first_offset, (from, open.producer.id));
                         match is_committed(open.first_offset) {
                             true => Some(Outcome::Commit),
                             false => may_have_lost_abort.then_some(Outcome::Abort),

@@ -61,6 +61,7 @@ def test_a_transaction_without_its_end_does_not_share_the_next_outcome(
         log = damage(tmp_path, before, lambda data: between(data, before, after))
         report = repair(tmp_path, *([f"--committed={log}:0"] if before == b"first" else []))
         assert re.findall(r"the transaction from offset (\d+)", report) == [str(offset)]
+        assert 'it belongs to "t"' in report
         broker.start(1)
         assert committed(broker) == ["first", "second"]
 
@@ -509,6 +510,7 @@ def test_a_coordinator_is_found_behind_a_hole_in_the_controllers_log(tmp_path: P
             file.write_bytes(file.read_bytes().replace(b"in-one-entry", b"!" * 12))
         report = repair(tmp_path, "--log", log)
         assert "of topic __consumer_groups" in report
+        assert "recent commits of consumer groups may be undone" in report
         assert "cannot be fenced" not in report
 
 

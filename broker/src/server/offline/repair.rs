@@ -92,7 +92,7 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
         println!("nothing is lost: there is nothing to repair");
         return Ok(());
     }
-    let settlement = settle(&plan, &options.committed)?;
+    let settlement = settle(&plan, image.as_ref(), &options.committed)?;
     // It is said before the question: after a repair that is killed, the next may find nothing.
     let expected = Aftermath::expected(&plan, image.as_ref(), &settlement);
     advise(&expected);
@@ -173,14 +173,23 @@ fn show(plan: &Repair, spared: &[(Finding, Replicated)], image: Option<&ClusterI
 }
 
 /// Plans how the transactions at the losses end, and shows those in doubt.
-fn settle(plan: &Repair, committed: &[(LogId, Offset)]) -> anyhow::Result<Settlement> {
+fn settle(
+    plan: &Repair,
+    image: Option<&ClusterImage>,
+    committed: &[(LogId, Offset)],
+) -> anyhow::Result<Settlement> {
     let settlement = Settlement::plan(plan, committed);
     let mut unknown = committed.to_vec();
-    for (log, offsets) in &settlement.in_doubt {
+    let owners = settlement.owners(plan, image);
+    for (log, offsets, producer_id) in &settlement.in_doubt {
         let (first, end) = (offsets.start, offsets.end);
         println!(
             "log {log}: the transaction from offset {first} on may have lost its commit or abort"
         );
+        match owners.get(producer_id) {
+            Some(owner) => println!("  it belongs to {:?}", owner.to_string()),
+            None => println!("  it belongs to producer id {producer_id}"),
+        }
         if settlement.unsettled.contains(log) {
             continue;
         }
@@ -233,6 +242,12 @@ fn advise(aftermath: &Aftermath) {
             "recent changes of topics, users and rules may be undone. An earlier retention would \
              delete records, so start every broker with --set upkeep.retention=false until you \
              have checked the configs of all topics"
+        );
+    }
+    if aftermath.loses_commits {
+        println!(
+            "recent commits of consumer groups may be undone, also those of transactions whose \
+             records stay. The groups then process some records again"
         );
     }
     if aftermath.has_unfenced_producers {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_consensus::machine::{CommittedEntry, EntryKind, InvalidEntry, NewEntry};
+use highwater_proto::ProducerId;
 use highwater_storage::{Offset, RaftIndex, Term};
 
 use super::{CoordinatorMachine, Projected, Proposal, growth_bytes};
@@ -139,6 +140,17 @@ impl CoordinatorMachine {
             })?;
         }
         Ok(self.snapshot())
+    }
+
+    /// The owner of each producer id after `entries`, up to the first that cannot be applied.
+    pub fn owners_after(
+        mut self,
+        mut entries: impl Iterator<Item = CommittedEntry>,
+    ) -> Vec<(ProducerId, Owner)> {
+        drop(entries.try_for_each(|entry| self.apply(&entry).map(drop)));
+        let owners = self.applied.transactions.owners.into_iter();
+        let named = owners.map(|(owner, it)| (it.last_writer().id, owner));
+        named.collect()
     }
 
     /// See [`Machine::apply`](highwater_consensus::machine::Machine::apply).

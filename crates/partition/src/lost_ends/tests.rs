@@ -145,7 +145,7 @@ fn no_aborted_record_shows_and_no_committed_one_is_hidden_unannounced() {
     with_every_loss(|history, lost, case| {
         let (ends, records) = history.without(lost, false);
         for (offset, shows) in records {
-            let is_named = (ends.in_doubt.range(..=offset)).any(|(_, end)| offset < *end);
+            let is_named = (ends.in_doubt.range(..=offset)).any(|(_, (end, _))| offset < *end);
             let is_right = shows == history.records[&offset];
             assert!(is_right || is_named && !shows, "{case}: {offset}");
         }
