@@ -176,6 +176,18 @@ def test_an_aborted_transaction_is_not_committed_with_the_next_one(
         assert committed(cluster) == (["next", "last"] if next_one == "begins later" else ["last"])
 
 
+def test_a_coordinator_that_cannot_abort_is_named_before_the_recovery(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 3, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
+        cluster.cli("topic create t -r 3")
+        cluster.cli("group seek g --to start --topics t")
+        cluster.cli("cluster health --wait")
+        cluster.stop(2)
+        cluster.stop(3)
+        told(cluster, "cluster recover t --dry-run", "cannot abort the transactions of 1 partition")
+        whole = told(cluster, "cluster recover --dry-run", r"(?s).*__consumer_groups +0 .*")
+        assert "cannot abort" not in whole
+
+
 @pytest.mark.parametrize("is_committed", [False, True])
 def test_staged_offsets_whose_end_is_lost_keep_their_own_outcome(
     tmp_path: Path, is_committed: bool

@@ -1,8 +1,15 @@
 //! The transactions that a recovery interrupts, for people and for programs.
 
-use highwater_client::{InterruptedTransaction, OfflinePartition, TransactionFate};
-use highwater_terminal::Table;
+use std::collections::BTreeMap;
+
+use highwater_client::election::Election;
+use highwater_client::{
+    GROUPS_TOPIC, InterruptedTransaction, OfflinePartition, TopicPartition, TransactionFate,
+};
+use highwater_terminal::{Table, counted};
 use serde::Serialize;
+
+use super::is_coordinator;
 
 /// A transaction, as JSON.
 #[derive(Debug, Serialize)]
@@ -36,6 +43,7 @@ pub(super) fn interrupted(lost: &[OfflinePartition]) -> Option<String> {
         "FROM OFFSET",
         "AFTER THE RECOVERY",
     ]);
+    let are_any_aborted = lost.iter().any(aborts_transactions);
     for partition in lost {
         for transaction in &partition.transactions {
             let owner = transaction.owner.as_ref().map(ToString::to_string);
@@ -47,6 +55,9 @@ pub(super) fn interrupted(lost: &[OfflinePartition]) -> Option<String> {
                 &first_offset.unwrap_or_default(),
                 &match (transaction.fate, partition.is_lossless) {
                     (TransactionFate::Open, false) => "undecided, so the recovery aborts it",
+                    (TransactionFate::Open, true) if are_any_aborted => {
+                        "undecided; aborted if another of its partitions may lose records"
+                    }
                     (fate, _) => words(fate).1,
                 },
             ]);
@@ -55,6 +66,33 @@ pub(super) fn interrupted(lost: &[OfflinePartition]) -> Option<String> {
     Some(format!(
         "these transactions are open in the replicas that are kept:\n{table}"
     ))
+}
+
+fn aborts_transactions(lost: &OfflinePartition) -> bool {
+    lost.survivor.is_some() && !lost.is_lossless
+}
+
+/// Warns of the coordinators that cannot abort their transactions, and are not recovered.
+pub(super) fn unaborted(
+    lost: &[OfflinePartition],
+    elections: &BTreeMap<TopicPartition, Election>,
+) -> Option<String> {
+    lost.iter().find(|it| aborts_transactions(it))?;
+    let is_recovered = |index| {
+        let mut coordinators = lost.iter().filter(|it| is_coordinator(it));
+        coordinators.any(|it| it.partition == index && it.survivor.is_some())
+    };
+    let away = (elections.keys()).filter(|it| *it.topic == *GROUPS_TOPIC);
+    let count = away.filter(|it| !is_recovered(it.partition)).count();
+    (count > 0).then(|| {
+        format!(
+            "the recovery cannot abort the transactions of {} of {GROUPS_TOPIC} without a leader. \
+             Those could be committed later without the records that are lost now. If you use \
+             transactions, first start the brokers that are down, or recover {GROUPS_TOPIC} too. \
+             Otherwise restart all transactional producers before those brokers return",
+            counted(count as u64, "partition")
+        )
+    })
 }
 
 /// The name of a fate in JSON, and what it means.
