@@ -148,12 +148,17 @@ impl Error {
     }
 }
 
-fn open_hint(error: &highwater_storage::Error) -> &'static str {
+/// What to do about a data directory that cannot be opened, to append to the error.
+pub fn open_hint(error: &highwater_storage::Error) -> &'static str {
     use highwater_storage::Error;
     match error {
         Error::Locked { .. } => ": stop that process first, or choose another data directory",
         Error::NoSpace { .. } => ": free some space first",
         Error::Exhausted { .. } => ": try again when there is some",
+        Error::Corrupt { path, .. } if path.starts_with("checkpoint") => {
+            ". No whole checkpoint is left, and `repair` does not help: restore a copy of the \
+             directory, or treat it as a lost disk"
+        }
         _ => "",
     }
 }

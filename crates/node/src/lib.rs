@@ -47,7 +47,7 @@ use std::time::Duration;
 
 pub use creation::LostLog;
 use engine::Engine;
-pub use error::Error;
+pub use error::{Error, open_hint};
 use futures::future::BoxFuture;
 use highwater_cluster::peer::Peers;
 use highwater_cluster::{

@@ -418,6 +418,15 @@ def test_a_single_broker_starts_with_a_damaged_count_of_its_starts(tmp_path: Pat
         assert committed(broker) == ["first"]
 
 
+def test_a_directory_without_a_whole_checkpoint_is_refused_with_advice(tmp_path: Path) -> None:
+    with Highwater(tmp_path) as broker:
+        broker.stop(1)
+        for file in tmp_path.glob("data-1/checkpoint/*.checkpoint"):
+            file.write_bytes(b"!")
+        refused = attempt(binary("highwater-broker"), "repair", "--data-dir", tmp_path / "data-1")
+        assert "treat it as a lost disk" in refused.stderr
+
+
 def test_zeros_over_the_end_of_the_journal_are_noticed(tmp_path: Path) -> None:
     with Highwater(tmp_path) as broker:
         broker.cli("topic create t")

@@ -247,7 +247,8 @@ fn advise(aftermath: &Aftermath) {
     if aftermath.loses_commits {
         println!(
             "recent commits of consumer groups may be undone, also those of transactions whose \
-             records stay. The groups then process some records again"
+             records stay. The groups then process some records again. Transactional producers \
+             must be restarted"
         );
     }
     if aftermath.has_unfenced_producers {

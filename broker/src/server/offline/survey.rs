@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_config::Config;
 use highwater_machines::is_sole_voter;
-use highwater_node::LostLog;
+use highwater_node::{LostLog, open_hint};
 use highwater_storage::{Creation, LogId, Opened, Part, RaftIndex, Repair, Store};
 use tracing::subscriber::{NoSubscriber, with_default};
 
@@ -95,5 +95,6 @@ fn open(config: &Config, access: Access, adopted: Vec<Creation>) -> anyhow::Resu
         Access::Write => Store::open_adopting,
         Access::DryRun => Store::dry_run_adopting,
     };
-    Ok(open(fs, random, config.storage.to_storage(), adopted)?)
+    let opened = open(fs, random, config.storage.to_storage(), adopted);
+    opened.map_err(|error| anyhow::anyhow!("{error}{}", open_hint(&error)))
 }

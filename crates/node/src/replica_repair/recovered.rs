@@ -60,10 +60,10 @@ fn message(topic: &Topic, recoveries: &[(PartitionIndex, &Recovery)]) -> String 
     }
     format!(
         "{began}. If records had been acknowledged there, they are lost: {}, and perhaps earlier \
-         where `cluster recover` has shown a second offset. A transaction that was open is \
-         aborted unless its coordinator knows it as committed; the broker's log names each. This \
-         stays until they have their {count} replicas again: `highwater topic alter {name} -r \
-         {count}`",
+         where `cluster recover` has shown a second offset. A transaction that may have lost a \
+         part or its end is aborted unless its coordinator knows it as committed; the brokers' \
+         logs name each. This stays until they have their {count} replicas again: `highwater \
+         topic alter {name} -r {count}`",
         places.join(", ")
     )
 }
