@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_consensus::machine::{CommittedEntry, Decision, Machine, Role, Timestamp};
-use highwater_partition::{Command, FirstSequence, Limits, PartitionReplica, PartitionShared};
+use highwater_partition::{
+    Command, FirstSequence, Limits, PartitionReplica, PartitionShared, Verification,
+};
 use highwater_proto::batch::BatchHeader;
 use highwater_storage::{RaftIndex, Term};
 use highwater_topic::TopicConfig;
@@ -30,7 +32,10 @@ pub(crate) fn replica(snapshot: &[u8], shared: &Arc<PartitionShared>) -> Partiti
 pub(crate) fn produce(batch: Bytes) -> Command {
     let header = BatchHeader::parse(&batch).unwrap();
     Command::Produce {
-        transaction: header.transactional.then_some(0),
+        transaction: header.transactional.then_some(Verification {
+            number: 0,
+            shares_epoch: false,
+        }),
         batch,
         header,
         first_sequence: FirstSequence::Zero,
