@@ -21,7 +21,9 @@ use serde::Serialize;
 use self::advice::{check_chosen, left_out, nothing_left, origin_note, repair_note, repair_steps};
 use self::groups::{older_offsets, skipped_records, undone};
 use self::survivors::Survivors;
-use self::transactions::{TransactionRow, interrupted, unaborted};
+use self::transactions::{
+    TransactionRow, await_coordinators, check_coordinators, interrupted, unaborted,
+};
 use super::survey::elections;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
@@ -131,7 +133,10 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let admin = context.connect(WHAT).await?.admin();
     let lost = verified_plan(&admin, &options, context).await?;
     check_chosen(&options.keep, &lost)?;
-    let elections = elections(&admin).await;
+    let elections = match options.dry_run {
+        true => elections(&admin).await,
+        false => await_coordinators(&admin, &lost).await,
+    };
     let others = stuck_otherwise(elections.clone(), &options.topics, &lost);
     if lost.is_empty() && others.is_none() {
         context.note(
@@ -154,6 +159,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         context.note(&table(&mendable));
         warn(&admin, &mendable, &elections, are_coordinators_up, context).await;
         options.consent.insist(WHAT, &question(&mendable))?;
+        check_coordinators(&admin, &mendable, &elections).await?;
     }
     let recovered = recover(&admin, mendable, context).await;
     restore_replicas(&admin, &recovered, context).await;

@@ -1,15 +1,20 @@
 //! The transactions that a recovery interrupts, for people and for programs.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use highwater_client::election::Election;
 use highwater_client::{
-    GROUPS_TOPIC, InterruptedTransaction, OfflinePartition, TopicPartition, TransactionFate,
+    Admin, GROUPS_TOPIC, InterruptedTransaction, OfflinePartition, TopicPartition, TransactionFate,
 };
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
 
-use super::is_coordinator;
+use super::{LOOK_AGAIN_AFTER, WHAT, elections, is_coordinator};
+use crate::failure::Failure;
+
+/// How long coordinators get to elect a leader. Their brokers may have just returned.
+const LEADER_PATIENCE: Duration = Duration::from_secs(10);
 
 /// A transaction, as JSON.
 #[derive(Debug, Serialize)]
@@ -93,6 +98,36 @@ pub(super) fn unaborted(
             counted(count as u64, "partition")
         )
     })
+}
+
+/// The partitions without a leader, after a wait for the coordinators that the recovery needs.
+pub(super) async fn await_coordinators(
+    admin: &Admin,
+    lost: &[OfflinePartition],
+) -> BTreeMap<TopicPartition, Election> {
+    let give_up_at = Instant::now() + LEADER_PATIENCE;
+    loop {
+        let elections = elections(admin).await;
+        if unaborted(lost, &elections).is_none() || Instant::now() >= give_up_at {
+            return elections;
+        }
+        tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+    }
+}
+
+/// Fails if a coordinator has lost its leader after the `shown` elections were looked up.
+pub(super) async fn check_coordinators(
+    admin: &Admin,
+    lost: &[OfflinePartition],
+    shown: &BTreeMap<TopicPartition, Election>,
+) -> Result<(), Failure> {
+    if !lost.iter().any(aborts_transactions) || unaborted(lost, shown).is_some() {
+        return Ok(());
+    }
+    match unaborted(lost, &await_coordinators(admin, lost).await) {
+        None => Ok(()),
+        Some(why) => Err(Failure::new(WHAT, why).remedy("nothing was done: run this again")),
+    }
 }
 
 /// The name of a fate in JSON, and what it means.
