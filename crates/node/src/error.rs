@@ -156,8 +156,7 @@ pub fn open_hint(error: &highwater_storage::Error) -> &'static str {
         Error::NoSpace { .. } => ": free some space first",
         Error::Exhausted { .. } => ": try again when there is some",
         Error::Corrupt { path, .. } if path.starts_with("checkpoint") => {
-            ". No whole checkpoint is left, and `repair` does not help: restore a copy of the \
-             directory, or treat it as a lost disk"
+            ". No whole checkpoint is left, and `repair` does not help: treat it as a lost disk"
         }
         _ => "",
     }
