@@ -284,7 +284,8 @@ impl Trial {
             let findings = Vec::from_iter(reported.findings.iter().filter(|it| it.log == id));
             check_frames(found, &self.written[&id]);
             let passes = |it: &Damage| it.passes_for_the_end(&found.log, intact);
-            let is_forgotten = |it: &Damage| damages.len() > 1 && it.forgets_the_end(intact);
+            let is_forgotten =
+                |it: &Damage| self.extent == Extent::Anything && it.forgets_the_end(intact);
             if !is_excused && !damages.iter().any(|it| passes(it) || is_forgotten(it)) {
                 check_reported(&found.log, intact, &findings);
                 check_offsets(&found.log, &self.written[&id]);
