@@ -581,6 +581,9 @@ pub struct Partition {
     /// What its recovery from one replica abandoned; kept until it has all its replicas again.
     #[prost(message, optional, tag = "7")]
     pub recovery: ::core::option::Option<Recovery>,
+    /// The Raft group made by its last recovery that may have lost something; 0: there was none.
+    #[prost(uint64, tag = "8")]
+    pub last_loss_group_id: u64,
 }
 /// A partition permanently lost the majority of its replicas, and was recovered from the one that
 /// held most.
@@ -766,6 +769,9 @@ pub struct PartitionRecovered {
     /// What the recovery abandoned.
     #[prost(message, optional, tag = "5")]
     pub recovery: ::core::option::Option<Recovery>,
+    /// Whether committed entries may be lost.
+    #[prost(bool, tag = "6")]
+    pub is_lossy: bool,
 }
 /// A partition's recovery is durable.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1994,6 +2000,9 @@ pub struct RecoverPartitionCommand {
     /// Where the survivor's log ended when it was looked at.
     #[prost(uint64, tag = "7")]
     pub log_end_offset: u64,
+    /// Whether committed entries may be lost.
+    #[prost(bool, tag = "8")]
+    pub is_lossy: bool,
 }
 /// A recovered partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3898,6 +3907,9 @@ pub struct CoordinatedTransaction {
     /// When the transaction began, or since when there is none, in milliseconds since the Unix epoch.
     #[prost(int64, tag = "10")]
     pub since_ms: i64,
+    /// No recovery up to this `last_loss_group_id` has lost a part of the open transaction.
+    #[prost(uint64, tag = "11")]
+    pub known_loss: u64,
 }
 /// Nested message and enum types in `CoordinatedTransaction`.
 pub mod coordinated_transaction {
@@ -7968,7 +7980,7 @@ pub struct TakeStepRequest {
     #[prost(message, optional, tag = "3")]
     pub target: ::core::option::Option<PartitionOfTopic>,
     /// Which step.
-    #[prost(oneof = "take_step_request::Step", tags = "4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "take_step_request::Step", tags = "4, 5, 6, 7, 8, 9, 10")]
     pub step: ::core::option::Option<take_step_request::Step>,
 }
 /// Nested message and enum types in `TakeStepRequest`.
@@ -7997,10 +8009,6 @@ pub mod take_step_request {
         /// At any coordinator.
         #[prost(message, tag = "10")]
         Trace(super::TraceStep),
-        /// At any coordinator: aborts the undecided transactions that have this partition, or a group
-        /// of this coordinator.
-        #[prost(message, tag = "11")]
-        AbortAllIn(super::PartitionOfTopic),
     }
 }
 /// Adds partitions and groups to a transaction.

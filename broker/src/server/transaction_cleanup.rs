@@ -145,7 +145,7 @@ async fn offsets_that_a_lost_transaction_has_staged_are_dropped_and_no_others() 
     let hosted = broker.hosted().load();
     let coordinator = hosted.coordinators().next().unwrap();
     let ask = async |command| ask_about_transaction(coordinator, command, 0, None).await;
-    let enlist = Action::Enlist(open, Participants::group("waits".into()));
+    let enlist = Action::Enlist(open, Participants::group("waits".into()), 0);
     ask(Command::Act(Owner::Id("open".into()), enlist))
         .await
         .unwrap();

@@ -14,16 +14,16 @@ mod ranges;
 mod redundancy;
 mod relay;
 mod schema_log;
-mod transaction_aborts;
 mod transaction_commands;
 mod transaction_completion;
+mod transaction_losses;
 mod transaction_remnants;
 mod transaction_steps;
 mod unwritable;
 mod watermarks;
 
 pub use controller_client::{ControllerClient, unexpected};
-pub use coordination::{Coordination, coordinator_of};
+pub use coordination::Coordination;
 pub use disks::DiskSurvey;
 pub use evictions::{Evictions, report_lost_chunk};
 pub use leaders::Leaders;

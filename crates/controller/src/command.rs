@@ -389,6 +389,8 @@ pub struct RecoverPartition {
     pub lost: BTreeSet<BrokerId>,
     /// The survivor's log end when it was inspected.
     pub log_end_offset: u64,
+    /// Whether committed entries may be lost. Coordinators then abort its open transactions.
+    pub is_lossy: bool,
     /// The status of these replicas, filled in by the controller. Callers leave this empty.
     pub traces: BTreeMap<BrokerId, Trace>,
 }

@@ -107,6 +107,7 @@ pub(super) fn encode_partition(partition: &Partition) -> wire::Partition {
         lost_replica_ids: encode_ids(&mut partition.lost.iter()),
         reassignment: partition.reassignment.as_ref().map(encode_reassignment),
         recovery: partition.recovery.as_ref().map(encode_recovery),
+        last_loss_group_id: partition.last_loss.map_or(0, |group| group.0),
     }
 }
 
@@ -127,6 +128,7 @@ pub(super) fn decode_partition(partition: wire::Partition) -> Partition {
             .collect(),
         reassignment: partition.reassignment.map(decode_reassignment),
         recovery: partition.recovery.map(decode_recovery),
+        last_loss: Some(GroupId(partition.last_loss_group_id)).filter(|group| group.0 != 0),
     }
 }
 

@@ -80,6 +80,7 @@ pub(super) enum Event {
         group: GroupId,
         survivor: ReplicaId,
         recovery: Recovery,
+        is_lossy: bool,
     },
     /// The recovery is durable.
     RecoveryReported {
@@ -201,7 +202,8 @@ variants! {
             partition: partition,
             group: group_id,
             survivor: survivor_replica_id,
-            recovery: recovery
+            recovery: recovery,
+            is_lossy: is_lossy
         } as PartitionRecovered;
         RecoveryReported { topic_id: topic_id, partition: partition } as RecoveryReported;
         BrokerStateSet { broker: broker_id, state: state } as BrokerStateSet;
@@ -330,6 +332,7 @@ mod tests {
                 group: GroupId(12),
                 survivor: ReplicaId(21),
                 recovery,
+                is_lossy: false,
             },
             Event::RecoveryReported {
                 topic_id,

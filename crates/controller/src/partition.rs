@@ -36,6 +36,9 @@ pub struct Partition {
     pub reassignment: Option<Reassignment>,
     /// The unclean recovery, kept until the partition is fully replicated again.
     pub recovery: Option<Recovery>,
+    /// The Raft group made by its last recovery that may have lost committed entries. It is kept
+    /// for coordinators, which may hear of it at any later time.
+    pub last_loss: Option<GroupId>,
 }
 
 /// A change of replicas that is under way.
@@ -84,6 +87,7 @@ impl Partition {
             lost: BTreeSet::new(),
             reassignment: None,
             recovery: None,
+            last_loss: None,
         }
     }
 

@@ -468,6 +468,7 @@ mod tests {
                 log_end_offset: 7,
                 has_begun: false,
             },
+            is_lossy: true,
         }
     }
 

@@ -90,7 +90,8 @@ records! {
         epoch: epoch,
         survivor: survivor_replica_id,
         lost: lost_broker_ids,
-        log_end_offset: log_end_offset;
+        log_end_offset: log_end_offset,
+        is_lossy: is_lossy;
         without traces
     }
     RecoveryReport as ReportRecoveryCommand {
@@ -415,6 +416,7 @@ mod tests {
                 survivor: ReplicaId(6),
                 lost: BTreeSet::from([BrokerId(1), BrokerId(2)]),
                 log_end_offset: 7,
+                is_lossy: true,
                 traces: BTreeMap::new(),
             }),
             Command::ReportRecovery(RecoveryReport {

@@ -58,7 +58,7 @@ pub(super) fn of_transaction(owner: &Owner, transaction: &Transaction) -> usize 
     let groups: usize = participants.groups.iter().map(|group| text(group)).sum();
     let awaited = transaction.awaited.len() * (4 * SMALL + TOPIC_ID);
     9 * SMALL
-        + 5 * NUMBER
+        + 6 * NUMBER
         + text(owner.name())
         + member
         + participants.partitions.len() * (3 * SMALL + TOPIC_ID)

@@ -49,11 +49,10 @@ impl Recovery {
             survivor: ReplicaId(request.replica_id),
             lost: request.lost_broker_ids.into_iter().map(BrokerId).collect(),
             log_end_offset: request.log_end_offset,
+            is_lossy: !request.is_lossless,
             traces: BTreeMap::new(),
         };
-        self.0
-            .recover(&caller, recover, request.is_lossless)
-            .await?;
+        self.0.recover(&caller, recover).await?;
         Ok(Response::new(v1::RecoverPartitionResponse {}))
     }
 }

@@ -69,6 +69,7 @@ pub(super) struct Running {
     peers: Peers,
     relay: Relay,
     member_owners: Arc<MemberOwners>,
+    coordination: Arc<Coordination>,
     clock: Arc<TrustedClock>,
     shards: Shards<GroupMachine>,
     store: Arc<Store>,
@@ -140,6 +141,7 @@ impl Running {
             ),
             point_steps: PointSteps::new(Arc::clone(&cluster)),
             relay: Relay::new(Arc::clone(&cluster), peers.clone()),
+            coordination: Arc::new(Coordination::new(Arc::clone(&cluster))),
             hosted,
             cluster,
             peers,
@@ -311,11 +313,10 @@ impl Running {
         });
         self.tasks.spawn(reconciler.run());
         self.wait_for_replicas(reconciled.clone()).await;
-        let coordination = Arc::new(Coordination::new(Arc::clone(&self.cluster)));
-        self.look_after_replicas(&health, &coordination);
+        self.look_after_replicas(&health);
         self.look_after_transactions();
-        self.look_after_share_groups(&coordination);
-        self.look_after_bucket(&health, &coordination);
+        self.look_after_share_groups();
+        self.look_after_bucket(&health);
         let compaction = Arc::new(Throttle::new(self.config.compaction.bytes_per_second));
         self.start_cleaner(Arc::clone(&compaction));
         let (controller, cluster) = (self.controller.clone(), Arc::clone(&self.cluster));
@@ -336,7 +337,7 @@ impl Running {
             relay: self.relay,
             bucket: self.bucket,
             hosted: self.hosted,
-            coordination,
+            coordination: self.coordination,
             cluster: self.cluster,
             reconciled,
             controller: self.controller,
@@ -380,6 +381,7 @@ impl Running {
     fn transaction_steps(&self) -> TransactionSteps {
         TransactionSteps {
             owners: Arc::clone(&self.member_owners),
+            coordination: Arc::clone(&self.coordination),
             partitions: self.partitions(),
             peers: self.peers.clone(),
             controller: self.controller.clone(),

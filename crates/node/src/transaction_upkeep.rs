@@ -1,5 +1,6 @@
 //! Brings the transactions of the coordinators that are led here to an end: delivers markers,
-//! aborts what has timed out, and settles parallel commits whose request is gone.
+//! aborts what has timed out or lost a part in a recovery, and settles parallel commits whose
+//! request is gone.
 //!
 //! Ages go by the monotonic clock alone, because the time that a transaction has stored is that of
 //! an earlier leader's clock, which may have been wrong. Followers keep them too, so that a change
@@ -126,15 +127,27 @@ impl TransactionUpkeep {
             Phase::Staging => age >= STAGING_GRACE,
             _ => true,
         };
-        if is_due && tracked.task.as_ref().is_none_or(AbortHandle::is_finished) {
-            let advancing =
-                Arc::clone(self).advance(coordinator.clone(), owner.clone(), transaction);
-            tracked.task = Some(tasks.spawn(advancing));
+        let is_needed = is_due || self.steps.needs_review(&transaction);
+        if !is_needed
+            || tracked
+                .task
+                .as_ref()
+                .is_some_and(|task| !task.is_finished())
+        {
+            return;
         }
+        let (this, coordinator, owner) = (Arc::clone(self), coordinator.clone(), owner.clone());
+        tracked.task = Some(tasks.spawn(async move {
+            if is_due {
+                this.advance(coordinator, owner, transaction).await;
+            } else if let Err(error) = this.steps.review(&coordinator, &owner).await {
+                debug!(%owner, %error, "a transaction cannot be reviewed now");
+            }
+        }));
     }
 
     async fn advance(
-        self: Arc<Self>,
+        &self,
         coordinator: HostedCoordinator,
         owner: Owner,
         transaction: Arc<Transaction>,

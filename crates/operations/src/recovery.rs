@@ -12,14 +12,14 @@ use highwater_cluster::{ControllerClient, Partitions, TransactionSteps};
 use highwater_config::Config;
 use highwater_consensus::ReplicaStatus;
 use highwater_controller::{
-    self as controller, Command, Feature, Partition, RecoverPartition, ReplicaAssignment, Topic,
+    self as controller, Command, Partition, RecoverPartition, ReplicaAssignment, Topic,
 };
 use highwater_machines::{self as replica, unknown_topic};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::audited;
 use highwater_partition::PartitionRole;
 use highwater_proto::election::Standing;
-use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId, TopicIdPartition};
+use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId};
 pub use remaining::RemainingReplica;
 use tracing::warn;
 pub use transactions::{Fate, InterruptedTransaction};
@@ -110,7 +110,7 @@ impl Recovery {
     }
 
     /// Recovers a partition from the local replica. Records that only the other replicas held are
-    /// lost. Unless the caller has found that it `is_lossless`, its transactions are aborted.
+    /// lost.
     ///
     /// # Errors
     /// `INVALID_REQUEST`, `POLICY_VIOLATION` if the partition has a leader or the other replicas
@@ -119,7 +119,6 @@ impl Recovery {
         &self,
         caller: &Caller,
         recover: RecoverPartition,
-        is_lossless: bool,
     ) -> Result<(), ApiError> {
         confirm(
             &self.controller,
@@ -161,10 +160,6 @@ impl Recovery {
             log_end_offset = told.log_end_offset,
             "partition recovered from one replica; records acknowledged after its log end are lost"
         );
-        if !is_lossless && image.has_feature(Feature::Transactions) {
-            let topic = topic.id;
-            (self.steps.abort_all_in(TopicIdPartition { topic, index })).await;
-        }
         if has_transactions {
             self.commit_orphans(&told).await;
         }

@@ -124,8 +124,7 @@ impl Transactions {
         }
         if results.iter().all(Result::is_ok) {
             let place = self.place_of(&owner).await?;
-            self.act(&place, &owner, Action::Enlist(name.producer, added))
-                .await?;
+            self.enlist(&place, &owner, name.producer, added).await?;
         }
         Ok(results)
     }
@@ -143,9 +142,7 @@ impl Transactions {
         let owner = self.own(caller, name.owner)?;
         let added = Participants::group(groups::allowed(caller, group, Permission::Read)?);
         let place = self.place_of(&owner).await?;
-        self.act(&place, &owner, Action::Enlist(name.producer, added))
-            .await
-            .map(drop)
+        self.enlist(&place, &owner, name.producer, added).await
     }
 
     /// As [`Groups::commit_unchecked`], but the offsets count only if the transaction commits. The
@@ -220,7 +217,7 @@ impl Transactions {
     ) -> Result<Producer, ApiError> {
         let owner = self.own(caller, name.owner)?;
         let place = self.place_of(&owner).await?;
-        let end = self.new_end(name, outcome).await?;
+        let end = self.new_end(&place, &owner, name, outcome).await?;
         self.decide(&place, &owner, end).await
     }
 
@@ -233,7 +230,32 @@ impl Transactions {
         Ok(owner)
     }
 
-    async fn new_end(&self, name: TransactionName<'_>, outcome: Outcome) -> Result<End, ApiError> {
+    async fn enlist(
+        &self,
+        place: &LocalCoordinator,
+        owner: &Owner,
+        producer: Producer,
+        added: Participants,
+    ) -> Result<(), ApiError> {
+        let enlist = Action::Enlist(producer, added, self.steps.latest_loss());
+        self.act(place, owner, enlist).await.map(drop)
+    }
+
+    /// Prepares the end of a transaction. One that must not commit any more is aborted now.
+    async fn new_end(
+        &self,
+        place: &LocalCoordinator,
+        owner: &Owner,
+        name: TransactionName<'_>,
+        outcome: Outcome,
+    ) -> Result<End, ApiError> {
+        if outcome == Outcome::Commit {
+            let reviewed = self
+                .steps
+                .review_for_commit(&place.coordinator, owner)
+                .await;
+            reviewed.map_err(|error| self.groups.coordinators.with_coordinator(place, error))?;
+        }
         let mut end = End::new(name.producer, outcome, name.protocol);
         if name.protocol == Protocol::V2 && name.producer.bumped().is_exhausted() {
             end.spare_id = Some(self.appender.producer_ids.next().await?);
@@ -299,7 +321,9 @@ async fn await_markers(place: &LocalCoordinator, owner: &Owner) {
 /// Memory of the lists in an action, for the mailbox.
 fn memory_of(action: &Action) -> usize {
     match action {
-        Action::Enlist(_, added) => added.count() * size_of::<highwater_proto::TopicIdPartition>(),
+        Action::Enlist(_, added, _) => {
+            added.count() * size_of::<highwater_proto::TopicIdPartition>()
+        }
         Action::End(end) | Action::CheckEnd(end) => end
             .offsets
             .as_ref()

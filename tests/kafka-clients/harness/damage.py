@@ -8,9 +8,9 @@ from harness.brokers import Highwater, binary
 from harness.processes import TIMEOUT_S, attempt, require, run
 
 
-def committed(broker: Highwater) -> list[str]:
+def committed(broker: Highwater, topic: str = "t") -> list[str]:
     require("kcat")
-    return run("kcat", "-b", broker.bootstrap, "-m", TIMEOUT_S, "-C", "-e", "-t", "t").split()
+    return run("kcat", "-b", broker.bootstrap, "-m", TIMEOUT_S, "-C", "-e", "-t", topic).split()
 
 
 def repair(folder: Path, *more: str) -> str:

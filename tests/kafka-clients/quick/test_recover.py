@@ -1,9 +1,7 @@
 """What `cluster recover` keeps of replicas that are behind, or need a `repair`."""
 
-import os
 import re
 import shutil
-import subprocess
 from contextlib import closing, nullcontext, suppress
 from functools import partial
 from pathlib import Path
@@ -11,7 +9,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
-from harness.brokers import Highwater, binary
+from harness.brokers import Highwater
 from harness.damage import (
     are_zeros_noticed,
     committed,
@@ -38,12 +36,6 @@ def told(cluster: Highwater, command: str, pattern: str) -> str:
         return re.search(pattern, result.stdout + result.stderr)
 
     return wait_for(f"{pattern} from {command}", find)[0]
-
-
-def read_until(terminal: int, wanted: bytes) -> None:
-    shown = b""
-    while wanted not in shown:
-        shown += os.read(terminal, 4096)
 
 
 def lose_disks(cluster: Highwater, folder: Path, *brokers: int) -> None:
@@ -184,38 +176,35 @@ def test_an_aborted_transaction_is_not_committed_with_the_next_one(
         assert committed(cluster) == (["next", "last"] if next_one == "begins later" else ["last"])
 
 
-def test_a_coordinator_that_cannot_abort_is_named_before_the_recovery(tmp_path: Path) -> None:
-    with Highwater(tmp_path, 3, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
+def test_a_coordinator_that_was_away_aborts_what_the_recovery_has_cut(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 5, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
         cluster.cli("topic create t -r 3")
-        cluster.cli("group seek g --to start --topics t")
-        cluster.cli("cluster health --wait")
+        cluster.cli("cluster move t 0 --to 3,4,2 --wait")
+        settings = {"bootstrap.servers": cluster.bootstrap, "transaction.timeout.ms": 600_000}
+        cut, whole = (Producer({**settings, "transactional.id": it}) for it in ("cut", "whole"))
+        for producer in (cut, whole):
+            producer.init_transactions(TIMEOUT_S)
+            producer.begin_transaction()
+        cluster.cli("topic create other -r 1")
+        cluster.cli("cluster move other 0 --to 1 --wait")
+        cluster.cli("cluster move __consumer_groups 0 --to 5,1,3 --wait")
         cluster.stop(2)
-        cluster.stop(3)
-        told(cluster, "cluster recover t --dry-run", "cannot abort the transactions of 1 partition")
-        whole = told(cluster, "cluster recover --dry-run", r"(?s).*__consumer_groups +0 .*")
-        assert "cannot abort" not in whole
-
-
-def test_a_coordinator_that_is_lost_at_the_question_stops_the_recovery(tmp_path: Path) -> None:
-    with Highwater(tmp_path, 4, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
-        cluster.cli("topic create t -r 3")
-        cluster.cli("group seek g --to start --topics t")
-        cluster.cli("cluster move t 0 --to 1,3,4 --wait")
-        cluster.cli("cluster move __consumer_groups 0 --to 1,2,3 --wait")
+        for producer, topic in ((cut, "t"), (cut, "other"), (whole, "other")):
+            producer.produce(topic, b"cut" if producer is cut else b"whole")
+            assert producer.flush(TIMEOUT_S) == 0
+        cluster.stop(5)
         lose_disks(cluster, tmp_path, 3, 4)
-        told(cluster, "cluster recover --dry-run", r"^(?s:(?!.*__consumer_groups).*)\nt +0")
-        keyboard, terminal = os.openpty()
-        command = [str(binary("highwater")), "-b", cluster.grpc, "cluster", "recover", "t"]
-        with subprocess.Popen(command, stdin=terminal, stdout=terminal, stderr=terminal) as asking:
-            os.close(terminal)
-            read_until(keyboard, b"[y/N]")
-            cluster.stop(2)
-            cluster.stop(3)
-            told(cluster, "cluster recover t --dry-run", "cannot abort")
-            os.write(keyboard, b"y\n")
-            read_until(keyboard, b"nothing was done")
-        os.close(keyboard)
-        assert asking.returncode == 1
+        cluster.start(2)
+        told(cluster, "cluster recover t --dry-run", r"t +0 +3,4,2")
+        cluster.cli("cluster recover t --yes")
+        cluster.start(5)
+
+        with pytest.raises(KafkaException, match="FENCED"):
+            cut.commit_transaction(TIMEOUT_S)
+        whole.produce("t", b"whole")
+        whole.commit_transaction(TIMEOUT_S)
+        for topic in ("t", "other"):
+            assert wait_for("its records", partial(committed, cluster, topic)) == ["whole"]
 
 
 @pytest.mark.parametrize("is_committed", [False, True])

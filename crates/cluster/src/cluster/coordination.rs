@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use highwater_controller::{ClusterImage, ClusterView, Partition, Topic};
+use highwater_coordinator::transaction::Losses;
 use highwater_coordinator::{Catalog, CatalogTopic};
-use highwater_proto::PartitionIndex;
+use highwater_proto::TopicIdPartition;
 use tokio::time::Instant;
 
 /// See the module's documentation.
@@ -73,6 +74,7 @@ fn catalog_of(image: &ClusterImage) -> Catalog {
     Catalog::new(image.version(), image.client_topics().map(topic))
         .with_owners(owners.collect())
         .with_logs(logs.collect())
+        .with_losses(losses_of(image))
         .with_mixing(image.has_feature(highwater_controller::Feature::MixedGroups))
 }
 
@@ -85,27 +87,16 @@ fn log_of(image: &ClusterImage, topic: &Topic, partition: &Partition) -> u64 {
     runs.fold(partition.group.0, u64::wrapping_add)
 }
 
-/// Which of `count` coordinators owns the group. The result never changes, because `count` is
-/// fixed.
-pub fn coordinator_of(group: &str, count: usize) -> PartitionIndex {
-    let count = u32::try_from(count).unwrap_or(u32::MAX).max(1);
-    PartitionIndex(crc_fast::crc32_iscsi(group.as_bytes()) % count)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_group_is_where_it_always_was() {
-        // Committed offsets are found by these: they must never change.
-        let found: Vec<_> = ["", "a", "billing", "zz"]
-            .map(|group| coordinator_of(group, 4).0)
-            .into();
-        assert_eq!(found, [0, 0, 0, 2]);
-        let spread: std::collections::BTreeSet<_> = (0..100)
-            .map(|number| coordinator_of(&format!("group-{number}"), 4).0)
-            .collect();
-        assert_eq!(spread.len(), 4);
-    }
+/// The number of a loss is the Raft group that its recovery made: those only rise.
+fn losses_of(image: &ClusterImage) -> Losses {
+    let partitions = image.client_topics().flat_map(|topic| {
+        topic.numbered().filter_map(|(index, partition)| {
+            let topic = topic.id;
+            Some((TopicIdPartition { topic, index }, partition.last_loss?.0))
+        })
+    });
+    let coordinators = image.coordinators().into_iter();
+    let coordinators = coordinators.flat_map(|topic| &topic.partitions);
+    let coordinators = coordinators.map(|it| it.last_loss.map_or(0, |group| group.0));
+    Losses::new(partitions.collect(), coordinators.collect())
 }

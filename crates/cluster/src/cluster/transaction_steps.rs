@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_access::Principal;
 use highwater_consensus::machine::Refusal;
+use highwater_coordinator::coordinator_of;
 use highwater_coordinator::transaction::{self, Answer, Owner, Participants, Protocol};
 use highwater_machines::HostedPartition;
 use highwater_net::ConnectionInfo;
@@ -22,7 +23,7 @@ use wire::transaction_service_server::TransactionService;
 
 use super::transaction_commands::{COMMAND_BYTES, STEP_LIMIT, ask_about_transaction};
 use super::watermarks::check_sender;
-use super::{ControllerClient, MemberOwners, Partitions, coordinator_of};
+use super::{ControllerClient, Coordination, MemberOwners, Partitions};
 use crate::api_error;
 use crate::peer::Peers;
 
@@ -33,6 +34,7 @@ pub struct TransactionSteps {
     pub peers: Peers,
     pub controller: ControllerClient,
     pub owners: Arc<MemberOwners>,
+    pub coordination: Arc<Coordination>,
 }
 
 impl TransactionSteps {
@@ -126,11 +128,6 @@ impl TransactionSteps {
             return at_partition(partition, command).await;
         }
         let coordinator = hosted.coordinator(target.index).ok_or_else(no_leader)?;
-        if let Step::AbortAllIn(recovered) = step {
-            let recovered = decode_partition(Some(recovered)).map_err(malformed)?;
-            self.abort_all_here(coordinator, recovered).await?;
-            return Ok(Taken::default());
-        }
         if let Step::Enlist(enlist) = &step
             && let Some(member) = &enlist.member
             && !enlist.principal.is_empty()
@@ -138,8 +135,8 @@ impl TransactionSteps {
             self.owners
                 .check_principal(&enlist.principal, &enlist.name, &member.member_id)?;
         }
-        let bytes = step.encoded_len();
-        let command = transaction::wire::decode_step(step).map_err(malformed)?;
+        let (bytes, latest_loss) = (step.encoded_len(), self.latest_loss());
+        let command = transaction::wire::decode_step(step, latest_loss).map_err(malformed)?;
         Ok(
             match ask_about_transaction(coordinator, command, bytes, None).await? {
                 Answer::Number(number) => Taken {

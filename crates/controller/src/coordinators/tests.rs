@@ -222,6 +222,7 @@ fn a_coordinator_that_began_again_gets_its_replicas_by_itself_from_brokers_that_
         survivor: survivor.unwrap().id,
         lost: gone.into(),
         log_end_offset: 0,
+        is_lossy: true,
         traces: gone
             .map(|id| (id, Trace::Silent(Duration::from_secs(60))))
             .into(),
@@ -317,6 +318,7 @@ fn a_coordinator_of_which_nothing_is_left_begins_anew_on_a_broker_that_stays() {
             survivor: survivor.id,
             lost: others.filter(|id| *id != survivor.broker).collect(),
             log_end_offset: 0,
+            is_lossy: true,
             traces: BTreeMap::new(),
         })
     };

@@ -78,7 +78,11 @@ impl ClusterImage {
                 group,
                 survivor,
                 recovery,
-            } => self.recover_partition(*topic_id, *partition, *group, *survivor, recovery)?,
+                is_lossy,
+            } => {
+                let place = (*topic_id, *partition);
+                self.recover_partition(place, *group, *survivor, recovery, *is_lossy)?;
+            }
             Event::RecoveryReported {
                 topic_id,
                 partition,

@@ -19,11 +19,11 @@ impl ClusterImage {
 
     pub(super) fn recover_partition(
         &mut self,
-        topic_id: TopicId,
-        index: PartitionIndex,
+        (topic_id, index): (TopicId, PartitionIndex),
         group: GroupId,
         survivor: ReplicaId,
         recovery: &Recovery,
+        is_lossy: bool,
     ) -> Result<(), String> {
         let partition = self.partition(topic_id, index);
         let mut replicas = partition.iter().flat_map(|at| &at.replicas);
@@ -49,6 +49,9 @@ impl ClusterImage {
             partition.lost.clear();
             partition.reassignment = None;
             partition.recovery = Some(recovery.clone());
+            if is_lossy {
+                partition.last_loss = Some(group);
+            }
         })
     }
 

@@ -137,6 +137,7 @@ impl ControllerMachine {
                 log_end_offset: command.log_end_offset,
                 has_begun: false,
             },
+            is_lossy: command.is_lossy,
         });
         Ok(propose(&events, Response::Done))
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use highwater_consensus::machine::Timestamp;
 use highwater_proto::ProducerId;
-use highwater_proto::transaction::{Marker, Outcome, Producer};
+use highwater_proto::transaction::{Marker, Outcome};
 
 use super::{CoordinatorMachine, Decided, answer_now};
 use crate::command::{Commit, Response};
@@ -14,8 +14,7 @@ use crate::event::{self, Event};
 use crate::group::Kind;
 use crate::transaction::table::{Change, Staged};
 use crate::transaction::{
-    self, Action, Answer, Command, End, Init, OffsetsToStage, Owner, Participants, Phase, Remnant,
-    Transaction,
+    self, Action, Answer, Command, End, Init, OffsetsToStage, Owner, Phase, Remnant, Transaction,
 };
 use crate::{Error, commit};
 
@@ -106,8 +105,9 @@ impl CoordinatorMachine {
             self.check_membership(owner)?;
         }
         let before = match (self.transaction(owner), &action) {
-            (Some(before), Action::Enlist(producer, asked)) => {
-                return self.enlist(owner, before, *producer, asked, now_ms);
+            (Some(before), Action::Enlist(producer, asked, latest_loss)) => {
+                let addition = before.enlist(*producer, asked, *latest_loss, now_ms)?;
+                return self.enlist(owner, before, addition);
             }
             (Some(before), Action::Verify(producer, asked)) => {
                 return Ok((before.verify(*producer, asked)?, Vec::new()));
@@ -131,6 +131,7 @@ impl CoordinatorMachine {
                 next.abort(now_ms);
                 Answer::Done
             }
+            (Action::Review(losses), Phase::Ongoing) => next.review(&losses, now_ms),
             (Action::Settle(number, outcome), Phase::Staging) if number == before.number => {
                 if let Owner::Member { group, .. } = owner {
                     events.push(Change::StagingEnded(before.marker(outcome), now_ms).of(group));
@@ -158,11 +159,8 @@ impl CoordinatorMachine {
         &self,
         owner: &Owner,
         before: &Transaction,
-        producer: Producer,
-        asked: &Participants,
-        now_ms: i64,
+        addition: Transaction,
     ) -> Result<Verdict, Error> {
-        let addition = before.enlist(producer, asked, now_ms)?;
         let added = addition.participants.count();
         self.check_participants(before, before.participants.count() + added)?;
         let event = (added > 0 || before.phase != Phase::Ongoing).then(|| set(owner, addition));

@@ -8,8 +8,8 @@ use highwater_testscript as script;
 
 use super::stage::Coordinator;
 use crate::transaction::{
-    Action, Answer, Command, End, Init, OffsetsToStage, Owner, Participants, Protocol, Remnant,
-    Traced,
+    Action, Answer, Command, End, Init, Losses, OffsetsToStage, Owner, Participants, Protocol,
+    Remnant, Traced,
 };
 use crate::{Commit, CommitItem, Epoch, Limits, Response};
 
@@ -65,6 +65,7 @@ impl script::Stage for TransactionStage {
 impl TransactionStage {
     fn parse(&self, line: &Line<'_>) -> Option<Command> {
         let word = |at| line.argument(at).unwrap();
+        let loss = number(line, "loss", 0);
         let (spare_id, number) = (
             ProducerId(number(line, "spare", 1).cast_signed()),
             number(line, "number", 0),
@@ -91,7 +92,8 @@ impl TransactionStage {
                 is_native: line.arguments.contains(&"native"),
                 spare_id,
             })),
-            "enlist" => act(Action::Enlist(producer(word(1)), participants())),
+            "enlist" => act(Action::Enlist(producer(word(1)), participants(), loss)),
+            "review" => act(Action::Review(self.losses(line, loss).into())),
             "verify" => act(Action::Verify(producer(word(1)), participants())),
             "end1" => act(Action::End(end(Protocol::V1))),
             "end2" => act(Action::End(end(Protocol::V2))),
@@ -129,6 +131,14 @@ impl TransactionStage {
             "show" => Command::List,
             _ => return None,
         })
+    }
+
+    /// A loss in `lost=t:0`, or in `coordinator=1` of two.
+    fn losses(&self, line: &Line<'_>, loss: u64) -> Losses {
+        let partitions = self.partitions(line, "lost").map(|one| (one, loss));
+        let hit = number(line, "coordinator", u64::MAX);
+        let coordinators = (0..2).map(|index| if index == hit { loss } else { 0 });
+        Losses::new(partitions.collect(), coordinators.collect())
     }
 
     /// Records with `in=t:0`, otherwise staged offsets.

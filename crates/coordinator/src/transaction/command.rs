@@ -7,7 +7,7 @@ use highwater_consensus::machine::Timestamp;
 use highwater_proto::transaction::{Marker, Outcome, Producer};
 use highwater_proto::{ProducerId, Sequence, TopicIdPartition};
 
-use super::{Owner, Participants, Remnant, Traced, Transaction};
+use super::{Losses, Owner, Participants, Remnant, Traced, Transaction};
 use crate::command::{Commit, KafkaCommit};
 
 /// A request about transactions.
@@ -48,8 +48,9 @@ pub enum Command {
 pub enum Action {
     /// Initialize a producer, and fence the owner's previous one.
     Init(Init),
-    /// Add participants, and begin the transaction if none is open.
-    Enlist(Producer, Participants),
+    /// Add participants, and begin the transaction if none is open. With the number of the
+    /// [latest](Losses::latest) loss.
+    Enlist(Producer, Participants, u64),
     /// Check that participants were added.
     Verify(Producer, Participants),
     /// Commit or abort.
@@ -59,6 +60,8 @@ pub enum Action {
     CheckEnd(End),
     /// Abort the transaction with this number if it is open, and end its epoch.
     Abort(u64),
+    /// Abort the open transaction if one of these losses has hit it, or else note that none has.
+    Review(Arc<Losses>),
     /// Decide the parallel commit with this number.
     Settle(u64, Outcome),
     /// All participants of the transaction with this number have their marker.

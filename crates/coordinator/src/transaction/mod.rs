@@ -26,6 +26,7 @@
 //! Not supported: taking part in an external two-phase commit (KIP-939).
 
 mod command;
+mod losses;
 mod published;
 mod record;
 mod remnant;
@@ -34,6 +35,7 @@ pub(crate) mod table;
 pub mod wire;
 
 pub use command::{Action, Answer, Command, End, Init, OffsetsToStage, Protocol};
+pub use losses::Losses;
 pub use published::{PublishedTransactions, Staging};
 pub use record::{Owner, Participants, Phase, Transaction};
 pub use remnant::{Remnant, Traced};

@@ -75,6 +75,8 @@ pub struct Transaction {
     /// When the transaction began or, if none is unfinished, when the owner became idle, in
     /// milliseconds since the Unix epoch.
     pub since_ms: i64,
+    /// No [loss](super::Losses) up to this number has hit the open transaction.
+    pub known_loss: u64,
 }
 
 impl Owner {

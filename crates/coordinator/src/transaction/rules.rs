@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use highwater_proto::transaction::{Outcome, Producer};
 use highwater_proto::{ProducerId, Reason};
 
-use super::{Answer, End, Init, Participants, Phase, Protocol, Transaction};
+use super::{Answer, End, Init, Losses, Participants, Phase, Protocol, Transaction};
 
 /// Why a step of a transaction is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,8 +24,8 @@ pub enum Error {
     Fenced,
     /// The epoch ended with an abort.
     #[error(
-        "the transaction was aborted, because of its timeout, by an operator, or when its member \
-         left the group: run it again"
+        "the transaction was aborted, because of its timeout, by an operator or a recovery, or \
+         when its member left the group: run it again"
     )]
     Aborted,
     /// The previous transaction is not complete.
@@ -109,6 +109,7 @@ impl Transaction {
         &self,
         producer: Producer,
         asked: &Participants,
+        latest_loss: u64,
         now_ms: i64,
     ) -> Result<Self, Error> {
         self.check(producer)?;
@@ -121,6 +122,9 @@ impl Transaction {
             awaited: BTreeMap::new(),
             ..*self
         };
+        if self.phase != Phase::Ongoing {
+            addition.known_loss = latest_loss.max(self.known_loss);
+        }
         addition.begin(now_ms);
         Ok(addition)
     }
@@ -175,6 +179,17 @@ impl Transaction {
         self.begin(now_ms);
         self.close(Protocol::V2);
         self.decide(Outcome::Abort, now_ms);
+    }
+
+    /// Aborts the open transaction if a recovery may have lost a part of it: its commit would
+    /// succeed without that part.
+    pub(crate) fn review(&mut self, losses: &Losses, now_ms: i64) -> Answer {
+        if losses.hit(&self.participants, self.known_loss) {
+            self.abort(now_ms);
+            return Answer::Done;
+        }
+        self.known_loss = losses.latest().max(self.known_loss);
+        Answer::Unchanged
     }
 
     /// Ends the producer id, because an unknown number of its epochs and transactions were lost.

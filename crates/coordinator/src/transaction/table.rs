@@ -208,7 +208,9 @@ pub(crate) fn updated(
 ) -> Option<Arc<Transaction>> {
     match (old, new?) {
         (Some(mut old), new) if (old.phase, new.phase) == (Phase::Ongoing, Phase::Ongoing) => {
-            let Participants { partitions, groups } = &mut Arc::make_mut(&mut old).participants;
+            let merged = Arc::make_mut(&mut old);
+            merged.known_loss = new.known_loss;
+            let Participants { partitions, groups } = &mut merged.participants;
             partitions.extend(&new.participants.partitions);
             groups.extend(new.participants.groups.iter().cloned());
             Some(old)

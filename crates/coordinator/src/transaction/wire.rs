@@ -106,22 +106,20 @@ fn decode_remnant(remnant: wire::TransactionRemnant) -> Result<Remnant, String> 
     })
 }
 
-/// Decodes a step into a command.
+/// Decodes a step into a command, for a broker that knows of this [latest](super::Losses::latest)
+/// loss.
 ///
 /// # Errors
 /// What is wrong with the step.
-pub fn decode_step(step: Step) -> Result<Command, String> {
+pub fn decode_step(step: Step, latest_loss: u64) -> Result<Command, String> {
     Ok(match step {
         Step::Enlist(step) => {
-            let action = if step.verify_only {
-                Action::Verify
-            } else {
-                Action::Enlist
+            let producer = Producer::decode(step.producer)?;
+            let participants = decode_participants(step.participants)?;
+            let action = match step.verify_only {
+                true => Action::Verify(producer, participants),
+                false => Action::Enlist(producer, participants, latest_loss),
             };
-            let action = action(
-                Producer::decode(step.producer)?,
-                decode_participants(step.participants)?,
-            );
             Command::Act(decode_owner(&step.name, step.member), action)
         }
         Step::StageOffsets(step) => {
@@ -159,7 +157,7 @@ pub fn decode_step(step: Step) -> Result<Command, String> {
             let remnants = step.remnants.into_iter().map(decode_remnant);
             Command::Trace(remnants.collect::<Result<_, String>>()?)
         }
-        Step::EndInPartition(_) | Step::Probe(_) | Step::AbortAllIn(_) => {
+        Step::EndInPartition(_) | Step::Probe(_) => {
             return Err("the step is no command of a coordinator".to_owned());
         }
     })
@@ -241,6 +239,7 @@ fn encode_transaction(transaction: &Transaction) -> wire::CoordinatedTransaction
         participants: Some(encode_participants(&transaction.participants)),
         awaited: awaited.collect(),
         since_ms: transaction.since_ms,
+        known_loss: transaction.known_loss,
     }
 }
 
@@ -264,6 +263,7 @@ fn decode_transaction(wire: wire::CoordinatedTransaction) -> Result<Transaction,
         participants: decode_participants(wire.participants)?,
         awaited: awaited.collect::<Result<_, String>>()?,
         since_ms: wire.since_ms,
+        known_loss: wire.known_loss,
     })
 }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cluster::Coordination;
 use highwater_cluster::peer::Throttle;
 use highwater_net::health::Health;
 use highwater_proto::BrokerId;
@@ -22,11 +21,7 @@ use crate::transaction_upkeep::TransactionUpkeep;
 use crate::{auth_comparison, balancing, group_upkeep, note_removal, remote, strangers, upkeep};
 
 impl Running {
-    pub(super) fn look_after_replicas(
-        &self,
-        health: &Arc<Health>,
-        coordination: &Arc<Coordination>,
-    ) {
+    pub(super) fn look_after_replicas(&self, health: &Arc<Health>) {
         let handovers = Handovers {
             shards: self.shards.clone(),
             cluster: Arc::clone(&self.cluster),
@@ -40,7 +35,7 @@ impl Running {
         self.tasks.spawn(group_upkeep::run(
             self.controller.live_config().clone(),
             Arc::clone(&self.hosted),
-            Arc::clone(coordination),
+            Arc::clone(&self.coordination),
             self.expiry(),
         ));
         let reassigner = Reassigner {
@@ -107,8 +102,8 @@ impl Running {
             .spawn(upkeep.clean_up(self.config.transactions.id_expiration_ms));
     }
 
-    pub(super) fn look_after_share_groups(&self, coordination: &Arc<Coordination>) {
-        let controls = QueueControls::new(self.queue_leaders(), Arc::clone(coordination));
+    pub(super) fn look_after_share_groups(&self) {
+        let controls = QueueControls::new(self.queue_leaders(), Arc::clone(&self.coordination));
         self.tasks.spawn(controls.run());
     }
 
@@ -159,7 +154,7 @@ impl Running {
         self.tasks.spawn_until(|stop| timekeeping.run(stop));
     }
 
-    pub(super) fn look_after_bucket(&self, health: &Arc<Health>, coordination: &Arc<Coordination>) {
+    pub(super) fn look_after_bucket(&self, health: &Arc<Health>) {
         let remote = remote::Parts {
             config: Arc::clone(&self.config),
             bucket: self.bucket.clone(),
@@ -170,7 +165,7 @@ impl Running {
             peers: self.peers.clone(),
             health: Arc::clone(health),
             metrics: self.remote_metrics.clone(),
-            coordination: Arc::clone(coordination),
+            coordination: Arc::clone(&self.coordination),
             transactions: self.transaction_steps(),
             point_steps: self.point_steps.clone(),
             standing: tokio::sync::watch::Sender::new(remote::Standing::Unbound),

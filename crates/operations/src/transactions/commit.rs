@@ -74,7 +74,7 @@ impl Transactions {
     ) -> Result<Option<Committed>, ApiError> {
         let owner = self.own(caller, name.owner)?;
         let place = self.place_of(&owner).await?;
-        let mut end = self.new_end(name, Outcome::Commit).await?;
+        let mut end = self.new_end(&place, &owner, name, Outcome::Commit).await?;
         let writes = async {
             let staged = self.add_offsets(caller, &owner, offsets, &mut end).await?;
             let batches = self.add_batches(caller, name, last.batches, last.ownership, &mut end)?;
@@ -115,8 +115,7 @@ impl Transactions {
             let added = Participants::group(Arc::clone(&group));
             let step = transaction::wire::stage_offsets_step(name.producer.id, number, offsets);
             let staging = async {
-                self.act(&place, &owner, Action::Enlist(name.producer, added))
-                    .await?;
+                self.enlist(&place, &owner, name.producer, added).await?;
                 let audit = is_outside.then(|| audit_commit(caller, &group));
                 audited(audit, self.steps.at_coordinator(&group, step)).await
             };

@@ -178,6 +178,7 @@ impl World {
             survivor: best.replica,
             lost: silent.keys().copied().collect(),
             log_end_offset: end.0,
+            is_lossy: true,
             traces: (silent
                 .into_iter()
                 .map(|(id, silence)| (id, Trace::Silent(silence))))

@@ -114,6 +114,7 @@ impl Client {
                 .number(Action::Enlist(
                     end.producer,
                     Participants::partition(partition),
+                    0,
                 ))
                 .await?;
             self.link
@@ -133,7 +134,7 @@ impl Client {
             groups: [GROUP.into()].into(),
             ..Participants::default()
         };
-        let number = self.number(Action::Enlist(producer, group)).await?;
+        let number = self.number(Action::Enlist(producer, group, 0)).await?;
         self.known.borrow_mut().with_offset.insert(id);
         let item = CommitItem {
             partition: partition(u32::try_from(id).ok()?),

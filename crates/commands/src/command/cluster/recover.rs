@@ -9,11 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use highwater_client::election::{Election, Outlook};
+use highwater_client::election::Outlook;
 use highwater_client::question::stuck;
 use highwater_client::{
     Admin, GROUPS_TOPIC, Moves, OfflinePartition, Reason, RemainingReplica, SilentBroker,
-    TopicPartition,
 };
 use highwater_terminal::{Table, counted};
 use serde::Serialize;
@@ -21,9 +20,7 @@ use serde::Serialize;
 use self::advice::{check_chosen, left_out, nothing_left, origin_note, repair_note, repair_steps};
 use self::groups::{older_offsets, skipped_records, undone};
 use self::survivors::Survivors;
-use self::transactions::{
-    TransactionRow, await_coordinators, check_coordinators, interrupted, unaborted,
-};
+use self::transactions::{TransactionRow, interrupted};
 use super::survey::elections;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
@@ -133,11 +130,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let admin = context.connect(WHAT).await?.admin();
     let lost = verified_plan(&admin, &options, context).await?;
     check_chosen(&options.keep, &lost)?;
-    let elections = match options.dry_run {
-        true => elections(&admin).await,
-        false => await_coordinators(&admin, &lost).await,
-    };
-    let others = stuck_otherwise(elections.clone(), &options.topics, &lost);
+    let others = stuck_otherwise(&admin, &options.topics, &lost).await;
     if lost.is_empty() && others.is_none() {
         context.note(
             "every partition has a leader, or enough replicas to elect one. For other problems, \
@@ -147,7 +140,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     tell(others, context);
     let are_coordinators_up = !lost.iter().any(is_coordinator);
     if options.dry_run || lost.is_empty() {
-        warn(&admin, &lost, &elections, are_coordinators_up, context).await;
+        warn(&admin, &lost, are_coordinators_up, context).await;
         return answer(&lost, context);
     }
     let (mendable, hopeless): (Vec<_>, Vec<_>) =
@@ -157,9 +150,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
     if !mendable.is_empty() {
         context.note(&table(&mendable));
-        warn(&admin, &mendable, &elections, are_coordinators_up, context).await;
+        warn(&admin, &mendable, are_coordinators_up, context).await;
         options.consent.insist(WHAT, &question(&mendable))?;
-        check_coordinators(&admin, &mendable, &elections).await?;
     }
     let recovered = recover(&admin, mendable, context).await;
     restore_replicas(&admin, &recovered, context).await;
@@ -173,7 +165,6 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 async fn warn(
     admin: &Admin,
     lost: &[OfflinePartition],
-    elections: &BTreeMap<TopicPartition, Election>,
     are_coordinators_up: bool,
     context: &CommandContext,
 ) {
@@ -184,7 +175,6 @@ async fn warn(
     );
     tell(undone(lost), context);
     tell(interrupted(lost), context);
-    tell(unaborted(lost, elections), context);
     tell(left_out(lost), context);
     tell(lost.iter().filter_map(origin_note), context);
     tell(lost.iter().filter_map(repair_note), context);
@@ -212,11 +202,12 @@ async fn verified_plan(
 }
 
 /// Names the partitions that get no leader and that a recovery does not help.
-fn stuck_otherwise(
-    mut elections: BTreeMap<TopicPartition, Election>,
+async fn stuck_otherwise(
+    admin: &Admin,
     topics: &[String],
     lost: &[OfflinePartition],
 ) -> Option<String> {
+    let mut elections = elections(admin).await;
     let lost: BTreeSet<_> = lost.iter().map(|it| (&*it.topic, it.partition)).collect();
     elections.retain(|place, election| {
         let is_meant = topics.is_empty() || topics.iter().any(|topic| **topic == *place.topic);

@@ -40,6 +40,7 @@ fn recover(controller: &Controller, lost: &[u32]) -> RecoverPartition {
         survivor: survivor.id,
         lost: lost.iter().copied().map(BrokerId).collect(),
         log_end_offset: 70,
+        is_lossy: true,
         traces: traces(lost, &Trace::Silent(Duration::from_secs(60))),
     }
 }
@@ -75,6 +76,25 @@ fn it_is_another_group_and_the_others_belong_to_nothing() {
     controller.done(Command::CreateTopic(new_topic("b", 2)));
     let other = controller.image().partition(topic_id(2), PartitionIndex(0));
     assert!(other.unwrap().group > after.group);
+}
+
+#[test]
+fn a_partition_keeps_the_group_of_its_last_loss() {
+    for is_lossy in [false, true] {
+        let mut controller = with_topic(3);
+        controller.done(Command::RecoverPartition(RecoverPartition {
+            is_lossy,
+            ..recover(&controller, &[2, 3])
+        }));
+        let loss = is_lossy.then_some(only(&controller).group);
+        assert_eq!(only(&controller).last_loss, loss);
+        controller.done(report(&controller));
+        controller.done(Command::RecoverPartition(RecoverPartition {
+            is_lossy: false,
+            ..recover(&controller, &[])
+        }));
+        assert_eq!(only(&controller).last_loss, loss);
+    }
 }
 
 #[test]

@@ -1,0 +1,67 @@
+//! Keeps a transaction from committing if a recovery may have lost a part of it.
+
+use std::sync::Arc;
+
+use highwater_coordinator::transaction::{Action, Answer, Command, Owner, Phase, Transaction};
+use highwater_machines::HostedCoordinator;
+use highwater_proto::ApiError;
+use tracing::warn;
+
+use super::{TransactionSteps, ask_about_transaction};
+
+/// In less time no partition loses its majority and is recovered.
+const OUTAGE_MS: u64 = 2_000;
+
+impl TransactionSteps {
+    /// The number of the latest loss that this broker knows of.
+    pub fn latest_loss(&self) -> u64 {
+        self.coordination.catalog().losses().latest()
+    }
+
+    /// Whether a transaction is undecided, and older than that loss.
+    pub fn needs_review(&self, transaction: &Transaction) -> bool {
+        transaction.phase == Phase::Ongoing && transaction.known_loss < self.latest_loss()
+    }
+
+    /// Aborts an owner's undecided transaction if a loss has hit it.
+    ///
+    /// # Errors
+    /// Why the coordinator does not answer.
+    pub async fn review(
+        &self,
+        coordinator: &HostedCoordinator,
+        owner: &Owner,
+    ) -> Result<(), ApiError> {
+        let losses = Arc::clone(self.coordination.catalog().losses());
+        let review = Command::Act(owner.clone(), Action::Review(losses));
+        if ask_about_transaction(coordinator, review, 0, None).await? == Answer::Done {
+            warn!(%owner, "aborted a transaction of which a recovery may have lost a part");
+        }
+        Ok(())
+    }
+
+    /// The same before a commit. A transaction that is old enough to have seen a recovery first
+    /// waits briefly for the newest metadata: this broker may have been frozen or cut off.
+    ///
+    /// # Errors
+    /// As [`review`](Self::review).
+    pub async fn review_for_commit(
+        &self,
+        coordinator: &HostedCoordinator,
+        owner: &Owner,
+    ) -> Result<(), ApiError> {
+        let open = coordinator.view.transactions.of(owner);
+        let Some(open) = open.filter(|it| it.phase == Phase::Ongoing) else {
+            return Ok(());
+        };
+        let now = self.peers.clock().now();
+        // The clock of an earlier leader may have been ahead.
+        if now.is_none_or(|now| now.0.abs_diff(open.since_ms) >= OUTAGE_MS) {
+            self.controller.catch_up().await;
+        }
+        match self.needs_review(&open) {
+            true => self.review(coordinator, owner).await,
+            false => Ok(()),
+        }
+    }
+}
