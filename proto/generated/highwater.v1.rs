@@ -5090,6 +5090,9 @@ pub struct ReplicaDescription {
     /// still below it may miss deletes. 0: none has expired.
     #[prost(uint64, tag = "9")]
     pub deletes_expired_below: u64,
+    /// Where an open transaction holds back readers of committed records. Absent: none does.
+    #[prost(uint64, optional, tag = "10")]
+    pub last_stable_offset: ::core::option::Option<u64>,
 }
 /// How far a replica is compacted, as of the cleaner's last look at it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

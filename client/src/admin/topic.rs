@@ -109,6 +109,8 @@ pub struct ReplicaDescription {
     pub compaction: Option<CompactionStatus>,
     /// Compaction may have removed the tombstones below this offset. 0 from a broker of 0.1.1.
     pub deletes_expired_below: Offset,
+    /// Where an open transaction holds back readers of committed records. `None` if none does.
+    pub last_stable_offset: Option<Offset>,
 }
 
 /// The part that a replica has in its partition.
@@ -330,6 +332,7 @@ fn replica(replica: v1::ReplicaDescription) -> ReplicaDescription {
         newest_timestamp_ms: replica.newest_timestamp_ms,
         leaderless_for: replica.leaderless_ms.map(Duration::from_millis),
         deletes_expired_below: Offset(replica.deletes_expired_below),
+        last_stable_offset: replica.last_stable_offset.map(Offset),
         compaction: replica.compaction.map(|status| CompactionStatus {
             code: status.code,
             message: status.message,

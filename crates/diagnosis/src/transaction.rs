@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use highwater_client::{TransactionDescription, TransactionState};
+use highwater_client::{PartitionDescription, TransactionDescription, TransactionState};
 
 use crate::age::span_of;
 use crate::cause::{Cause, Verdict};
 use crate::facts::PartitionFacts;
 
 /// Younger transactions are ordinary traffic.
-const NOTICEABLE_AGE: Duration = Duration::from_secs(2);
+pub(crate) const NOTICEABLE_AGE: Duration = Duration::from_secs(2);
 
 /// The oldest of `open` that has held back a partition for a noticeable time.
 pub(crate) fn oldest_in(
@@ -26,8 +26,27 @@ pub(crate) fn oldest_in(
         .cloned()
 }
 
+/// Where a transaction that is not among `open` holds back a partition.
+pub(crate) fn unlisted_in(
+    open: &[TransactionDescription],
+    topic: &str,
+    seen: &PartitionDescription,
+) -> Option<u64> {
+    let stable = seen.replica.as_ref()?.last_stable_offset?;
+    let mut listed = open.iter().flat_map(|one| &one.partitions);
+    (!listed.any(|of| of.is(topic, seen.partition))).then_some(stable.0)
+}
+
 /// Names the transaction that holds back the partition, if there is one.
 pub(crate) fn explain(facts: &PartitionFacts) -> Option<Verdict> {
+    if let Some(offset) = facts.held_back_at {
+        let why = format!(
+            "readers of committed records wait at offset {offset} for a transaction that no \
+             coordinator names; see `highwater transaction list`. If its coordinator has lost it, \
+             it is aborted within seconds, once all partitions of __consumer_groups have a leader"
+        );
+        return Some(Verdict::new(Cause::OpenTransaction, why));
+    }
     let transaction = facts.open_transaction.as_ref()?;
     let age = transaction.age?;
     let outlook = match transaction.state {

@@ -217,6 +217,7 @@ fn replica_description(replica: LocalReplica) -> v1::ReplicaDescription {
         deletes_expired_below: replica.deletes_expired_below.0,
         finding: replica.finding.map(health_finding),
         high_watermark: replica.high_watermark.0,
+        last_stable_offset: replica.last_stable_offset.map(u64::from),
         newest_timestamp_ms: replica.newest_timestamp_ms,
         leaderless_ms: replica.leaderless_for.map(millis),
     }

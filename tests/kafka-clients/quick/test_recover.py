@@ -197,6 +197,7 @@ def test_a_coordinator_that_was_away_aborts_what_the_recovery_has_cut(tmp_path: 
         cluster.start(2)
         told(cluster, "cluster recover t --dry-run", r"t +0 +3,4,2")
         cluster.cli("cluster recover t --yes")
+        told(cluster, "topic explain other", "at offset 0 for a transaction that no coordinator")
         cluster.start(5)
 
         with pytest.raises(KafkaException, match="FENCED"):

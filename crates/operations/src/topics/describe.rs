@@ -87,6 +87,8 @@ pub struct LocalReplica {
     /// Compaction may have removed the tombstones below this offset.
     pub deletes_expired_below: Offset,
     pub high_watermark: Offset,
+    /// `None` unless it is below the high watermark.
+    pub last_stable_offset: Option<Offset>,
     pub newest_timestamp_ms: Option<i64>,
     pub leaderless_for: Option<Duration>,
 }
@@ -312,6 +314,7 @@ fn replica(
             compaction: None,
             deletes_expired_below: Offset(0),
             high_watermark: Offset(0),
+            last_stable_offset: None,
             newest_timestamp_ms: None,
             leaderless_for: None,
         };
@@ -325,7 +328,7 @@ fn replica(
         PartitionRole::Following { leader: None, .. } => ReplicaStanding::Leaderless,
         PartitionRole::Quarantined => ReplicaStanding::Failed,
     };
-    let newest = here.log.local_max_timestamp();
+    let (newest, high_watermark) = (here.log.local_max_timestamp(), here.shared.high_watermark());
     let refusal = here.shared.producer_refusal(limits);
     let finding = finding.or_else(|| health.damaged_ranges_of(LogId(id.0)));
     LocalReplica {
@@ -333,7 +336,9 @@ fn replica(
         finding: finding.or_else(|| refusal.map(too_many_producers)),
         compaction: here.shared.compaction(),
         deletes_expired_below: here.shared.delete_horizon().expired_below(),
-        high_watermark: here.shared.high_watermark(),
+        high_watermark,
+        last_stable_offset: Some(here.shared.last_stable_offset())
+            .filter(|it| *it < high_watermark),
         newest_timestamp_ms: newest.filter(|newest| *newest >= 0),
         leaderless_for: here.shared.leaderless_for(),
     }
