@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use highwater_consensus::ShardOperation;
-use highwater_coordinator::transaction::{self, Answer, Command, Remnant, Traced};
+use highwater_coordinator::transaction::{self, Answer, Command, Owner, Remnant, Traced};
 use highwater_machines::{HostedCoordinator, HostedPartition};
 use highwater_partition::{self as partition, OpenTransaction, State};
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::transaction::Marker;
 use highwater_proto::{ApiError, ProducerId, Reason, TopicIdPartition};
 use highwater_storage::RaftIndex;
 use tokio::time::{Instant, timeout};
@@ -119,28 +120,20 @@ impl TransactionSteps {
         &self,
         here: &HostedPartition,
     ) -> Option<(Vec<OpenTransaction>, Traces)> {
-        let (open, remnants): (Vec<_>, Vec<_>) =
-            remnants_in(here, false).await?.into_iter().unzip();
-        let Traces { found, failures } = self.trace(&remnants).await;
-        let mut others = Vec::new();
-        for (orphan, traced) in open.into_iter().zip(found) {
-            let Some(marker) = traced.as_ref().and_then(Traced::lost_commit) else {
-                others.push((orphan, traced));
-                continue;
-            };
+        let (lost, others) = self.lost_commits(remnants_in(here, false).await?).await;
+        for (orphan, owner, marker) in lost {
             let commit = partition::Command::CommitOrphan(orphan, marker);
             let committing = here.execute(commit, COMMAND_BYTES, Instant::now() + STEP_LIMIT);
             if let Ok(partition::Response::OrphanCommitted) = committing.await {
                 warn!(
                     partition = ?here,
-                    owner = traced.map(|traced| traced.owner.to_string()),
+                    %owner,
                     first_offset = %orphan.first_offset,
                     "committed a transaction whose marker was lost"
                 );
             }
         }
-        let (open, found) = others.into_iter().unzip();
-        Some((open, Traces { found, failures }))
+        Some(others)
     }
 
     /// The same for offsets that are staged at a coordinator.
@@ -149,25 +142,38 @@ impl TransactionSteps {
         coordinator: &HostedCoordinator,
         staged: Vec<Staged>,
     ) -> (Vec<Staged>, Traces) {
-        let remnants = Vec::from_iter(staged.iter().map(|it| Remnant::staged(it.1, it.2)));
-        let Traces { found, failures } = self.trace(&remnants).await;
-        let mut others = Vec::new();
-        for (staged, traced) in staged.into_iter().zip(found) {
-            let Some(marker) = traced.as_ref().and_then(Traced::lost_commit) else {
-                others.push((staged, traced));
-                continue;
-            };
+        let remnants =
+            (staged.into_iter()).map(|it @ (_, id, number)| (it, Remnant::staged(id, number)));
+        let (lost, others) = self.lost_commits(remnants.collect()).await;
+        for (staged, owner, marker) in lost {
             let commit = Command::EndInGroup(Arc::clone(&staged.0), marker);
             if let Ok(Answer::Done) = ask_about_transaction(coordinator, commit, 0, None).await {
                 warn!(
                     group = &*staged.0,
-                    owner = traced.map(|traced| traced.owner.to_string()),
+                    %owner,
                     "committed the staged offsets of a transaction whose marker was lost"
                 );
             }
         }
-        let (staged, found) = others.into_iter().unzip();
-        (staged, Traces { found, failures })
+        others
+    }
+
+    /// Splits what has left these remnants into commits whose marker was lost, and the others.
+    async fn lost_commits<T>(
+        &self,
+        all: Vec<(T, Remnant)>,
+    ) -> (Vec<(T, Owner, Marker)>, (Vec<T>, Traces)) {
+        let (all, remnants): (Vec<_>, Vec<_>) = all.into_iter().unzip();
+        let Traces { found, failures } = self.trace(&remnants).await;
+        let (mut lost, mut others) = (Vec::new(), Vec::new());
+        for (one, traced) in all.into_iter().zip(found) {
+            match (traced.as_ref().and_then(Traced::lost_commit), traced) {
+                (Some(marker), Some(traced)) => lost.push((one, traced.owner, marker)),
+                (_, traced) => others.push((one, traced)),
+            }
+        }
+        let (others, found) = others.into_iter().unzip();
+        (lost, (others, Traces { found, failures }))
     }
 }
 
