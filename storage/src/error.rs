@@ -141,6 +141,13 @@ impl Error {
         matches!(self, Self::NoSpace { .. } | Self::Exhausted { .. })
     }
 
+    /// Whether a directory cannot be opened because it has no whole checkpoint.
+    pub fn is_loss_of_checkpoints(&self) -> bool {
+        let is_checkpoint =
+            |path| std::path::Path::new(path).starts_with(crate::checkpoint::DIRECTORY);
+        matches!(self, Self::Corrupt { path, .. } if is_checkpoint(path))
+    }
+
     /// The error for a transient resource shortage, if `error` is one.
     pub(crate) fn of_shortage(error: &fs::Error) -> Option<Self> {
         let reason = error.to_string();

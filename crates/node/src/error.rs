@@ -155,7 +155,7 @@ pub fn open_hint(error: &highwater_storage::Error) -> &'static str {
         Error::Locked { .. } => ": stop that process first, or choose another data directory",
         Error::NoSpace { .. } => ": free some space first",
         Error::Exhausted { .. } => ": try again when there is some",
-        Error::Corrupt { path, .. } if path.starts_with("checkpoint") => {
+        _ if error.is_loss_of_checkpoints() => {
             ". No whole checkpoint is left, and `repair` does not help: treat it as a lost disk"
         }
         _ => "",
