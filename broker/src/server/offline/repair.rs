@@ -95,7 +95,8 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     let settlement = settle(&plan, image.as_ref(), &options.committed)?;
     // It is said before the question: after a repair that is killed, the next may find nothing.
     let expected = Aftermath::expected(&plan, image.as_ref(), &settlement);
-    advise(&expected);
+    let fences_producers = settlement.fences_producers;
+    advise(&expected, fences_producers);
     warn(&plan, &survey, options);
     if !options.accept_loss {
         anyhow::bail!(
@@ -111,7 +112,7 @@ pub(crate) fn repair(options: &AcceptLoss) -> anyhow::Result<()> {
     }
     let aftermath = highwater_machines::accept_loss(plan, image.as_ref(), settlement)?;
     if aftermath != expected {
-        advise(&aftermath);
+        advise(&aftermath, fences_producers);
     }
     for (finding, _) in &spared {
         println!("log {} is not repaired: see above", finding.log.0);
@@ -202,9 +203,6 @@ fn settle(
             ),
         }
     }
-    if settlement.fences_producers {
-        println!("transactional producers must be restarted, and give up their open transactions");
-    }
     for log in &settlement.unsettled {
         println!(
             "log {log}: no transaction can be ended without the other replicas. One that has lost \
@@ -236,7 +234,7 @@ fn warn(plan: &Repair, survey: &Survey<'_>, options: &AcceptLoss) {
     }
 }
 
-fn advise(aftermath: &Aftermath) {
+fn advise(aftermath: &Aftermath, fences_producers: bool) {
     if aftermath.loses_configs {
         println!(
             "recent changes of topics, users and rules may be undone. An earlier retention would \
@@ -247,9 +245,11 @@ fn advise(aftermath: &Aftermath) {
     if aftermath.loses_commits {
         println!(
             "recent commits of consumer groups may be undone, also those of transactions whose \
-             records stay. The groups then process some records again. Transactional producers \
-             must be restarted"
+             records stay. The groups then process some records again"
         );
+    }
+    if aftermath.loses_commits || fences_producers {
+        println!("transactional producers must be restarted, and give up their open transactions");
     }
     if aftermath.has_unfenced_producers {
         println!(
