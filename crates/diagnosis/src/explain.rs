@@ -20,14 +20,26 @@ use crate::{classic, partition, queue};
 const COORDINATOR_PATIENCE: Duration = Duration::from_secs(8);
 
 impl Brokers {
-    /// Why the partitions of a topic do or do not move; `None` if no broker knows the topic.
-    pub async fn explain_topic(&self, admin: &Admin, name: &str) -> Option<Vec<Line>> {
-        let partitions = self.topic(admin, name).await?;
-        let lines = partitions.iter().map(|facts| {
+    /// Why the partitions of each topic do or do not move; `None` for one that no broker knows.
+    pub async fn explain_topics(&self, admin: &Admin, names: &[String]) -> Vec<Option<Vec<Line>>> {
+        let line = |facts: &PartitionFacts| {
             let verdict = partition::explain(facts, now_ms());
-            Line::of_partition(name, facts.partition, verdict)
-        });
-        Some(lines.collect())
+            Line::of_partition(&facts.topic, facts.partition, verdict)
+        };
+        let topics = self.topics(admin, names).await.into_iter();
+        topics
+            .map(|topic| Some(topic?.iter().map(line).collect()))
+            .collect()
+    }
+
+    async fn topics(&self, admin: &Admin, names: &[String]) -> Vec<Option<Vec<PartitionFacts>>> {
+        let mut all = Vec::new();
+        for name in names {
+            all.push(self.topic(admin, name).await);
+        }
+        self.watch_unnamed(admin, all.iter_mut().flatten().collect())
+            .await;
+        all
     }
 }
 
@@ -73,9 +85,10 @@ pub async fn explain_group(
         topics.retain(|topic| regex.is_match(topic));
     }
     let brokers = Brokers::ask(admin).await?;
-    let mut lines = Vec::new();
-    for topic in topics {
-        let Some(partitions) = brokers.topic(admin, &topic).await else {
+    let topics = Vec::from_iter(topics);
+    let (all, mut lines) = (brokers.topics(admin, &topics).await, Vec::new());
+    for (topic, partitions) in topics.into_iter().zip(all) {
+        let Some(partitions) = partitions else {
             let verdict = explain_unknown_topic(&facts, &topic);
             lines.push(Line::of_topic(&topic, verdict));
             continue;

@@ -97,7 +97,7 @@ pub(crate) struct PartitionFacts {
     pub(crate) moving: Option<Moving>,
     /// The oldest transaction that holds back its readers.
     pub(crate) open_transaction: Option<highwater_client::TransactionDescription>,
-    /// Where a transaction that no coordinator has listed holds them back.
+    /// Where a transaction holds them back, also one that no coordinator lists.
     pub(crate) held_back_at: Option<u64>,
     /// Of a compacted topic: the leader's dirty bytes, and what its cleaner says.
     pub(crate) compaction: Option<(u64, String)>,

@@ -1,7 +1,7 @@
 //! Asking for the facts.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::future::join_all;
 use highwater_client::election::Election;
@@ -18,10 +18,7 @@ use crate::facts::{
     CommittedFacts, GroupFacts, Leaderless, Moving, PartitionFacts, QueueFacts, ReplicaFacts,
     ReplicaHealth, RequestMemory,
 };
-use crate::transaction::{NOTICEABLE_AGE, oldest_in, unlisted_in};
-
-/// Time between two looks at a partition whose readers are held back.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
+use crate::transaction::oldest_in;
 
 /// The brokers of the cluster, and the current activity among them.
 #[derive(Debug)]
@@ -79,24 +76,6 @@ impl Brokers {
 
     /// The partitions of a topic; `None` if no broker knows the topic.
     pub(crate) async fn topic(&self, admin: &Admin, name: &str) -> Option<Vec<PartitionFacts>> {
-        let mut partitions = self.ask_about(admin, name).await?;
-        // A transaction that has just begun is not listed either, but that one soon ends.
-        let give_up_at = Instant::now() + NOTICEABLE_AGE;
-        while partitions.iter().any(|it| it.held_back_at.is_some()) && Instant::now() < give_up_at {
-            tokio::time::sleep(LOOK_AGAIN_AFTER).await;
-            for (first, now) in partitions
-                .iter_mut()
-                .zip(self.ask_about(admin, name).await?)
-            {
-                first
-                    .held_back_at
-                    .take_if(|at| Some(*at) != now.held_back_at);
-            }
-        }
-        Some(partitions)
-    }
-
-    async fn ask_about(&self, admin: &Admin, name: &str) -> Option<Vec<PartitionFacts>> {
         let brokers = self.topology.brokers.iter();
         let answering = brokers.filter(|broker| self.described(broker.id).is_some());
         let asked = answering.map(|broker| async move {
@@ -221,7 +200,7 @@ impl Brokers {
             }),
             moving: self.moving(topic, newest.partition),
             open_transaction: oldest_in(&self.open_transactions, topic, newest.partition),
-            held_back_at: by_leader.and_then(|it| unlisted_in(&self.open_transactions, topic, it)),
+            held_back_at: by_leader.and_then(|it| Some(it.replica.as_ref()?.last_stable_offset?.0)),
             compaction: by_leader.and_then(compaction),
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! [`view`] and [`top`] make the documents of `docs/reference/json.md` from the client's answers.
 //!
-//! [`Brokers::explain_topic`] and [`explain_group`] say why. `gather` queries brokers and the
+//! [`Brokers::explain_topics`] and [`explain_group`] say why. `gather` queries brokers and the
 //! coordinator for `facts`; `partition`, `group` and `queue` are pure rules that derive a
 //! verdict. Facts gathered at different times may conflict; the first rule that applies then
 //! decides.

@@ -2,14 +2,19 @@
 
 use std::time::Duration;
 
-use highwater_client::{PartitionDescription, TransactionDescription, TransactionState};
+use highwater_client::question::ANSWER_LIMIT;
+use highwater_client::{Admin, TransactionDescription, TransactionState};
+use tokio::time::{Instant, timeout};
 
 use crate::age::span_of;
 use crate::cause::{Cause, Verdict};
 use crate::facts::PartitionFacts;
+use crate::gather::Brokers;
 
 /// Younger transactions are ordinary traffic.
-pub(crate) const NOTICEABLE_AGE: Duration = Duration::from_secs(2);
+const NOTICEABLE_AGE: Duration = Duration::from_secs(2);
+/// Time between two looks at a partition whose readers are held back.
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 /// The oldest of `open` that has held back a partition for a noticeable time.
 pub(crate) fn oldest_in(
@@ -26,20 +31,54 @@ pub(crate) fn oldest_in(
         .cloned()
 }
 
-/// Where a transaction that is not among `open` holds back a partition.
-pub(crate) fn unlisted_in(
-    open: &[TransactionDescription],
-    topic: &str,
-    seen: &PartitionDescription,
-) -> Option<u64> {
-    let stable = seen.replica.as_ref()?.last_stable_offset?;
-    let mut listed = open.iter().flat_map(|one| &one.partitions);
-    (!listed.any(|of| of.is(topic, seen.partition))).then_some(stable.0)
+impl PartitionFacts {
+    /// Where a transaction holds back its readers, if none is named.
+    fn unnamed_at(&self) -> Option<u64> {
+        self.held_back_at
+            .filter(|_| self.open_transaction.is_none())
+    }
+}
+
+impl Brokers {
+    /// Tells young transactions from those that no coordinator names, by watching whether the
+    /// readers of these topics get further within a noticeable time.
+    pub(crate) async fn watch_unnamed(
+        &self,
+        admin: &Admin,
+        mut topics: Vec<&mut Vec<PartitionFacts>>,
+    ) {
+        let give_up_at = Instant::now() + NOTICEABLE_AGE;
+        loop {
+            topics.retain(|topic| topic.iter().any(|it| it.unnamed_at().is_some()));
+            if topics.is_empty() {
+                return;
+            }
+            if Instant::now() >= give_up_at {
+                break;
+            }
+            tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+            for topic in &mut topics {
+                let later = self.topic(admin, &topic[0].topic).await.unwrap_or_default();
+                for (first, later) in topic.iter_mut().zip(later) {
+                    first
+                        .held_back_at
+                        .take_if(|at| Some(*at) != later.held_back_at);
+                }
+            }
+        }
+        // A transaction that was young is old enough to be named now.
+        if let Ok(Ok(open)) = timeout(ANSWER_LIMIT, admin.open_transactions()).await {
+            let all = topics.into_iter().flatten();
+            for held in all.filter(|it| it.unnamed_at().is_some()) {
+                held.open_transaction = oldest_in(&open, &held.topic, held.partition);
+            }
+        }
+    }
 }
 
 /// Names the transaction that holds back the partition, if there is one.
 pub(crate) fn explain(facts: &PartitionFacts) -> Option<Verdict> {
-    if let Some(offset) = facts.held_back_at {
+    if let Some(offset) = facts.unnamed_at() {
         let why = format!(
             "readers of committed records wait at offset {offset} for a transaction that no \
              coordinator names; see `highwater transaction list`. If its coordinator has lost it, \

@@ -25,12 +25,15 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let (brokers, stall) = tokio::join!(Brokers::ask(&admin), recent_stall(&admin));
     let brokers = brokers.map_err(|error| explain(WHAT, &error))?;
     let mut lines = Vec::new();
-    for name in names {
-        match brokers.explain_topic(&admin, &name).await {
+    for (name, explained) in names
+        .iter()
+        .zip(brokers.explain_topics(&admin, &names).await)
+    {
+        match explained {
             Some(explained) => lines.extend(explained),
             None => {
                 let what = format!("cannot explain topic \"{name}\"");
-                context.report(&no_such_topic(&admin, what, &name, "describe").await);
+                context.report(&no_such_topic(&admin, what, name, "describe").await);
             }
         }
     }
