@@ -56,6 +56,8 @@ pub struct OfflinePartition {
     pub is_stopped: bool,
     /// Whether the remaining replica has failed. The partition goes on after its repair.
     pub is_failed: bool,
+    /// What its broker says of that failure; empty if there is none.
+    pub failure: String,
     /// The transactions that are open in the remaining replica.
     pub transactions: Vec<InterruptedTransaction>,
     /// The request that recovers it.
@@ -337,6 +339,7 @@ fn of_partition(
         is_damaged: best.is_some_and(|it| it.state.is_damaged) || is_failed,
         is_stopped,
         is_failed,
+        failure: best.map_or_else(String::new, |it| it.state.failure.clone()),
         unused: unused(&all, request.replica_id),
         transactions: transactions.map(InterruptedTransaction::from).collect(),
         lost,

@@ -99,6 +99,7 @@ def test_a_failed_replica_is_chosen_before_its_repair_and_the_whole_one_stays(
         [planned] = cluster.cli_json(f"cluster recover t --dry-run --keep {log}")
         assert (planned["survivor"], planned["needs_repair"]) == (1, True)
         recovery = cluster.attempt(f"cluster recover t --yes --keep {log}")
+        assert re.search(r"cannot read too \(.*\.segment", recovery.stderr), recovery
         assert re.search(r"not used.*\n.*log \d+ on broker 2 ", recovery.stderr), recovery
         told(cluster, "cluster health", f"--include-replicated --log {log}")
         assert "first run the repair" in cluster.attempt("topic alter t -r 3").stderr

@@ -123,16 +123,17 @@ fn place(lost: &OfflinePartition) -> String {
 pub(super) fn origin_note(lost: &OfflinePartition) -> Option<String> {
     let (place, broker) = (place(lost), lost.survivor.as_ref()?.broker);
     if let Some(log) = lost.kept_log().filter(|_| lost.is_failed) {
+        let failure = &lost.failure;
         let more = match is_coordinator(lost) {
             true => GROUPS_GO_BACK,
             false => "It may have open transactions that are not listed",
         };
         return Some(format!(
-            "{place} would continue with a failed replica, and lose what that cannot read too. \
-             That can be all of HOLDS, so look first: `highwater-broker repair --data-dir DIR` on \
-             the stopped broker shows it. {more}. It gets a leader once you have stopped broker \
-             {broker} after the recovery, run `highwater-broker repair --data-dir DIR \
-             --include-replicated --log {log} --accept-loss`, and started it again"
+            "{place} would continue with a failed replica, and lose what that cannot read too \
+             ({failure}). That can be all of HOLDS, so look first: `highwater-broker repair \
+             --data-dir DIR` on the stopped broker shows it. {more}. It gets a leader once you \
+             have stopped broker {broker} after the recovery, run `highwater-broker repair \
+             --data-dir DIR --include-replicated --log {log} --accept-loss`, and started it again"
         ));
     }
     if lost.is_stopped {
