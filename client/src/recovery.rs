@@ -152,6 +152,9 @@ pub enum TransactionFate {
     Forgotten,
     /// A coordinator does not answer.
     Unknown,
+    /// Its commit is under way together with its last batches. It is committed if those are kept,
+    /// even without earlier records. Otherwise it is aborted everywhere, even if acknowledged.
+    Committing,
 }
 
 impl From<&v1::InterruptedTransaction> for InterruptedTransaction {
@@ -164,6 +167,7 @@ impl From<&v1::InterruptedTransaction> for InterruptedTransaction {
                 v1::TransactionFate::Open => TransactionFate::Open,
                 v1::TransactionFate::Committed => TransactionFate::Committed,
                 v1::TransactionFate::Aborted => TransactionFate::Aborted,
+                v1::TransactionFate::Committing => TransactionFate::Committing,
                 v1::TransactionFate::Forgotten => TransactionFate::Forgotten,
                 v1::TransactionFate::Unspecified => TransactionFate::Unknown,
             },

@@ -8130,6 +8130,9 @@ pub struct TracedTransaction {
     /// Whether a recovery of the coordinator has aborted it, and may have lost its commit.
     #[prost(bool, tag = "6")]
     pub is_given_up: bool,
+    /// Whether it is a parallel commit, which its last batches decide.
+    #[prost(bool, tag = "7")]
+    pub is_staging: bool,
 }
 /// The result of a step.
 #[derive(Clone, PartialEq, ::prost::Message)]

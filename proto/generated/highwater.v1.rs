@@ -10044,6 +10044,9 @@ pub enum TransactionFate {
     Aborted = 3,
     /// Its outcome is lost, so it is aborted, although it may be committed elsewhere.
     Forgotten = 4,
+    /// Its commit is under way together with its last batches. It is committed if those are kept, even
+    /// without earlier records. Otherwise it is aborted everywhere, even if it was acknowledged.
+    Committing = 6,
 }
 impl TransactionFate {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -10057,6 +10060,7 @@ impl TransactionFate {
             Self::Committed => "TRANSACTION_FATE_COMMITTED",
             Self::Aborted => "TRANSACTION_FATE_ABORTED",
             Self::Forgotten => "TRANSACTION_FATE_FORGOTTEN",
+            Self::Committing => "TRANSACTION_FATE_COMMITTING",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -10067,6 +10071,7 @@ impl TransactionFate {
             "TRANSACTION_FATE_COMMITTED" => Some(Self::Committed),
             "TRANSACTION_FATE_ABORTED" => Some(Self::Aborted),
             "TRANSACTION_FATE_FORGOTTEN" => Some(Self::Forgotten),
+            "TRANSACTION_FATE_COMMITTING" => Some(Self::Committing),
             _ => None,
         }
     }

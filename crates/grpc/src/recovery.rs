@@ -91,6 +91,7 @@ fn interrupted_transaction(transaction: InterruptedTransaction) -> v1::Interrupt
     let fate = match transaction.fate {
         None => v1::TransactionFate::Unspecified,
         Some(Fate::Open) => v1::TransactionFate::Open,
+        Some(Fate::Committing) => v1::TransactionFate::Committing,
         Some(Fate::Decided(Outcome::Commit)) => v1::TransactionFate::Committed,
         Some(Fate::Decided(Outcome::Abort)) => v1::TransactionFate::Aborted,
         Some(Fate::Forgotten) => v1::TransactionFate::Forgotten,

@@ -11,7 +11,7 @@ use highwater_proto::{ProducerId, TopicIdPartition};
 use super::transactions::{Verdict, set};
 use super::{CoordinatorMachine, GROUPS_PER_ENTRY};
 use crate::transaction::table::Change;
-use crate::transaction::{Answer, Owner, Remnant, Traced, Transaction};
+use crate::transaction::{Answer, Owner, Phase, Remnant, Traced, Transaction};
 
 /// The assumed maximum time for which a request can be retried or delayed.
 const LATE_REQUEST_MS: u64 = 15 * 60_000;
@@ -65,12 +65,14 @@ impl CoordinatorMachine {
         for (owner, transaction) in self.transactions(..) {
             let ids = [transaction.last_writer().id, transaction.producer.id];
             for position in ids.iter().filter_map(|id| positions.remove(id)).flatten() {
+                let is_unfinished = transaction.is_going_to_end(&remnants[position]);
                 traced.push(Traced {
                     position,
                     owner: owner.clone(),
-                    is_unfinished: transaction.is_going_to_end(&remnants[position]),
+                    is_unfinished,
                     marker: transaction.marker_for(&remnants[position]),
                     is_given_up: transaction.is_given_up(),
+                    is_staging: is_unfinished && transaction.phase == Phase::Staging,
                 });
             }
         }

@@ -187,7 +187,9 @@ fn show_traced(traced: &Traced) -> String {
     let end = traced.marker.map_or("no outcome".to_owned(), |marker| {
         format!("{:?} of number {}", marker.outcome, marker.number)
     });
-    let state = if traced.is_unfinished {
+    let state = if traced.is_staging {
+        "staging"
+    } else if traced.is_unfinished {
         "unfinished"
     } else {
         "over"

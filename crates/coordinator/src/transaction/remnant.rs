@@ -56,6 +56,8 @@ pub struct Traced {
     pub marker: Option<Marker>,
     /// Whether a recovery of the coordinator has aborted it, and may have lost its commit.
     pub is_given_up: bool,
+    /// Whether it is a parallel commit, which its last batches decide.
+    pub is_staging: bool,
 }
 
 impl Traced {

@@ -82,6 +82,7 @@ pub fn encode_traced(traced: &Traced) -> wire::TracedTransaction {
         is_unfinished: traced.is_unfinished,
         marker: traced.marker.map(Into::into),
         is_given_up: traced.is_given_up,
+        is_staging: traced.is_staging,
     }
 }
 
@@ -93,6 +94,7 @@ pub fn decode_traced(traced: wire::TracedTransaction) -> Traced {
         is_unfinished: traced.is_unfinished,
         marker: Marker::decode(traced.marker).ok(),
         is_given_up: traced.is_given_up,
+        is_staging: traced.is_staging,
     }
 }
 

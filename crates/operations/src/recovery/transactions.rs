@@ -39,6 +39,8 @@ pub struct InterruptedTransaction {
 pub enum Fate {
     /// Its coordinator has yet to decide.
     Open,
+    /// It is a parallel commit, which its last batches decide.
+    Committing,
     /// As its coordinator has decided.
     Decided(Outcome),
     /// Its outcome is lost, so it is aborted.
@@ -145,6 +147,7 @@ fn fate(traced: &Traced) -> Fate {
     match traced.marker {
         _ if traced.is_given_up => Fate::Forgotten,
         Some(marker) => Fate::Decided(marker.outcome),
+        None if traced.is_staging => Fate::Committing,
         None if traced.is_unfinished => Fate::Open,
         None => Fate::Forgotten,
     }
@@ -160,7 +163,7 @@ fn unfinished(caller: &Caller, coordinator: &HostedCoordinator) -> Vec<Interrupt
         first_offset: None,
         fate: Some(match one.phase {
             Phase::Prepare(outcome) => Fate::Decided(outcome),
-            Phase::Staging => Fate::Open,
+            Phase::Staging => Fate::Committing,
             _ => Fate::Forgotten,
         }),
     });
@@ -204,8 +207,14 @@ mod tests {
             is_unfinished: true,
             marker: None,
             is_given_up: false,
+            is_staging: false,
         };
         assert_eq!(fate(&traced), Fate::Open);
+        let staging = Traced {
+            is_staging: true,
+            ..traced.clone()
+        };
+        assert_eq!(fate(&staging), Fate::Committing);
         traced.marker = Some(Marker {
             producer: Producer::new(1, 0),
             number: 0,

@@ -84,6 +84,11 @@ fn outlook(
 fn words(fate: TransactionFate) -> (&'static str, &'static str) {
     match fate {
         TransactionFate::Open => ("open", "its coordinator ends it"),
+        TransactionFate::Committing => (
+            "committing",
+            "committed if its last batches are kept, even without earlier ones; otherwise aborted \
+             everywhere",
+        ),
         TransactionFate::Committed => ("committed", "committed, as its coordinator knows it"),
         TransactionFate::Aborted => ("aborted", "aborted, as its coordinator knows it"),
         TransactionFate::Forgotten => ("forgotten", "aborted here; it may be committed elsewhere"),
