@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cluster::ask_about_transaction;
+use highwater_consensus::{Leadership, ReplicaId, ShardOperation};
+use highwater_controller::{CONTROLLER_GROUP, FOUNDING_REPLICA};
 use highwater_coordinator::transaction::{
     Action, Answer, Command, End, OffsetsToStage, Owner, Participants, Protocol,
 };
 use highwater_coordinator::{Commit, CommitItem};
+use highwater_kit::eventually;
 use highwater_machines::HostedPartition;
 use highwater_partition as partition;
 use highwater_proto::ProducerId;
@@ -15,8 +18,8 @@ use highwater_proto::batch::{
     BatchBuilder, BatchHeader, Compression, Compressor, NewRecord, ProducerStamp,
 };
 use highwater_proto::transaction::{Outcome, Producer};
-use highwater_proto::{Sequence, v1};
-use highwater_storage::Offset;
+use highwater_proto::{Reason, Sequence, v1};
+use highwater_storage::{Offset, Term};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -131,9 +134,8 @@ async fn the_remains_of_interrupted_parallel_commits_are_settled() {
     broker.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn offsets_that_a_lost_transaction_has_staged_are_dropped_and_no_others() {
-    let (broker, channel) = start().await;
+/// Begins a transaction of `open` that has the group `waits`.
+async fn begin(broker: &Broker, channel: tonic::transport::Channel) -> Producer {
     let request = v1::InitProducerIdRequest {
         transactional_id: "open".into(),
         transaction_timeout_ms: 600_000,
@@ -144,11 +146,58 @@ async fn offsets_that_a_lost_transaction_has_staged_are_dropped_and_no_others() 
     let open = Producer::new(answer.get_ref().producer_id, 0);
     let hosted = broker.hosted().load();
     let coordinator = hosted.coordinators().next().unwrap();
-    let ask = async |command| ask_about_transaction(coordinator, command, 0, None).await;
-    let enlist = Action::Enlist(open, Participants::group("waits".into()), 0);
-    ask(Command::Act(Owner::Id("open".into()), enlist))
+    let enlist = Action::Enlist(open, Participants::group("waits".into()), Arc::default());
+    let enlist = Command::Act(Owner::Id("open".into()), enlist);
+    ask_about_transaction(coordinator, enlist, 0, None)
         .await
         .unwrap();
+    open
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_without_metadata_commits_until_it_may_have_missed_a_recovery() {
+    let (broker, channel) = start().await;
+    begin(&broker, channel).await;
+    let (steps, hosted) = (broker.transaction_steps(), broker.hosted().load());
+    let (coordinator, owner) = (
+        hosted.coordinators().next().unwrap(),
+        Owner::Id("open".into()),
+    );
+    let since_ms = coordinator.view.transactions.of(&owner).unwrap().since_ms;
+    let failing = ShardOperation::Fail {
+        replica: FOUNDING_REPLICA,
+        reason: "for a test".to_owned(),
+    };
+    let shards = &coordinator.partition.shards;
+    shards.operate(CONTROLLER_GROUP, failing).unwrap();
+    eventually(async || steps.controller.read_barrier().await.err()).await;
+    eventually(async || {
+        steps
+            .peers
+            .clock()
+            .now()
+            .filter(|now| now.0 > since_ms + 2_000)
+    })
+    .await;
+    steps.review_for_commit(coordinator, &owner).await.unwrap();
+
+    steps.partitions.leaders.table.learn(&[Leadership {
+        group: broker.cluster().image().next_group(),
+        term: Term(1),
+        replica: ReplicaId(9),
+        in_sync: Vec::new(),
+    }]);
+    let refused = steps.review_for_commit(coordinator, &owner).await;
+    assert_eq!(refused.unwrap_err().reason, Reason::ConcurrentTransactions);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offsets_that_a_lost_transaction_has_staged_are_dropped_and_no_others() {
+    let (broker, channel) = start().await;
+    let open = begin(&broker, channel).await;
+    let hosted = broker.hosted().load();
+    let coordinator = hosted.coordinators().next().unwrap();
+    let ask = async |command| ask_about_transaction(coordinator, command, 0, None).await;
     // No coordinator knows the second producer, or the third transaction's number.
     let staged = [
         ("waits", open.id, 0),

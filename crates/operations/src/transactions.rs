@@ -237,7 +237,7 @@ impl Transactions {
         producer: Producer,
         added: Participants,
     ) -> Result<(), ApiError> {
-        let enlist = Action::Enlist(producer, added, self.steps.latest_loss());
+        let enlist = Action::Enlist(producer, added, self.steps.losses());
         self.act(place, owner, enlist).await.map(drop)
     }
 

@@ -175,9 +175,13 @@ impl ControllerClient {
     /// Waits briefly until this broker knows all acknowledged changes, so that a client reads here
     /// what it wrote through another broker. Without a controller, reads use the local metadata.
     pub async fn catch_up(&self) {
-        if let Err(error) = self.with_timeout(CATCH_UP_WAIT).read_barrier().await {
+        if let Err(error) = self.try_to_catch_up().await {
             debug!(%error, "answering from metadata that may be stale");
         }
+    }
+
+    pub(super) async fn try_to_catch_up(&self) -> Result<Arc<ClusterImage>, ApiError> {
+        self.with_timeout(CATCH_UP_WAIT).read_barrier().await
     }
 
     /// Carries out `command` if this broker is the active controller.

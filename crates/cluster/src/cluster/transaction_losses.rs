@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use highwater_coordinator::transaction::{Action, Answer, Command, Owner, Phase, Transaction};
+use highwater_coordinator::transaction::{
+    Action, Answer, Command, Losses, Owner, Phase, Transaction,
+};
 use highwater_machines::HostedCoordinator;
-use highwater_proto::ApiError;
+use highwater_proto::{ApiError, Reason};
 use tracing::warn;
 
 use super::{TransactionSteps, ask_about_transaction};
@@ -13,14 +15,14 @@ use super::{TransactionSteps, ask_about_transaction};
 const OUTAGE_MS: u64 = 2_000;
 
 impl TransactionSteps {
-    /// The number of the latest loss that this broker knows of.
-    pub fn latest_loss(&self) -> u64 {
-        self.coordination.catalog().losses().latest()
+    /// The losses that this broker knows of.
+    pub fn losses(&self) -> Arc<Losses> {
+        Arc::clone(self.coordination.catalog().losses())
     }
 
-    /// Whether a transaction is undecided, and older than that loss.
+    /// Whether a transaction is undecided, and older than the latest of them.
     pub fn needs_review(&self, transaction: &Transaction) -> bool {
-        transaction.phase == Phase::Ongoing && transaction.known_loss < self.latest_loss()
+        transaction.phase == Phase::Ongoing && transaction.known_loss < self.losses().latest()
     }
 
     /// Aborts an owner's undecided transaction if a loss has hit it.
@@ -32,8 +34,7 @@ impl TransactionSteps {
         coordinator: &HostedCoordinator,
         owner: &Owner,
     ) -> Result<(), ApiError> {
-        let losses = Arc::clone(self.coordination.catalog().losses());
-        let review = Command::Act(owner.clone(), Action::Review(losses));
+        let review = Command::Act(owner.clone(), Action::Review(self.losses()));
         if ask_about_transaction(coordinator, review, 0, None).await? == Answer::Done {
             warn!(%owner, "aborted a transaction of which a recovery may have lost a part");
         }
@@ -44,7 +45,7 @@ impl TransactionSteps {
     /// waits briefly for the newest metadata: this broker may have been frozen or cut off.
     ///
     /// # Errors
-    /// As [`review`](Self::review).
+    /// As [`review`](Self::review); `CONCURRENT_TRANSACTIONS` while it may have missed a recovery.
     pub async fn review_for_commit(
         &self,
         coordinator: &HostedCoordinator,
@@ -57,11 +58,30 @@ impl TransactionSteps {
         let now = self.peers.clock().now();
         // The clock of an earlier leader may have been ahead.
         if now.is_none_or(|now| now.0.abs_diff(open.since_ms) >= OUTAGE_MS) {
-            self.controller.catch_up().await;
+            self.catch_up().await?;
         }
         match self.needs_review(&open) {
             true => self.review(coordinator, owner).await,
             false => Ok(()),
         }
+    }
+
+    /// Without a controller, commits go on unless another broker leads a Raft group that is newer
+    /// than the metadata here: each recovery makes one.
+    async fn catch_up(&self) -> Result<(), ApiError> {
+        let Err(error) = self.controller.try_to_catch_up().await else {
+            return Ok(());
+        };
+        let next_group = self.partitions.cluster.image().next_group();
+        if !self.partitions.leaders.table.knows_from(next_group) {
+            return Ok(());
+        }
+        let message = format!(
+            "the coordinator's broker lacks recent metadata, so it cannot rule out that a recovery \
+             has lost a part of the transaction ({}): try again, and see `highwater cluster \
+             health`",
+            error.message
+        );
+        Err(ApiError::new(Reason::ConcurrentTransactions, message))
     }
 }

@@ -135,8 +135,8 @@ impl TransactionSteps {
             self.owners
                 .check_principal(&enlist.principal, &enlist.name, &member.member_id)?;
         }
-        let (bytes, latest_loss) = (step.encoded_len(), self.latest_loss());
-        let command = transaction::wire::decode_step(step, latest_loss).map_err(malformed)?;
+        let bytes = step.encoded_len();
+        let command = transaction::wire::decode_step(step, self.losses()).map_err(malformed)?;
         Ok(
             match ask_about_transaction(coordinator, command, bytes, None).await? {
                 Answer::Number(number) => Taken {

@@ -60,6 +60,11 @@ impl LeaderTable {
         self.read().leaders.get(&group).cloned()
     }
 
+    /// Whether a leader of `group` or of a later one is known.
+    pub fn knows_from(&self, group: GroupId) -> bool {
+        self.read().leaders.keys().any(|known| *known >= group)
+    }
+
     /// The in-sync voters of `group`, as its leader last announced them.
     pub fn in_sync(&self, group: GroupId) -> Arc<[ReplicaId]> {
         self.get(group).map_or_else(Arc::default, |it| it.in_sync)
@@ -71,7 +76,7 @@ impl LeaderTable {
     }
 
     /// Records another broker's announcements.
-    pub(crate) fn learn(&self, others: &[Leadership]) {
+    pub fn learn(&self, others: &[Leadership]) {
         self.take(others, false);
     }
 

@@ -105,8 +105,8 @@ impl CoordinatorMachine {
             self.check_membership(owner)?;
         }
         let before = match (self.transaction(owner), &action) {
-            (Some(before), Action::Enlist(producer, asked, latest_loss)) => {
-                let addition = before.enlist(*producer, asked, *latest_loss, now_ms)?;
+            (Some(before), Action::Enlist(producer, asked, losses)) => {
+                let addition = before.enlist(*producer, asked, losses, now_ms)?;
                 return self.enlist(owner, before, addition);
             }
             (Some(before), Action::Verify(producer, asked)) => {

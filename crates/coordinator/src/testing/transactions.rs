@@ -65,7 +65,7 @@ impl script::Stage for TransactionStage {
 impl TransactionStage {
     fn parse(&self, line: &Line<'_>) -> Option<Command> {
         let word = |at| line.argument(at).unwrap();
-        let loss = number(line, "loss", 0);
+        let losses = || self.losses(line).into();
         let (spare_id, number) = (
             ProducerId(number(line, "spare", 1).cast_signed()),
             number(line, "number", 0),
@@ -92,8 +92,8 @@ impl TransactionStage {
                 is_native: line.arguments.contains(&"native"),
                 spare_id,
             })),
-            "enlist" => act(Action::Enlist(producer(word(1)), participants(), loss)),
-            "review" => act(Action::Review(self.losses(line, loss).into())),
+            "enlist" => act(Action::Enlist(producer(word(1)), participants(), losses())),
+            "review" => act(Action::Review(losses())),
             "verify" => act(Action::Verify(producer(word(1)), participants())),
             "end1" => act(Action::End(end(Protocol::V1))),
             "end2" => act(Action::End(end(Protocol::V2))),
@@ -133,8 +133,9 @@ impl TransactionStage {
         })
     }
 
-    /// A loss in `lost=t:0`, or in `coordinator=1` of two.
-    fn losses(&self, line: &Line<'_>, loss: u64) -> Losses {
+    /// `loss=7` in `lost=t:0`, or in `coordinator=1` of two.
+    fn losses(&self, line: &Line<'_>) -> Losses {
+        let loss = number(line, "loss", 0);
         let partitions = self.partitions(line, "lost").map(|one| (one, loss));
         let hit = number(line, "coordinator", u64::MAX);
         let coordinators = (0..2).map(|index| if index == hit { loss } else { 0 });

@@ -48,9 +48,9 @@ pub enum Command {
 pub enum Action {
     /// Initialize a producer, and fence the owner's previous one.
     Init(Init),
-    /// Add participants, and begin the transaction if none is open. With the number of the
-    /// [latest](Losses::latest) loss.
-    Enlist(Producer, Participants, u64),
+    /// Add participants, and begin the transaction if none is open. These losses do not hit
+    /// what is written to them afterwards.
+    Enlist(Producer, Participants, Arc<Losses>),
     /// Check that participants were added.
     Verify(Producer, Participants),
     /// Commit or abort.

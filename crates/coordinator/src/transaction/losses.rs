@@ -47,6 +47,6 @@ impl Losses {
             self.coordinators.get(index.0 as usize)
         });
         let mut losses = of_partitions.chain(of_groups).flatten();
-        losses.any(|loss| *loss > known)
+        self.latest > known && losses.any(|loss| *loss > known)
     }
 }

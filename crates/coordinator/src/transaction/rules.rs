@@ -109,7 +109,7 @@ impl Transaction {
         &self,
         producer: Producer,
         asked: &Participants,
-        latest_loss: u64,
+        losses: &Losses,
         now_ms: i64,
     ) -> Result<Self, Error> {
         self.check(producer)?;
@@ -122,8 +122,8 @@ impl Transaction {
             awaited: BTreeMap::new(),
             ..*self
         };
-        if self.phase != Phase::Ongoing {
-            addition.known_loss = latest_loss.max(self.known_loss);
+        if !losses.hit(&self.participants, self.known_loss) {
+            addition.known_loss = losses.latest().max(self.known_loss);
         }
         addition.begin(now_ms);
         Ok(addition)

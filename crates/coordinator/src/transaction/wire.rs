@@ -11,7 +11,7 @@ use wire::take_step_request::Step;
 
 use super::table::{Change, Staged};
 use super::{
-    Action, Command, OffsetsToStage, Owner, Participants, Phase, Protocol, Remnant, Traced,
+    Action, Command, Losses, OffsetsToStage, Owner, Participants, Phase, Protocol, Remnant, Traced,
     Transaction,
 };
 use crate::command::{Commit, CommitItem};
@@ -108,19 +108,18 @@ fn decode_remnant(remnant: wire::TransactionRemnant) -> Result<Remnant, String> 
     })
 }
 
-/// Decodes a step into a command, for a broker that knows of this [latest](super::Losses::latest)
-/// loss.
+/// Decodes a step into a command, for a broker that knows of these losses.
 ///
 /// # Errors
 /// What is wrong with the step.
-pub fn decode_step(step: Step, latest_loss: u64) -> Result<Command, String> {
+pub fn decode_step(step: Step, losses: Arc<Losses>) -> Result<Command, String> {
     Ok(match step {
         Step::Enlist(step) => {
             let producer = Producer::decode(step.producer)?;
             let participants = decode_participants(step.participants)?;
             let action = match step.verify_only {
                 true => Action::Verify(producer, participants),
-                false => Action::Enlist(producer, participants, latest_loss),
+                false => Action::Enlist(producer, participants, losses),
             };
             Command::Act(decode_owner(&step.name, step.member), action)
         }

@@ -353,7 +353,7 @@ pub(crate) fn coordinator_seeds() -> Vec<Vec<u8>> {
             is_native: false,
             spare_id: ProducerId(7),
         })),
-        act(Action::Enlist(producer, participants, 0)),
+        act(Action::Enlist(producer, participants, Arc::default())),
         act(Action::End(end)),
     ];
     [history(commands, coordinate), share_seeds()].concat()

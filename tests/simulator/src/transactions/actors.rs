@@ -1,6 +1,7 @@
 //! Three transactional producers, and two brokers that compete to complete their transactions.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use highwater_consensus::GroupId;
 use highwater_consensus::machine::{Decision, Timestamp};
@@ -114,7 +115,7 @@ impl Client {
                 .number(Action::Enlist(
                     end.producer,
                     Participants::partition(partition),
-                    0,
+                    Arc::default(),
                 ))
                 .await?;
             self.link
@@ -134,7 +135,9 @@ impl Client {
             groups: [GROUP.into()].into(),
             ..Participants::default()
         };
-        let number = self.number(Action::Enlist(producer, group, 0)).await?;
+        let number = self
+            .number(Action::Enlist(producer, group, Arc::default()))
+            .await?;
         self.known.borrow_mut().with_offset.insert(id);
         let item = CommitItem {
             partition: partition(u32::try_from(id).ok()?),
