@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use highwater_storage::{
-    AppliedState, CapturedLog, LogId, LogReader, LogSpec, Offset, RaftIndex, RecoveredLog,
+    AppliedState, CapturedLog, Frame, LogId, LogReader, LogSpec, Offset, RaftIndex, RecoveredLog,
     StagedFrom, Staging, Term,
 };
 use tokio::sync::oneshot;
@@ -390,6 +390,13 @@ pub enum ShardOperation<M: Machine> {
         /// Answered with `None` unless a replica runs here.
         answer: Answer<Option<Bytes>>,
     },
+    /// Reads the frames of a replica that are in no file, so that its log's reader lacks them.
+    FramesWithoutFile {
+        /// The group.
+        group: GroupId,
+        /// Answered with `None` unless a replica is here.
+        answer: Answer<Option<Vec<Frame>>>,
+    },
     /// Reads a replica's status.
     Status {
         /// The group.
@@ -424,6 +431,7 @@ impl<M: Machine> fmt::Debug for ShardOperation<M> {
             Self::TransferLeader { group, .. } => ("TransferLeader", group),
             Self::LeaderLost { group } => ("LeaderLost", group),
             Self::Snapshot { group, .. } => ("Snapshot", group),
+            Self::FramesWithoutFile { group, .. } => ("FramesWithoutFile", group),
             Self::Status { group, .. } => ("Status", group),
             Self::Stage { group, .. } => ("Stage", group),
             Self::Source { group, .. } => ("Source", group),

@@ -27,7 +27,7 @@ pub use hosted::{
 };
 pub use repair::{
     Aftermath, Replicated, Settlement, accept_loss, is_sole_voter, latest_image, log_names,
-    replicated_logs, trusted_image,
+    replicated_logs, transactions_after, trusted_image,
 };
 pub use scrub::scrub_step;
 use tokio::time::Instant;

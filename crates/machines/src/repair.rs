@@ -17,6 +17,7 @@ use highwater_consensus::machine::{CommittedEntry, EntryKind};
 use highwater_controller::{
     self as controller, ClusterImage, ControllerMachine, is_controller_log,
 };
+use highwater_coordinator::transaction::PublishedTransactions;
 use highwater_coordinator::{self as coordinator, CoordinatorMachine};
 use highwater_partition::{self as partition, PartitionMachine};
 use highwater_storage::{
@@ -190,6 +191,15 @@ fn retire_producers(found: &RecoveredLog) -> Option<AppliedState> {
     let frames = unapplied(found)?;
     let snapshot = machine.snapshot_after_lost_entries(events(&frames));
     state_after(found, &frames, snapshot.ok()?)
+}
+
+/// The transactions of a coordinator that has this snapshot, once it has applied these frames.
+pub fn transactions_after(
+    snapshot: &[u8],
+    frames: impl Iterator<Item = Vec<Frame>>,
+) -> Option<PublishedTransactions> {
+    let machine = CoordinatorMachine::new(snapshot, coordinator::Limits::default()).ok()?;
+    Some(machine.transactions_after(frames.flat_map(|some| Vec::from_iter(events(&some)))))
 }
 
 fn coordinator_logs(image: &ClusterImage) -> Option<Vec<LogId>> {

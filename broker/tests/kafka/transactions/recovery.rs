@@ -179,6 +179,22 @@ async fn a_recovered_coordinator_names_its_open_transaction_and_drops_the_staged
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_commit_that_only_the_kept_coordinator_has_stored_ends_as_it_is_listed() {
+    let mut scene = Scene::with_coordinators(1).await;
+    // Its leader steps down soon, so the commit may come too late.
+    let commit = scene.producer.ending(true);
+    let answer = scene.producer.client.ask(5, commit).await;
+    assert_ne!(answer.error_code, ErrorCode::None);
+    let offline = eventually(async || scene.leaderless().await).await;
+    let is_committed = offline.transactions[0].fate() == TransactionFate::Committed;
+    scene.recover().await;
+    assert_eq!(
+        scene.stable_offset().await,
+        if is_committed { 7 } else { -1 }
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_undecided_transaction_with_a_group_of_the_recovered_coordinator_is_aborted() {
     let scene = Scene::with_coordinators(2).await;
     scene.assert_listed(TransactionFate::Open).await;

@@ -4,15 +4,18 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join_all;
 use highwater_consensus::ShardOperation;
-use highwater_coordinator::transaction::{self, Answer, Command, Owner, Remnant, Traced};
-use highwater_machines::{HostedCoordinator, HostedPartition};
+use highwater_coordinator::transaction::{
+    self, Answer, Command, Owner, PublishedTransactions, Remnant, Traced,
+};
+use highwater_machines::{HostedCoordinator, HostedPartition, transactions_after};
 use highwater_partition::{self as partition, OpenTransaction, State};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::transaction::Marker;
 use highwater_proto::{ApiError, ProducerId, Reason, TopicIdPartition};
-use highwater_storage::RaftIndex;
+use highwater_storage::{Frame, RaftIndex};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 use wire::take_step_request::Step;
@@ -183,18 +186,7 @@ pub async fn remnants_in(
     here: &HostedPartition,
     with_tail: bool,
 ) -> Option<Vec<(OpenTransaction, Remnant)>> {
-    let group = here.group;
-    let status = here.shards.status(group).await.ok()??;
-    let snapshot = |answer| ShardOperation::Snapshot { group, answer };
-    let snapshot = here.shards.ask(group, snapshot).await.ok()??;
-    let (reader, mut next) = (here.reader.clone(), status.applied.next());
-    let end: RaftIndex = if with_tail { status.last.next() } else { next };
-    let reads = std::iter::from_fn(move || {
-        let frames = (next < end).then(|| reader.entries(next, end, READ_BYTES))?;
-        let frames = frames.ok()?;
-        next = frames.last()?.index.next();
-        Some(frames)
-    });
+    let (snapshot, reads) = snapshot_and_tail(here, with_tail).await?;
     let open = tokio::task::spawn_blocking(move || State::open_after(&snapshot, reads.flatten()));
     let remnants = open.await.ok()?.ok()?.into_iter().map(|(open, number)| {
         let remnant = Remnant {
@@ -206,4 +198,37 @@ pub async fn remnants_in(
         (open, remnant)
     });
     Some(remnants.collect())
+}
+
+/// The transactions that a recovery would find in a replica of a coordinator. That commits the
+/// entries which have reached no majority, and a decision may be among them.
+pub async fn transactions_in(coordinator: &HostedCoordinator) -> Option<PublishedTransactions> {
+    let (snapshot, reads) = snapshot_and_tail(&coordinator.partition, true).await?;
+    let found = tokio::task::spawn_blocking(move || transactions_after(&snapshot, reads));
+    found.await.ok()?
+}
+
+/// The applied state of a replica, and reads of the entries that follow it, which block.
+async fn snapshot_and_tail(
+    here: &HostedPartition,
+    with_tail: bool,
+) -> Option<(Bytes, impl Iterator<Item = Vec<Frame>> + use<>)> {
+    let group = here.group;
+    let status = here.shards.status(group).await.ok()??;
+    let snapshot = |answer| ShardOperation::Snapshot { group, answer };
+    let snapshot = here.shards.ask(group, snapshot).await.ok()??;
+    let (reader, mut next) = (here.reader.clone(), status.applied.next());
+    let end: RaftIndex = if with_tail { status.last.next() } else { next };
+    let unfiled = |answer| ShardOperation::FramesWithoutFile { group, answer };
+    let unfiled = here.shards.ask(group, unfiled).await.ok()??;
+    let reads = std::iter::from_fn(move || {
+        let frames = match unfiled.iter().find(|frame| frame.index == next) {
+            _ if next >= end => return None,
+            Some(frame) => vec![frame.clone()],
+            None => reader.entries(next, end, READ_BYTES).ok()?,
+        };
+        next = frames.last()?.index.next();
+        Some(frames)
+    });
+    Some((snapshot, reads))
 }

@@ -1,7 +1,9 @@
 //! What a checkpoint has to say of a replica.
 
 use bytes::Bytes;
-use highwater_storage::{AppliedState, CapturedLog, LazySnapshot, Log, Offset, RaftIndex, Turn};
+use highwater_storage::{
+    AppliedState, CapturedLog, Frame, LazySnapshot, Log, Offset, RaftIndex, Turn,
+};
 
 use super::{Consensus, GroupReplica};
 use crate::group::check_applied;
@@ -84,6 +86,14 @@ impl<M: Machine> GroupReplica<M> {
             group.set_copy_below();
         }
         Ok(Some(self.captured.with(group.log_mut())))
+    }
+
+    /// The frames that only its log has, in memory; none if the replica has failed.
+    pub(crate) fn frames_without_file(&self) -> Vec<Frame> {
+        match &self.consensus {
+            Consensus::Running(group) => group.log().frames_without_file(),
+            Consensus::Quarantined { .. } => Vec::new(),
+        }
     }
 
     /// The machine's snapshot, unless the replica has failed.

@@ -218,6 +218,11 @@ impl<M: Machine> Shard<M> {
                     .and_then(|slot| self.replicas.get(slot));
                 drop(answer.send(replica.and_then(GroupReplica::applied_state)));
             }
+            ShardOperation::FramesWithoutFile { group, answer } => {
+                let slot = self.replicas.slot(group);
+                let replica = slot.and_then(|slot| self.replicas.get(slot));
+                drop(answer.send(replica.map(GroupReplica::frames_without_file)));
+            }
             ShardOperation::Status { group, answer } => {
                 drop(answer.send(self.status(group)));
             }

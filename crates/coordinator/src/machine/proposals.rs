@@ -12,8 +12,8 @@ use highwater_storage::{Offset, RaftIndex, Term};
 use super::{CoordinatorMachine, Projected, Proposal, growth_bytes};
 use crate::event::{Change, Event};
 use crate::group::{Group, Kind};
-use crate::transaction::Owner;
 use crate::transaction::table::{self, Change as TransactionChange};
+use crate::transaction::{Owner, PublishedTransactions};
 use crate::wire;
 
 impl CoordinatorMachine {
@@ -140,6 +140,17 @@ impl CoordinatorMachine {
             })?;
         }
         Ok(self.snapshot())
+    }
+
+    /// The transactions after `entries`, up to the first that cannot be applied.
+    pub fn transactions_after(
+        mut self,
+        mut entries: impl Iterator<Item = CommittedEntry>,
+    ) -> PublishedTransactions {
+        drop(entries.try_for_each(|entry| self.apply(&entry).map(drop)));
+        let transactions = PublishedTransactions::default();
+        transactions.publish_all(&self.applied.transactions);
+        transactions
     }
 
     /// The owner of each producer id after `entries`, up to the first that cannot be applied.

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cluster::{Traces, remnants_in};
+use highwater_cluster::{Traces, remnants_in, transactions_in};
 use highwater_controller::{Feature, RecoverPartition};
-use highwater_coordinator::transaction::{Owner, Phase, Remnant, Traced};
+use highwater_coordinator::transaction::{Owner, Phase, PublishedTransactions, Remnant, Traced};
 use highwater_machines::{HostedCoordinator, HostedPartition};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_proto::transaction::{Outcome, Producer};
@@ -62,8 +62,10 @@ impl Recovery {
             } else if let Some(coordinator) = hosted.coordinator(index)
                 && coordinator.partition.topic.id == topic
             {
-                partition.transactions = unfinished(caller, coordinator);
-                for remnant in staged_by_others(coordinator, &partition.transactions) {
+                let with_tail = transactions_in(coordinator).await;
+                let found = with_tail.as_ref().unwrap_or(&coordinator.view.transactions);
+                partition.transactions = unfinished(caller, found);
+                for remnant in staged_by_others(found, &partition.transactions) {
                     places.push((at, None));
                     remnants.push(remnant);
                 }
@@ -155,8 +157,8 @@ fn fate(traced: &Traced) -> Fate {
 
 /// The unfinished transactions of a coordinator. The decision of an open one may be among what is
 /// lost.
-fn unfinished(caller: &Caller, coordinator: &HostedCoordinator) -> Vec<InterruptedTransaction> {
-    let all = coordinator.view.transactions.unfinished(|_| true);
+fn unfinished(caller: &Caller, found: &PublishedTransactions) -> Vec<InterruptedTransaction> {
+    let all = found.unfinished(|_| true);
     let interrupted = all.into_iter().map(|(owner, one)| InterruptedTransaction {
         owner: shown(caller, owner),
         producer: one.producer,
@@ -171,12 +173,9 @@ fn unfinished(caller: &Caller, coordinator: &HostedCoordinator) -> Vec<Interrupt
 }
 
 /// The offsets that transactions other than `own` have staged in the groups of a coordinator.
-fn staged_by_others(
-    coordinator: &HostedCoordinator,
-    own: &[InterruptedTransaction],
-) -> Vec<Remnant> {
+fn staged_by_others(found: &PublishedTransactions, own: &[InterruptedTransaction]) -> Vec<Remnant> {
     let own = BTreeSet::from_iter(own.iter().map(|one| one.producer.id));
-    let stagers = coordinator.view.transactions.stagers().into_iter();
+    let stagers = found.stagers().into_iter();
     // A transaction may have staged offsets in several groups.
     let stagers = BTreeSet::from_iter(stagers.map(|(_, id, number)| (id, number)));
     let others = stagers.into_iter().filter(|(id, _)| !own.contains(id));
