@@ -14,7 +14,7 @@ use highwater_proto::election::{Election, Outlook, Standing};
 use highwater_proto::{TopicPartition, v1};
 
 use self::candidates::{Candidate, Kind, best, candidates, end, is_lossless, well};
-use crate::TransactionOwner;
+use crate::{TransactionDescription, TransactionOwner, TransactionState};
 
 /// A partition that has lost the majority of its replicas, from
 /// [`Admin::lost_partitions`](crate::Admin::lost_partitions).
@@ -69,6 +69,29 @@ impl OfflinePartition {
     pub fn kept_log(&self) -> Option<u64> {
         self.survivor.as_ref().map(|_| self.request.replica_id)
     }
+
+    /// Adds a transaction if all that it has written here may be lost.
+    pub(crate) fn add_if_lost(&mut self, open: &TransactionDescription) {
+        let fate = match open.state {
+            TransactionState::Open => TransactionFate::Open,
+            TransactionState::Committing => TransactionFate::Committed,
+            _ => return,
+        };
+        let is_here = (open.partitions.iter()).any(|it| it.is(&self.topic, self.partition));
+        // The replica may have an earlier transaction of the same producer.
+        let is_listed = self.transactions.iter().any(|it| {
+            it.producer_id == open.producer_id
+                && [fate, TransactionFate::Committing].contains(&it.fate)
+        });
+        if is_here && !is_listed && !self.is_lossless {
+            self.transactions.push(InterruptedTransaction {
+                owner: Some(open.owner.clone()),
+                producer_id: open.producer_id,
+                first_offset: None,
+                fate,
+            });
+        }
+    }
 }
 
 /// A replica that a partition can be recovered from.
@@ -122,7 +145,7 @@ pub struct SilentBroker {
     pub lost_in: Duration,
 }
 
-/// A transaction that is open in the replica from which a partition can be recovered.
+/// A transaction that is unfinished in a partition that can be recovered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InterruptedTransaction {
@@ -130,8 +153,8 @@ pub struct InterruptedTransaction {
     pub owner: Option<TransactionOwner>,
     /// Its producer id.
     pub producer_id: i64,
-    /// The offset of its first record; `None` if the partition is its coordinator, or that of a
-    /// group in which it has staged offsets.
+    /// The offset of its first record; `None` if the remaining replica has none, or if the
+    /// partition is its coordinator or that of a group in which it has staged offsets.
     pub first_offset: Option<u64>,
     /// How it ends after the recovery.
     pub fate: TransactionFate,

@@ -47,6 +47,18 @@ impl Admin {
         Ok(plan(&answers, logs))
     }
 
+    /// Adds to [`OfflinePartition::transactions`] those of which the remaining replica has no
+    /// record, although their coordinators count the partition in.
+    ///
+    /// # Errors
+    /// As [`Admin::open_transactions`].
+    pub async fn add_lost_transactions(&self, lost: &mut [OfflinePartition]) -> Result<(), Error> {
+        for open in self.open_transactions().await? {
+            lost.iter_mut().for_each(|it| it.add_if_lost(&open));
+        }
+        Ok(())
+    }
+
     /// Recovers a partition from its one remaining replica. **Records that only the other replicas
     /// held are lost permanently.** Unless none can be, the undecided transactions that have the
     /// partition are aborted.

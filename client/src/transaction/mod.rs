@@ -390,9 +390,9 @@ pub(crate) fn aborted(cause: Error) -> Error {
         Error::Aborted(_) | Error::Fenced(_) => cause,
         _ if cause.reason() == Reason::UnknownMemberId => Error::Fenced(Arc::new(cause)),
         // If another producer has taken over, the abort reports that.
-        _ if is_epoch_over(cause.reason()) => {
-            interrupted("it timed out, an operator ended it, or its member left the group")
-        }
+        _ if is_epoch_over(cause.reason()) => interrupted(
+            "it timed out, an operator or a recovery ended it, or its member left the group",
+        ),
         _ => Error::Aborted(Arc::new(cause)),
     }
 }

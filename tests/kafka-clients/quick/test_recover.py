@@ -166,7 +166,9 @@ def test_an_aborted_transaction_is_not_committed_with_the_next_one(
 
         fate = "the recovery aborts it" if next_one == "is kept" else "aborted"
         told(cluster, "cluster recover t --dry-run", rf"t +0 +x +\d+ .*{fate}")
-        cluster.cli("cluster recover t --yes")
+        [recovered] = cluster.cli_json("cluster recover t --yes")
+        unseen = [it["fate"] for it in recovered["transactions"] if it["first_offset"] is None]
+        assert unseen == {"is lost": ["open"], "is committing": ["committed"]}.get(next_one, [])
         if next_one == "begins later":
             producer.produce("t", b"next")
         is_cut = next_one in ("is kept", "is lost")
@@ -196,7 +198,7 @@ def test_a_coordinator_that_was_away_aborts_what_the_recovery_has_cut(tmp_path: 
         cluster.stop(5)
         lose_disks(cluster, tmp_path, 3, 4)
         cluster.start(2)
-        told(cluster, "cluster recover t --dry-run", r"t +0 +3,4,2")
+        told(cluster, "cluster recover t --dry-run", r"(?s)t +0 +3,4,2.*does not answer")
         cluster.cli("cluster recover t --yes")
         told(cluster, "topic explain other", "at offset 0 for a transaction that no coordinator")
         cluster.start(5)

@@ -20,7 +20,7 @@ use serde::Serialize;
 use self::advice::{check_chosen, left_out, nothing_left, origin_note, repair_note, repair_steps};
 use self::groups::{older_offsets, skipped_records, undone};
 use self::survivors::Survivors;
-use self::transactions::{TransactionRow, interrupted};
+use self::transactions::{TransactionRow, add_lost, interrupted};
 use super::survey::elections;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
@@ -82,7 +82,7 @@ struct Row {
     lossless: bool,
     /// Whether the survivor has damage whose loss `highwater-broker repair` must accept.
     needs_repair: bool,
-    /// The transactions that are open in the survivor.
+    /// The transactions that are unfinished in it.
     transactions: Vec<TransactionRow>,
 }
 
@@ -128,8 +128,9 @@ fn may_be_back(lost: &OfflinePartition) -> impl Iterator<Item = &SilentBroker> {
 /// Shows the data loss, asks for confirmation, and recovers each partition separately.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect(WHAT).await?.admin();
-    let lost = verified_plan(&admin, &options, context).await?;
+    let mut lost = verified_plan(&admin, &options, context).await?;
     check_chosen(&options.keep, &lost)?;
+    tell(add_lost(&admin, &mut lost).await, context);
     let others = stuck_otherwise(&admin, &options.topics, &lost).await;
     if lost.is_empty() && others.is_none() {
         context.note(
@@ -313,7 +314,10 @@ async fn await_loss(
             )
             .remedy("stop them permanently, or make sure that they stay up"));
         }
-        if told != brokers {
+        // One that has just started is heard before it answers.
+        let is_heard =
+            (lost.iter().flat_map(may_be_back)).any(|it| it.silent_for < LOOK_AGAIN_AFTER);
+        if told != brokers && (!is_heard || began.elapsed() > ANSWER_PATIENCE) {
             tell(waits(&lost), context);
             told = brokers;
         }

@@ -1,6 +1,7 @@
 //! The transactions that a recovery interrupts, for people and for programs.
 
-use highwater_client::{InterruptedTransaction, OfflinePartition, TransactionFate};
+use highwater_client::question::ANSWER_LIMIT;
+use highwater_client::{Admin, InterruptedTransaction, OfflinePartition, TransactionFate};
 use highwater_terminal::Table;
 use serde::Serialize;
 
@@ -12,7 +13,7 @@ pub(super) struct TransactionRow {
     /// Its transactional id or lane; null if that is not known.
     owner: Option<String>,
     producer_id: i64,
-    /// Null if the partition is its coordinator, or that of a group in which it has staged offsets.
+    /// Null if the kept replica has no record of it.
     first_offset: Option<u64>,
     fate: &'static str,
 }
@@ -26,6 +27,19 @@ impl From<&InterruptedTransaction> for TransactionRow {
             fate: words(transaction.fate).0,
         }
     }
+}
+
+/// Adds the transactions that only their coordinators know, or says that this has failed.
+pub(super) async fn add_lost(admin: &Admin, lost: &mut [OfflinePartition]) -> Option<String> {
+    lost.iter()
+        .find(|it| it.survivor.is_some() && !it.is_lossless)?;
+    let added = tokio::time::timeout(ANSWER_LIMIT, admin.add_lost_transactions(lost)).await;
+    (!matches!(added, Ok(Ok(())))).then(|| {
+        "a coordinator does not answer, so transactions may be open that are not listed. If the \
+         commit of one was asked for, even without an answer, it can still succeed, and lacks what \
+         is lost"
+            .to_owned()
+    })
 }
 
 /// A table of the open transactions and of what becomes of each; `None` if there are none.
@@ -51,9 +65,7 @@ pub(super) fn interrupted(lost: &[OfflinePartition]) -> Option<String> {
             ]);
         }
     }
-    Some(format!(
-        "these transactions are open in the replicas that are kept:\n{table}"
-    ))
+    Some(format!("these transactions are unfinished there:\n{table}"))
 }
 
 /// What a fate in `partition` means if `all` are recovered together.
@@ -63,15 +75,19 @@ fn outlook(
     all: &[OfflinePartition],
 ) -> &'static str {
     let mut recovered = all.iter().filter(|it| it.survivor.is_some());
+    let is_any_lossy = recovered.clone().any(|it| !it.is_lossless);
     match fate {
         TransactionFate::Open if !partition.is_lossless => {
             "the recovery aborts it, unless its producer commits first"
         }
-        TransactionFate::Open if recovered.any(|it| !it.is_lossless) => {
+        TransactionFate::Open if is_any_lossy => {
             "undecided; aborted if another of its partitions may lose records"
         }
+        TransactionFate::Committed if is_any_lossy => {
+            "committed, as its coordinator knows it, but without what is lost"
+        }
         TransactionFate::Forgotten if partition.is_lossless && is_coordinator(partition) => {
-            "aborted, unless its commit was under way"
+            "aborted"
         }
         TransactionFate::Unknown if recovered.any(is_coordinator) => {
             "not known yet; to see it, recover __consumer_groups alone and look again"
