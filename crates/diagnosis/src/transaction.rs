@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::age::span_of;
 use crate::cause::{Cause, Verdict};
-use crate::facts::PartitionFacts;
+use crate::facts::{PartitionFacts, ReplicaHealth};
 use crate::gather::Brokers;
 
 /// Younger transactions are ordinary traffic.
@@ -59,7 +59,12 @@ impl Brokers {
             tokio::time::sleep(LOOK_AGAIN_AFTER).await;
             for topic in &mut topics {
                 let later = self.topic(admin, &topic[0].topic).await.unwrap_or_default();
-                for (first, later) in topic.iter_mut().zip(later) {
+                let is_led = |it: &PartitionFacts| {
+                    it.replicas
+                        .iter()
+                        .any(|it| it.health == ReplicaHealth::Leads)
+                };
+                for (first, later) in topic.iter_mut().zip(later).filter(|it| is_led(&it.1)) {
                     first
                         .held_back_at
                         .take_if(|at| Some(*at) != later.held_back_at);
