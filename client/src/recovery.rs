@@ -73,16 +73,15 @@ impl OfflinePartition {
     /// Adds a transaction if all that it has written here may be lost.
     pub(crate) fn add_if_lost(&mut self, open: &TransactionDescription) {
         let fate = match open.state {
+            TransactionState::Open if open.is_staging => TransactionFate::Committing,
             TransactionState::Open => TransactionFate::Open,
             TransactionState::Committing => TransactionFate::Committed,
             _ => return,
         };
         let is_here = (open.partitions.iter()).any(|it| it.is(&self.topic, self.partition));
         // The replica may have an earlier transaction of the same producer.
-        let is_listed = self.transactions.iter().any(|it| {
-            it.producer_id == open.producer_id
-                && [fate, TransactionFate::Committing].contains(&it.fate)
-        });
+        let mut listed = self.transactions.iter();
+        let is_listed = listed.any(|it| (it.producer_id, it.fate) == (open.producer_id, fate));
         if is_here && !is_listed && !self.is_lossless {
             self.transactions.push(InterruptedTransaction {
                 owner: Some(open.owner.clone()),

@@ -13525,6 +13525,9 @@ pub struct DescribedTransaction {
     /// The broker that coordinates it.
     #[prost(uint32, tag = "7")]
     pub coordinator_broker_id: u32,
+    /// Whether it is ongoing only until the batches that came with its commit are stored.
+    #[prost(bool, tag = "8")]
+    pub is_staging: bool,
 }
 /// Asks for transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -61,6 +61,8 @@ pub struct TransactionDescription {
     pub partitions: Vec<TopicPartition>,
     /// The broker that coordinates it.
     pub coordinator: u32,
+    /// Whether it is open only until the batches that came with its commit are stored.
+    pub(crate) is_staging: bool,
 }
 
 impl From<v1::DescribedTransaction> for TransactionDescription {
@@ -89,6 +91,7 @@ impl From<v1::DescribedTransaction> for TransactionDescription {
             age: described.age_ms.map(Duration::from_millis),
             partitions: partitions.collect(),
             coordinator: described.coordinator_broker_id,
+            is_staging: described.is_staging,
         }
     }
 }

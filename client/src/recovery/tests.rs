@@ -464,3 +464,36 @@ fn who_heard_a_silent_broker_last_says_how_long_it_still_has() {
         .collect();
     assert_eq!(left, [(4, 40), (5, 0)]);
 }
+
+#[test]
+fn a_transaction_whose_records_are_all_lost_is_listed_once() {
+    use v1::TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
+    let mut lost = plan(&answers(&[1, 2, 3], &[(1, holds(1, 2))])).remove(0);
+    for (topic, state, is_staging) in [
+        ("other", PrepareCommit, false),
+        ("t", PrepareAbort, false),
+        ("t", Ongoing, false),
+        ("t", Ongoing, false),
+        ("t", Ongoing, true),
+        ("t", PrepareCommit, false),
+    ] {
+        let described = v1::DescribedTransaction {
+            state: state.into(),
+            is_staging,
+            partitions: vec![v1::TopicPartitions {
+                topic: topic.to_owned(),
+                partitions: vec![0],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        lost.add_if_lost(&described.into());
+    }
+    let fates = Vec::from_iter(lost.transactions.iter().map(|it| it.fate));
+    let expected = [
+        TransactionFate::Open,
+        TransactionFate::Committing,
+        TransactionFate::Committed,
+    ];
+    assert_eq!(fates, expected);
+}

@@ -166,6 +166,7 @@ impl Transactions {
             owner: Some(name_owner(owner)),
             producer: Some(identity(transaction.producer)),
             state: state.into(),
+            is_staging: transaction.phase == Phase::Staging,
             timeout_ms: transaction.timeout_ms,
             age_ms: self.0.age_ms(transaction),
             partitions: topics.collect(),

@@ -87,7 +87,7 @@ fn outlook(
             "committed, as its coordinator knows it, but without what is lost"
         }
         TransactionFate::Forgotten if partition.is_lossless && is_coordinator(partition) => {
-            "aborted"
+            "aborted; committed elsewhere only if an earlier recovery has lost its commit"
         }
         TransactionFate::Unknown if recovered.any(is_coordinator) => {
             "not known yet; to see it, recover __consumer_groups alone and look again"
