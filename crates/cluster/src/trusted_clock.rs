@@ -34,6 +34,11 @@ impl TrustedClock {
         doubt.is_none().then_some(Timestamp(now.day_ms))
     }
 
+    /// The time of day, trusted or not: for short ages on which no deletion depends.
+    pub fn unchecked(&self) -> Timestamp {
+        Timestamp(self.clock.read().day_ms)
+    }
+
     /// Trusts the clock on an operator's request and returns its time. While other brokers
     /// disagree, returns `None` and does not trust it.
     pub fn trust(&self) -> Option<Timestamp> {

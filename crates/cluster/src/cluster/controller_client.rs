@@ -175,13 +175,23 @@ impl ControllerClient {
     /// Waits briefly until this broker knows all acknowledged changes, so that a client reads here
     /// what it wrote through another broker. Without a controller, reads use the local metadata.
     pub async fn catch_up(&self) {
-        if let Err(error) = self.try_to_catch_up().await {
+        if let Err(error) = self.with_timeout(CATCH_UP_WAIT).read_barrier().await {
             debug!(%error, "answering from metadata that may be stale");
         }
     }
 
-    pub(super) async fn try_to_catch_up(&self) -> Result<Arc<ClusterImage>, ApiError> {
-        self.with_timeout(CATCH_UP_WAIT).read_barrier().await
+    /// The same, and whether that has succeeded; `None` if no controller answers.
+    pub(super) async fn has_caught_up(&self) -> Option<bool> {
+        let (this, deadline) = (
+            self.with_timeout(CATCH_UP_WAIT),
+            Instant::now() + CATCH_UP_WAIT,
+        );
+        let answered = this.put(&Question::Barrier, deadline).await.ok()?;
+        Some(
+            self.await_image(answered.metadata_version, deadline)
+                .await
+                .is_some(),
+        )
     }
 
     /// Carries out `command` if this broker is the active controller.

@@ -55,9 +55,9 @@ impl TransactionSteps {
         let Some(open) = open.filter(|it| it.phase == Phase::Ongoing) else {
             return Ok(());
         };
-        let now = self.peers.clock().now();
+        let now = self.peers.clock().unchecked();
         // The clock of an earlier leader may have been ahead.
-        if now.is_none_or(|now| now.0.abs_diff(open.since_ms) >= OUTAGE_MS) {
+        if now.0.abs_diff(open.since_ms) >= OUTAGE_MS {
             self.catch_up().await?;
         }
         match self.needs_review(&open) {
@@ -69,19 +69,17 @@ impl TransactionSteps {
     /// Without a controller, commits go on unless another broker leads a Raft group that is newer
     /// than the metadata here: each recovery makes one.
     async fn catch_up(&self) -> Result<(), ApiError> {
-        let Err(error) = self.controller.try_to_catch_up().await else {
-            return Ok(());
-        };
-        let next_group = self.partitions.cluster.image().next_group();
-        if !self.partitions.leaders.table.knows_from(next_group) {
+        let is_current = self.controller.has_caught_up().await.unwrap_or_else(|| {
+            let next_group = self.partitions.cluster.image().next_group();
+            !self.partitions.leaders.table.knows_from(next_group)
+        });
+        if is_current {
             return Ok(());
         }
-        let message = format!(
+        Err(ApiError::new(
+            Reason::ConcurrentTransactions,
             "the coordinator's broker lacks recent metadata, so it cannot rule out that a recovery \
-             has lost a part of the transaction ({}): try again, and see `highwater cluster \
-             health`",
-            error.message
-        );
-        Err(ApiError::new(Reason::ConcurrentTransactions, message))
+             has lost a part of the transaction: try again, and see `highwater cluster health`",
+        ))
     }
 }

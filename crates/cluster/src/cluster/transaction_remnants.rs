@@ -220,7 +220,10 @@ async fn snapshot_and_tail(
     let (reader, mut next) = (here.reader.clone(), status.applied.next());
     let end: RaftIndex = if with_tail { status.last.next() } else { next };
     let unfiled = |answer| ShardOperation::FramesWithoutFile { group, answer };
-    let unfiled = here.shards.ask(group, unfiled).await.ok()??;
+    let unfiled = match next < end {
+        true => here.shards.ask(group, unfiled).await.ok()??,
+        false => Vec::new(),
+    };
     let reads = std::iter::from_fn(move || {
         let frames = match unfiled.iter().find(|frame| frame.index == next) {
             _ if next >= end => return None,

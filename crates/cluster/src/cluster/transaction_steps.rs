@@ -136,7 +136,7 @@ impl TransactionSteps {
                 .check_principal(&enlist.principal, &enlist.name, &member.member_id)?;
         }
         let bytes = step.encoded_len();
-        let command = transaction::wire::decode_step(step, self.losses()).map_err(malformed)?;
+        let command = transaction::wire::decode_step(step, || self.losses()).map_err(malformed)?;
         Ok(
             match ask_about_transaction(coordinator, command, bytes, None).await? {
                 Answer::Number(number) => Taken {

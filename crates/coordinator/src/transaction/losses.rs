@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use highwater_proto::TopicIdPartition;
 
-use super::Participants;
+use super::{Participants, Transaction};
 use crate::coordinator_of;
 
 /// The number of the last such recovery of each partition and coordinator.
@@ -35,18 +35,19 @@ impl Losses {
         self.latest
     }
 
-    /// Whether one with a number above `known` has hit a participant.
-    pub(crate) fn hit(
-        &self,
-        Participants { partitions, groups }: &Participants,
-        known: u64,
-    ) -> bool {
+    /// The number up to which none has hit a transaction; `None` if one has.
+    pub(crate) fn spared_until(&self, transaction: &Transaction) -> Option<u64> {
+        let known = transaction.known_loss;
+        if self.latest <= known {
+            return Some(known);
+        }
+        let Participants { partitions, groups } = &transaction.participants;
         let of_partitions = partitions.iter().map(|it| self.partitions.get(it));
         let of_groups = groups.iter().map(|group| {
             let index = coordinator_of(group, self.coordinators.len());
             self.coordinators.get(index.0 as usize)
         });
         let mut losses = of_partitions.chain(of_groups).flatten();
-        self.latest > known && losses.any(|loss| *loss > known)
+        losses.all(|loss| *loss <= known).then_some(self.latest)
     }
 }

@@ -120,11 +120,9 @@ impl Transaction {
         let mut addition = Self {
             participants,
             awaited: BTreeMap::new(),
+            known_loss: losses.spared_until(self).unwrap_or(self.known_loss),
             ..*self
         };
-        if !losses.hit(&self.participants, self.known_loss) {
-            addition.known_loss = losses.latest().max(self.known_loss);
-        }
         addition.begin(now_ms);
         Ok(addition)
     }
@@ -184,11 +182,11 @@ impl Transaction {
     /// Aborts the open transaction if a recovery may have lost a part of it: its commit would
     /// succeed without that part.
     pub(crate) fn review(&mut self, losses: &Losses, now_ms: i64) -> Answer {
-        if losses.hit(&self.participants, self.known_loss) {
+        let Some(known_loss) = losses.spared_until(self) else {
             self.abort(now_ms);
             return Answer::Done;
-        }
-        self.known_loss = losses.latest().max(self.known_loss);
+        };
+        self.known_loss = known_loss;
         Answer::Unchanged
     }
 

@@ -112,14 +112,14 @@ fn decode_remnant(remnant: wire::TransactionRemnant) -> Result<Remnant, String> 
 ///
 /// # Errors
 /// What is wrong with the step.
-pub fn decode_step(step: Step, losses: Arc<Losses>) -> Result<Command, String> {
+pub fn decode_step(step: Step, losses: impl FnOnce() -> Arc<Losses>) -> Result<Command, String> {
     Ok(match step {
         Step::Enlist(step) => {
             let producer = Producer::decode(step.producer)?;
             let participants = decode_participants(step.participants)?;
             let action = match step.verify_only {
                 true => Action::Verify(producer, participants),
-                false => Action::Enlist(producer, participants, losses),
+                false => Action::Enlist(producer, participants, losses()),
             };
             Command::Act(decode_owner(&step.name, step.member), action)
         }
