@@ -2,13 +2,18 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use highwater_proto::{TopicPartition, v1};
+use tokio::time::timeout;
 use v1::transactions_service_client::TransactionsServiceClient;
 
 use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
 use crate::groups::ask_coordinator;
 use crate::line::Line;
-use crate::{Admin, Error, TransactionOwner};
+use crate::{Admin, Error, TransactionOwner, metadata};
+
+/// How long a broker may take to list. It waits a while for coordinators without a leader.
+const LIST_LIMIT: Duration = Duration::from_secs(5);
 
 /// The state of an owner's current or last transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,6 +120,34 @@ impl Admin {
     /// As [`Admin::transactions`].
     pub async fn open_transactions(&self) -> Result<Vec<TransactionDescription>, Error> {
         self.list_transactions(true).await
+    }
+
+    /// The open transactions of the coordinators that answer at once, and whether those are all.
+    pub(super) async fn reachable_transactions(
+        &self,
+    ) -> Result<(Vec<TransactionDescription>, bool), Error> {
+        let brokers = self.raw().metadata(&[]).await?.brokers;
+        let asked = brokers
+            .iter()
+            .filter(|it| it.alive)
+            .map(|broker| async move {
+                let line = self.cluster.channel(&metadata::address_of(broker)).ok()?;
+                let request = self
+                    .cluster
+                    .request(v1::ListTransactionsRequest { open_only: true });
+                let answer = timeout(LIST_LIMIT, client(line).list_transactions(request)).await;
+                Some(answer.ok()?.ok()?.into_inner())
+            });
+        let answers = Vec::from_iter(join_all(asked).await.into_iter().flatten());
+        let is_missing = |index| {
+            let mut elsewhere = answers.iter().map(|it| &it.elsewhere);
+            elsewhere.all(|others| others.iter().any(|it| it.coordinator == index))
+        };
+        let first = answers.first().map(|it| &it.elsewhere);
+        let are_all =
+            first.is_some_and(|others| !others.iter().any(|it| is_missing(it.coordinator)));
+        let listed = answers.into_iter().flat_map(|it| it.transactions);
+        Ok((listed.map(Into::into).collect(), are_all))
     }
 
     async fn list_transactions(

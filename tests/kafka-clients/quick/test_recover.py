@@ -211,6 +211,25 @@ def test_a_coordinator_that_was_away_aborts_what_the_recovery_has_cut(tmp_path: 
             assert wait_for("its records", partial(committed, cluster, topic)) == ["whole"]
 
 
+def test_a_coordinator_without_a_leader_hides_no_transaction_of_another(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 4, {**SETTINGS, "groups.coordinators": 2}, seeds=1) as cluster:
+        cluster.cli("topic create t -r 3")
+        settings = {"transactional.id": "x", "transaction.timeout.ms": 600_000}
+        producer = Producer({"bootstrap.servers": cluster.bootstrap, **settings})
+        producer.init_transactions(TIMEOUT_S)
+        # The second one coordinates `x`.
+        cluster.cli("cluster move __consumer_groups 0 --to 3,4,1 --wait")
+        cluster.cli("cluster move __consumer_groups 1 --to 1,2,3 --wait")
+        cluster.cli("cluster move t 0 --to 3,4,2 --wait")
+        cluster.stop(2)
+        producer.begin_transaction()
+        producer.produce("t", b"lost")
+        assert producer.flush(TIMEOUT_S) == 0
+        lose_disks(cluster, tmp_path, 3, 4)
+        cluster.start(2)
+        told(cluster, "cluster recover t --dry-run", r"(?s)not answer.*t +0 +x +the recovery")
+
+
 @pytest.mark.parametrize("is_committed", [False, True])
 def test_staged_offsets_whose_end_is_lost_keep_their_own_outcome(
     tmp_path: Path, is_committed: bool

@@ -375,9 +375,13 @@ fn answer(lost: &[OfflinePartition], context: &CommandContext) -> Result<(), Fai
 }
 
 fn question(lost: &[OfflinePartition]) -> String {
-    let loss = match lost.iter().all(|lost| lost.is_lossless) {
-        true => "No committed record is lost",
-        false => "Records acknowledged from the offsets shown above on will be lost permanently",
+    let lossy = Vec::from_iter(lost.iter().filter(|lost| !lost.is_lossless));
+    let loss = match &lossy[..] {
+        [] => "No committed record is lost",
+        _ if lossy.iter().all(|lost| is_coordinator(lost)) => {
+            "The latest commits of consumer groups and transactions may be lost permanently"
+        }
+        _ => "Records acknowledged from the offsets shown above on will be lost permanently",
     };
     format!(
         "{loss}, and the replicas on the brokers listed as lost are never used again. Make sure \

@@ -25,7 +25,10 @@ pub(super) fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
         _ if lossy().any(is_unread) => {
             format!("any consumer group may lose its latest commits and read records again. {gone}")
         }
-        0 => format!("the kept replicas know no consumer group. {gone}"),
+        0 => format!(
+            "the kept replicas know no consumer group yet, unless a transaction commits \
+             its first offsets. {gone}"
+        ),
         _ => format!(
             "these consumer groups may lose their latest commits and read records again: {}. \
              {gone}",

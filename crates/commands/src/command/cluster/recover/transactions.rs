@@ -1,6 +1,5 @@
 //! The transactions that a recovery interrupts, for people and for programs.
 
-use highwater_client::question::ANSWER_LIMIT;
 use highwater_client::{Admin, InterruptedTransaction, OfflinePartition, TransactionFate};
 use highwater_terminal::Table;
 use serde::Serialize;
@@ -33,8 +32,8 @@ impl From<&InterruptedTransaction> for TransactionRow {
 pub(super) async fn add_lost(admin: &Admin, lost: &mut [OfflinePartition]) -> Option<String> {
     lost.iter()
         .find(|it| it.survivor.is_some() && !it.is_lossless)?;
-    let added = tokio::time::timeout(ANSWER_LIMIT, admin.add_lost_transactions(lost)).await;
-    (!matches!(added, Ok(Ok(())))).then(|| {
+    let added = admin.add_lost_transactions(lost).await;
+    (!matches!(added, Ok(true))).then(|| {
         "a coordinator does not answer, so transactions may be open that are not listed. If the \
          commit of one was asked for, even without an answer, it can still succeed, and lacks what \
          is lost"
