@@ -79,10 +79,18 @@ impl OfflinePartition {
             _ => return,
         };
         let is_here = (open.partitions.iter()).any(|it| it.is(&self.topic, self.partition));
-        // The replica may have an earlier transaction of the same producer.
-        let mut listed = self.transactions.iter();
-        let is_listed = listed.any(|it| (it.producer_id, it.fate) == (open.producer_id, fate));
-        if is_here && !is_listed && !self.is_lossless {
+        if !is_here || self.is_lossless || self.survivor.is_none() {
+            return;
+        }
+        // The replica may have an earlier transaction of the same producer. One that was undecided
+        // when it was listed is still this one: it cannot complete without the partition.
+        let same = [fate, TransactionFate::Open, TransactionFate::Committing];
+        let mut listed = self.transactions.iter_mut();
+        if let Some(it) =
+            listed.find(|it| it.producer_id == open.producer_id && same.contains(&it.fate))
+        {
+            it.fate = fate;
+        } else {
             self.transactions.push(InterruptedTransaction {
                 owner: Some(open.owner.clone()),
                 producer_id: open.producer_id,

@@ -469,13 +469,17 @@ fn who_heard_a_silent_broker_last_says_how_long_it_still_has() {
 fn a_transaction_whose_records_are_all_lost_is_listed_once() {
     use v1::TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
     let mut lost = plan(&answers(&[1, 2, 3], &[(1, holds(1, 2))])).remove(0);
-    for (topic, state, is_staging) in [
-        ("other", PrepareCommit, false),
-        ("t", PrepareAbort, false),
-        ("t", Ongoing, false),
-        ("t", Ongoing, false),
-        ("t", Ongoing, true),
-        ("t", PrepareCommit, false),
+    let mut hopeless = OfflinePartition {
+        survivor: None,
+        ..lost.clone()
+    };
+    for (topic, state, is_staging, expected) in [
+        ("other", PrepareCommit, false, None),
+        ("t", PrepareAbort, false, None),
+        ("t", Ongoing, false, Some(TransactionFate::Open)),
+        ("t", Ongoing, false, Some(TransactionFate::Open)),
+        ("t", Ongoing, true, Some(TransactionFate::Committing)),
+        ("t", PrepareCommit, false, Some(TransactionFate::Committed)),
     ] {
         let described = v1::DescribedTransaction {
             state: state.into(),
@@ -487,13 +491,10 @@ fn a_transaction_whose_records_are_all_lost_is_listed_once() {
             }],
             ..Default::default()
         };
+        hopeless.add_if_lost(&described.clone().into());
         lost.add_if_lost(&described.into());
+        let fates = Vec::from_iter(lost.transactions.iter().map(|it| it.fate));
+        assert_eq!(fates, Vec::from_iter(expected));
     }
-    let fates = Vec::from_iter(lost.transactions.iter().map(|it| it.fate));
-    let expected = [
-        TransactionFate::Open,
-        TransactionFate::Committing,
-        TransactionFate::Committed,
-    ];
-    assert_eq!(fates, expected);
+    assert_eq!(hopeless.transactions, []);
 }
