@@ -92,6 +92,10 @@ impl Transaction {
     /// The marker of the last decided transaction, if the remnant is certain to be part of it.
     pub(crate) fn marker_for(&self, remnant: &Remnant) -> Option<Marker> {
         let marker = match self.phase {
+            // It is about to get this marker, whatever a recovery has left of its producer.
+            Phase::Prepare(outcome) if self.is_going_to_end(remnant) => {
+                return Some(self.marker(outcome));
+            }
             Phase::Prepare(outcome) => self.marker(outcome),
             Phase::Complete(outcome) => Marker {
                 number: self.number.checked_sub(1)?,
