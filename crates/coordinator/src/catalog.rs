@@ -1,11 +1,8 @@
 //! The topic metadata that groups need: names, ids, partition counts and racks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
-
-use crate::transaction::Losses;
 
 /// What `highwater app dead --replay` appends to the name of an app for its own group.
 const REPLAY_SUFFIX: &str = "-dead-replay";
@@ -35,7 +32,6 @@ pub struct Catalog {
     owners: BTreeSet<String>,
     /// For each topic, the [log](Self::log_of) of each partition, in index order.
     logs: BTreeMap<TopicId, Vec<u64>>,
-    losses: Arc<Losses>,
     /// Whether the feature level lets a group have members of two protocols.
     pub(super) allows_mixing: bool,
 }
@@ -54,7 +50,6 @@ impl Catalog {
             by_name,
             owners: BTreeSet::new(),
             logs: BTreeMap::new(),
-            losses: Arc::default(),
             allows_mixing: false,
         }
     }
@@ -69,13 +64,6 @@ impl Catalog {
     #[must_use]
     pub fn with_logs(self, logs: BTreeMap<TopicId, Vec<u64>>) -> Self {
         Self { logs, ..self }
-    }
-
-    /// With the recoveries that may have lost something.
-    #[must_use]
-    pub fn with_losses(self, losses: Losses) -> Self {
-        let losses = Arc::new(losses);
-        Self { losses, ..self }
     }
 
     /// With whether a group may have members of two protocols.
@@ -124,11 +112,6 @@ impl Catalog {
         let logs = self.logs.get(&partition.topic);
         let log = logs.and_then(|logs| logs.get(partition.index.0 as usize));
         log.copied().unwrap_or_default()
-    }
-
-    /// The recoveries that may have lost something.
-    pub fn losses(&self) -> &Arc<Losses> {
-        &self.losses
     }
 
     /// Whether a partition has a replica in this rack.

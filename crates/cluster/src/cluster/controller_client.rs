@@ -134,8 +134,6 @@ impl ControllerClient {
     /// `NOT_CONTROLLER` when no controller was found in time, `BROKER_NOT_AVAILABLE` when this
     /// broker lags behind it.
     pub async fn read_barrier(&self) -> Result<Arc<ClusterImage>, ApiError> {
-        let deadline = Instant::now() + self.timeout;
-        let answered = self.put(&Question::Barrier, deadline).await?;
         let lagging = || {
             ApiError::new(
                 Reason::BrokerNotAvailable,
@@ -143,9 +141,7 @@ impl ControllerClient {
                  broker",
             )
         };
-        self.await_image(answered.metadata_version, deadline)
-            .await
-            .ok_or_else(lagging)
+        self.await_barrier().await?.ok_or_else(lagging)
     }
 
     /// A read barrier that returns, with an error if necessary, before `deadline`.
@@ -182,16 +178,15 @@ impl ControllerClient {
 
     /// The same, and whether that has succeeded; `None` if no controller answers.
     pub(super) async fn has_caught_up(&self) -> Option<bool> {
-        let (this, deadline) = (
-            self.with_timeout(CATCH_UP_WAIT),
-            Instant::now() + CATCH_UP_WAIT,
-        );
-        let answered = this.put(&Question::Barrier, deadline).await.ok()?;
-        Some(
-            self.await_image(answered.metadata_version, deadline)
-                .await
-                .is_some(),
-        )
+        let image = self.with_timeout(CATCH_UP_WAIT).await_barrier().await;
+        image.ok().map(|image| image.is_some())
+    }
+
+    /// `None` if this broker does not reach the controller's version in time.
+    async fn await_barrier(&self) -> Result<Option<Arc<ClusterImage>>, ApiError> {
+        let deadline = Instant::now() + self.timeout;
+        let answered = self.put(&Question::Barrier, deadline).await?;
+        Ok(self.await_image(answered.metadata_version, deadline).await)
     }
 
     /// Carries out `command` if this broker is the active controller.

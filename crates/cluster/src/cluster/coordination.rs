@@ -18,6 +18,8 @@ pub struct Coordination {
     epoch: Instant,
     cluster: Arc<ClusterView>,
     catalog: ArcSwap<Catalog>,
+    /// With the version of the metadata that they are from.
+    losses: ArcSwap<(u64, Arc<Losses>)>,
 }
 
 impl Coordination {
@@ -27,6 +29,7 @@ impl Coordination {
             epoch: Instant::now(),
             cluster,
             catalog: ArcSwap::default(),
+            losses: ArcSwap::default(),
         }
     }
 
@@ -46,6 +49,19 @@ impl Coordination {
         // This may overwrite a newer catalog from a concurrent call; the next call notices.
         self.catalog.store(Arc::clone(&catalog));
         catalog
+    }
+
+    /// The recoveries that may have lost something. Each enlistment needs them, so they do not
+    /// wait for the catalog.
+    pub(super) fn losses(&self) -> Arc<Losses> {
+        let (image, known) = (self.cluster.image(), self.losses.load());
+        if known.0 == image.version() {
+            return Arc::clone(&known.1);
+        }
+        let losses = Arc::new(losses_of(&image));
+        let entry = (image.version(), Arc::clone(&losses));
+        self.losses.store(Arc::new(entry));
+        losses
     }
 }
 
@@ -74,7 +90,6 @@ fn catalog_of(image: &ClusterImage) -> Catalog {
     Catalog::new(image.version(), image.client_topics().map(topic))
         .with_owners(owners.collect())
         .with_logs(logs.collect())
-        .with_losses(losses_of(image))
         .with_mixing(image.has_feature(highwater_controller::Feature::MixedGroups))
 }
 

@@ -17,7 +17,7 @@ const OUTAGE_MS: u64 = 2_000;
 impl TransactionSteps {
     /// The losses that this broker knows of.
     pub fn losses(&self) -> Arc<Losses> {
-        Arc::clone(self.coordination.catalog().losses())
+        self.coordination.losses()
     }
 
     /// Whether a transaction is undecided, and older than the latest of them.
@@ -56,7 +56,8 @@ impl TransactionSteps {
             return Ok(());
         };
         let now = self.peers.clock().unchecked();
-        // The clock of an earlier leader may have been ahead.
+        // The wall clock also counts a suspended machine's time, and that before a restart. An
+        // earlier leader's may have been ahead.
         if now.0.abs_diff(open.since_ms) >= OUTAGE_MS {
             self.catch_up().await?;
         }
