@@ -299,15 +299,20 @@ fn check_move(
     // A change of the topic's number that was cancelled halfway leaves partitions with another.
     let keeps_number = brokers.len() == partition.replicas.len() && partition.recovery.is_none();
     if !keeps_number && brokers.len() != topic.replication_factor as usize {
+        let (name, named) = (&topic.name, brokers.len());
+        let remedy = match topic.is_internal() {
+            true => "the cluster chooses their number, so name as many".to_owned(),
+            false => format!(
+                "for another number: highwater topic alter {name} -r {}",
+                named.max(1)
+            ),
+        };
         return Err(invalid(
             wanted,
             format!(
-                "{} brokers are named and the topic has {} replicas of each partition; for another \
-                 number: highwater topic alter {} -r {}",
-                brokers.len(),
-                topic.replication_factor,
-                topic.name,
-                brokers.len().max(1)
+                "{named} brokers are named and the topic has {} replicas of each partition; \
+                 {remedy}",
+                topic.replication_factor
             ),
         ));
     }

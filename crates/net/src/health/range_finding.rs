@@ -10,6 +10,8 @@ use super::{HealthFinding, HealthState, finding};
 #[derive(Clone, Copy, Debug)]
 pub struct RangeFinding<'a> {
     pub topic: &'a str,
+    /// Whether it is the topic of the coordinators, whose number of replicas no command changes.
+    pub is_internal: bool,
     pub partition: PartitionIndex,
     pub log: LogId,
     /// The first of the ranges.
@@ -80,6 +82,10 @@ impl RangeFinding<'_> {
             Prospect::AwaitMajority => whole(
                 "This one is rebuilt once the others are a majority that is in sync: start the \
                  brokers that hold them",
+            ),
+            Prospect::NeedsThirdReplica if self.is_internal => whole(
+                "It is no majority that could rebuild this one: a replica is added automatically \
+                 when three brokers are up",
             ),
             Prospect::NeedsThirdReplica => whole(&format!(
                 "It is no majority that could rebuild this one: add a replica with `highwater \
@@ -160,6 +166,7 @@ mod tests {
         };
         let found = RangeFinding {
             topic: "t",
+            is_internal: false,
             partition: PartitionIndex(2),
             log: LogId(8),
             range: &range,
