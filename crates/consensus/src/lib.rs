@@ -74,7 +74,7 @@ pub use instruments::Instruments;
 pub use mailbox::{Inbox, MailboxLevel};
 pub use membership::{MemberChange, Members};
 pub use message::{Leadership, NoPeers, PeerMessage, PeerTransport};
-pub use replica::{Beginning, NewFile, RepairStep, Rewritable, RewriteStep};
+pub use replica::{Beginning, NewFile, RepairStep, Rewritable, RewriteStep, StateWithTail};
 pub use reply::{Outcome, Reply, ReplySink};
 pub use request::{
     Acks, Answer, BuildMachine, FoundLog, LogSource, Request, ShardOperation, Started,

@@ -50,6 +50,7 @@ use super::request::Request;
 use super::waiters::Waiters;
 use super::{Error, GroupId, ReplicaId};
 
+pub use self::capture::StateWithTail;
 pub use self::damage::RepairStep;
 pub use self::next_file::NewFile;
 pub use self::rewrite::{Rewritable, RewriteStep};

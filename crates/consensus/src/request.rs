@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use highwater_storage::{
-    AppliedState, CapturedLog, Frame, LogId, LogReader, LogSpec, Offset, RaftIndex, RecoveredLog,
+    AppliedState, CapturedLog, LogId, LogReader, LogSpec, Offset, RaftIndex, RecoveredLog,
     StagedFrom, Staging, Term,
 };
 use tokio::sync::oneshot;
@@ -18,6 +18,7 @@ use super::membership::{MemberChange, Members};
 use super::reply::Reply;
 use super::status::ReplicaStatus;
 use super::{Beginning, Error, GroupId, RepairStep, ReplicaId, RewriteStep, SenderId};
+use crate::replica::StateWithTail;
 
 /// When a write is acknowledged. This affects neither the log contents nor replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -390,12 +391,12 @@ pub enum ShardOperation<M: Machine> {
         /// Answered with `None` unless a replica runs here.
         answer: Answer<Option<Bytes>>,
     },
-    /// Reads the frames of a replica that are in no file, so that its log's reader lacks them.
-    FramesWithoutFile {
+    /// The same, with what is needed to read the entries that follow.
+    StateWithTail {
         /// The group.
         group: GroupId,
-        /// Answered with `None` unless a replica is here.
-        answer: Answer<Option<Vec<Frame>>>,
+        /// Answered with `None` unless a replica runs here.
+        answer: Answer<Option<StateWithTail>>,
     },
     /// Reads a replica's status.
     Status {
@@ -431,7 +432,7 @@ impl<M: Machine> fmt::Debug for ShardOperation<M> {
             Self::TransferLeader { group, .. } => ("TransferLeader", group),
             Self::LeaderLost { group } => ("LeaderLost", group),
             Self::Snapshot { group, .. } => ("Snapshot", group),
-            Self::FramesWithoutFile { group, .. } => ("FramesWithoutFile", group),
+            Self::StateWithTail { group, .. } => ("StateWithTail", group),
             Self::Status { group, .. } => ("Status", group),
             Self::Stage { group, .. } => ("Stage", group),
             Self::Source { group, .. } => ("Source", group),

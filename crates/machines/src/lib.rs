@@ -7,6 +7,7 @@
 mod hosted;
 mod repair;
 mod scrub;
+mod tail;
 mod verification;
 
 use std::sync::Arc;
@@ -27,9 +28,10 @@ pub use hosted::{
 };
 pub use repair::{
     Aftermath, Replicated, Settlement, accept_loss, is_sole_voter, latest_image, log_names,
-    replicated_logs, transactions_after, trusted_image,
+    replicated_logs, trusted_image,
 };
 pub use scrub::scrub_step;
+pub use tail::transactions_after;
 use tokio::time::Instant;
 
 /// A replica of some group.

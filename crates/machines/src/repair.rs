@@ -13,11 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 pub use damaged_log::{Replicated, replicated_logs};
 use highwater_consensus::Members;
-use highwater_consensus::machine::{CommittedEntry, EntryKind};
 use highwater_controller::{
     self as controller, ClusterImage, ControllerMachine, is_controller_log,
 };
-use highwater_coordinator::transaction::PublishedTransactions;
 use highwater_coordinator::{self as coordinator, CoordinatorMachine};
 use highwater_partition::{self as partition, PartitionMachine};
 use highwater_storage::{
@@ -26,6 +24,8 @@ use highwater_storage::{
 pub use members::is_sole_voter;
 use members::{is_alone, replica_of};
 pub use transactions::Settlement;
+
+use crate::tail::events;
 
 /// What the operator has to see to after a repair.
 #[derive(Debug, PartialEq, Eq)]
@@ -193,15 +193,6 @@ fn retire_producers(found: &RecoveredLog) -> Option<AppliedState> {
     state_after(found, &frames, snapshot.ok()?)
 }
 
-/// The transactions of a coordinator that has this snapshot, once it has applied these frames.
-pub fn transactions_after(
-    snapshot: &[u8],
-    frames: impl Iterator<Item = Vec<Frame>>,
-) -> Option<PublishedTransactions> {
-    let machine = CoordinatorMachine::new(snapshot, coordinator::Limits::default()).ok()?;
-    Some(machine.transactions_after(frames.flat_map(|some| Vec::from_iter(events(&some)))))
-}
-
 fn coordinator_logs(image: &ClusterImage) -> Option<Vec<LogId>> {
     let partitions = &image.coordinators()?.partitions;
     let replicas = partitions.iter().flat_map(|it| &it.replicas);
@@ -257,17 +248,6 @@ fn controller_of(found: &RecoveredLog) -> Option<ControllerMachine> {
 fn unapplied(found: &RecoveredLog) -> Option<Vec<Frame>> {
     let indexes = found.applied.index.next()..found.log.last_index().next();
     found.log.frames(indexes).map(Result::ok).collect()
-}
-
-fn events(frames: &[Frame]) -> impl Iterator<Item = CommittedEntry> {
-    let events = frames.iter().filter(|it| it.kind == FrameKind::Events);
-    events.map(|frame| CommittedEntry {
-        index: frame.index,
-        term: frame.term,
-        kind: EntryKind::Events,
-        base_offset: frame.base_offset,
-        data: frame.payload.clone(),
-    })
 }
 
 /// The applied state after `frames` with this `snapshot`, if the group has no other member.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use highwater_consensus::ShardOperation;
+use highwater_consensus::{ShardOperation, StateWithTail};
 use highwater_coordinator::transaction::{
     self, Answer, Command, Owner, PublishedTransactions, Remnant, Traced,
 };
@@ -15,7 +15,7 @@ use highwater_partition::{self as partition, OpenTransaction, State};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::transaction::Marker;
 use highwater_proto::{ApiError, ProducerId, Reason, TopicIdPartition};
-use highwater_storage::{Frame, RaftIndex};
+use highwater_storage::Frame;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 use wire::take_step_request::Step;
@@ -214,16 +214,14 @@ async fn snapshot_and_tail(
     with_tail: bool,
 ) -> Option<(Bytes, impl Iterator<Item = Vec<Frame>> + use<>)> {
     let group = here.group;
-    let status = here.shards.status(group).await.ok()??;
-    let snapshot = |answer| ShardOperation::Snapshot { group, answer };
-    let snapshot = here.shards.ask(group, snapshot).await.ok()??;
-    let (reader, mut next) = (here.reader.clone(), status.applied.next());
-    let end: RaftIndex = if with_tail { status.last.next() } else { next };
-    let unfiled = |answer| ShardOperation::FramesWithoutFile { group, answer };
-    let unfiled = match next < end {
-        true => here.shards.ask(group, unfiled).await.ok()??,
-        false => Vec::new(),
-    };
+    let asked = |answer| ShardOperation::StateWithTail { group, answer };
+    let StateWithTail {
+        snapshot,
+        tail,
+        unfiled,
+    } = here.shards.ask(group, asked).await.ok()??;
+    let (reader, mut next) = (here.reader.clone(), tail.start);
+    let end = if with_tail { tail.end } else { next };
     let reads = std::iter::from_fn(move || {
         let frames = match unfiled.iter().find(|frame| frame.index == next) {
             _ if next >= end => return None,

@@ -1,5 +1,7 @@
 //! What a checkpoint has to say of a replica.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use highwater_storage::{
     AppliedState, CapturedLog, Frame, LazySnapshot, Log, Offset, RaftIndex, Turn,
@@ -9,6 +11,17 @@ use super::{Consensus, GroupReplica};
 use crate::group::check_applied;
 use crate::machine::Machine;
 use crate::{Error, Members};
+
+/// The applied state of a replica and the entries after it, at one moment.
+#[derive(Debug)]
+pub struct StateWithTail {
+    /// As [`Machine::snapshot`] encodes it.
+    pub snapshot: Bytes,
+    /// The entries that are not applied.
+    pub tail: Range<RaftIndex>,
+    /// The frames that are in no file, so that the log's reader lacks them.
+    pub unfiled: Vec<Frame>,
+}
 
 /// The applied state as of the last checkpoint or compaction.
 pub(crate) struct Captured {
@@ -88,12 +101,16 @@ impl<M: Machine> GroupReplica<M> {
         Ok(Some(self.captured.with(group.log_mut())))
     }
 
-    /// The frames that only its log has, in memory; none if the replica has failed.
-    pub(crate) fn frames_without_file(&self) -> Vec<Frame> {
-        match &self.consensus {
-            Consensus::Running(group) => group.log().frames_without_file(),
-            Consensus::Quarantined { .. } => Vec::new(),
-        }
+    /// `None` if the replica has failed.
+    pub(crate) fn state_with_tail(&self) -> Option<StateWithTail> {
+        let Consensus::Running(group) = &self.consensus else {
+            return None;
+        };
+        Some(StateWithTail {
+            snapshot: self.machine.snapshot(),
+            tail: group.applied().0.next()..group.log().last_index().next(),
+            unfiled: group.log().frames_without_file(),
+        })
     }
 
     /// The machine's snapshot, unless the replica has failed.

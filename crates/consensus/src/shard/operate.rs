@@ -218,10 +218,10 @@ impl<M: Machine> Shard<M> {
                     .and_then(|slot| self.replicas.get(slot));
                 drop(answer.send(replica.and_then(GroupReplica::applied_state)));
             }
-            ShardOperation::FramesWithoutFile { group, answer } => {
+            ShardOperation::StateWithTail { group, answer } => {
                 let slot = self.replicas.slot(group);
                 let replica = slot.and_then(|slot| self.replicas.get(slot));
-                drop(answer.send(replica.map(GroupReplica::frames_without_file)));
+                drop(answer.send(replica.and_then(GroupReplica::state_with_tail)));
             }
             ShardOperation::Status { group, answer } => {
                 drop(answer.send(self.status(group)));
