@@ -14,7 +14,7 @@ use highwater_proto::election::{Election, Outlook, Standing};
 use highwater_proto::{TopicPartition, v1};
 
 use self::candidates::{Candidate, Kind, best, candidates, end, is_lossless, well};
-use crate::{TransactionDescription, TransactionOwner, TransactionState};
+use crate::TransactionOwner;
 
 /// A partition that has lost the majority of its replicas, from
 /// [`Admin::lost_partitions`](crate::Admin::lost_partitions).
@@ -51,15 +51,16 @@ pub struct OfflinePartition {
     /// Whether the remaining replica knows of old records that it cannot read.
     /// [`Admin::scrub`](crate::Admin::scrub) finds those that nobody has read.
     pub is_damaged: bool,
-    /// Whether the remaining replica was stopped for a rebuild. Its groups and transactions are not
-    /// known then.
+    /// Whether the remaining replica was stopped for a rebuild. Its groups are not known then,
+    /// and of its transactions only those that their coordinators have not ended.
     pub is_stopped: bool,
-    /// Whether the remaining replica has failed. The partition goes on after its repair.
-    pub is_failed: bool,
-    /// What its broker says of that failure; empty if there is none.
-    pub failure: String,
-    /// The transactions that are open in the remaining replica.
+    /// Why the remaining replica has failed, if it has. The partition goes on after its repair.
+    pub failure: Option<String>,
+    /// The transactions that are open in the remaining replica, and those of which it has nothing
+    /// although their coordinators count the partition in.
     pub transactions: Vec<InterruptedTransaction>,
+    /// Whether all coordinators have told their transactions.
+    pub has_all_transactions: bool,
     /// The request that recovers it.
     pub(crate) request: v1::RecoverPartitionRequest,
 }
@@ -70,34 +71,9 @@ impl OfflinePartition {
         self.survivor.as_ref().map(|_| self.request.replica_id)
     }
 
-    /// Adds a transaction if all that it has written here may be lost.
-    pub(crate) fn add_if_lost(&mut self, open: &TransactionDescription) {
-        let fate = match open.state {
-            TransactionState::Open if open.is_staging => TransactionFate::Committing,
-            TransactionState::Open => TransactionFate::Open,
-            TransactionState::Committing => TransactionFate::Committed,
-            _ => return,
-        };
-        let is_here = (open.partitions.iter()).any(|it| it.is(&self.topic, self.partition));
-        if !is_here || self.is_lossless || self.survivor.is_none() {
-            return;
-        }
-        // The replica may have an earlier transaction of the same producer. One that was undecided
-        // when it was listed is still this one: it cannot complete without the partition.
-        let same = [fate, TransactionFate::Open, TransactionFate::Committing];
-        let mut listed = self.transactions.iter_mut();
-        if let Some(it) =
-            listed.find(|it| it.producer_id == open.producer_id && same.contains(&it.fate))
-        {
-            it.fate = fate;
-        } else {
-            self.transactions.push(InterruptedTransaction {
-                owner: Some(open.owner.clone()),
-                producer_id: open.producer_id,
-                first_offset: None,
-                fate,
-            });
-        }
+    /// Whether it can be recovered, but perhaps not with all that was committed.
+    pub fn is_lossy(&self) -> bool {
+        self.survivor.is_some() && !self.is_lossless
     }
 }
 
@@ -160,8 +136,8 @@ pub struct InterruptedTransaction {
     pub owner: Option<TransactionOwner>,
     /// Its producer id.
     pub producer_id: i64,
-    /// The offset of its first record; `None` if the remaining replica has none, or if the
-    /// partition is its coordinator or that of a group in which it has staged offsets.
+    /// The offset of its first record; `None` if the remaining replica has none, as that of a
+    /// coordinator, or is stopped.
     pub first_offset: Option<u64>,
     /// How it ends after the recovery.
     pub fate: TransactionFate,
@@ -355,9 +331,8 @@ fn of_partition(
         is_lossless,
     };
     let is_stopped = best.is_some_and(|it| it.kind == Kind::Replaced);
-    let is_failed = best.is_some_and(|it| it.kind == Kind::Failed);
+    let failed_one = best.filter(|it| it.kind == Kind::Failed);
     let left = best.filter(|_| !is_stopped).map(|it| it.report);
-    let transactions = left.into_iter().flat_map(|at| &at.transactions);
     Some(OfflinePartition {
         topic: key.topic.to_string(),
         partition: key.partition,
@@ -370,12 +345,12 @@ fn of_partition(
         groups: left.map_or_else(Vec::new, |at| at.group_ids.clone()),
         group_count: left.map_or(0, |at| at.group_count),
         is_lossless,
-        is_damaged: best.is_some_and(|it| it.state.is_damaged) || is_failed,
+        is_damaged: best.is_some_and(|it| it.state.is_damaged) || failed_one.is_some(),
         is_stopped,
-        is_failed,
-        failure: best.map_or_else(String::new, |it| it.state.failure.clone()),
+        failure: failed_one.map(|it| it.state.failure.clone()),
         unused: unused(&all, request.replica_id),
-        transactions: transactions.map(InterruptedTransaction::from).collect(),
+        transactions: best.map_or_else(Vec::new, transactions),
+        has_all_transactions: best.is_some_and(|it| it.report.has_all_transactions),
         lost,
         survivor: best.map(|Candidate { broker, state, .. }| RemainingReplica {
             broker,
@@ -386,6 +361,24 @@ fn of_partition(
         replicas,
         request,
     })
+}
+
+fn transactions(kept: Candidate<'_>) -> Vec<InterruptedTransaction> {
+    use TransactionFate::{Committed, Committing, Open};
+    let mut all = Vec::from_iter(
+        kept.report
+            .transactions
+            .iter()
+            .map(InterruptedTransaction::from),
+    );
+    // The report is about the replica that was to replace it.
+    if kept.kind == Kind::Replaced {
+        all.retain(|it| {
+            it.first_offset.is_none() || matches!(it.fate, Open | Committing | Committed)
+        });
+        all.iter_mut().for_each(|it| it.first_offset = None);
+    }
+    all
 }
 
 fn unused(all: &[Candidate<'_>], kept: u64) -> Vec<OtherReplica> {

@@ -7980,7 +7980,7 @@ pub struct TakeStepRequest {
     #[prost(message, optional, tag = "3")]
     pub target: ::core::option::Option<PartitionOfTopic>,
     /// Which step.
-    #[prost(oneof = "take_step_request::Step", tags = "4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "take_step_request::Step", tags = "4, 5, 6, 7, 8, 9, 10, 12")]
     pub step: ::core::option::Option<take_step_request::Step>,
 }
 /// Nested message and enum types in `TakeStepRequest`.
@@ -8009,6 +8009,9 @@ pub mod take_step_request {
         /// At any coordinator.
         #[prost(message, tag = "10")]
         Trace(super::TraceStep),
+        /// At any coordinator.
+        #[prost(message, tag = "12")]
+        ListUnfinished(super::ListUnfinishedStep),
     }
 }
 /// Adds partitions and groups to a transaction.
@@ -8134,6 +8137,22 @@ pub struct TracedTransaction {
     #[prost(bool, tag = "7")]
     pub is_staging: bool,
 }
+/// Asks for the transactions that are not complete. Changes nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListUnfinishedStep {}
+/// A transaction that is not complete.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UnfinishedTransaction {
+    /// The transactional id, or the group of the member.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Present if a member owns the transaction.
+    #[prost(message, optional, tag = "2")]
+    pub member: ::core::option::Option<OwningMember>,
+    /// Its state, with all its participants.
+    #[prost(message, optional, tag = "3")]
+    pub transaction: ::core::option::Option<CoordinatedTransaction>,
+}
 /// The result of a step.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TakeStepResponse {
@@ -8149,6 +8168,9 @@ pub struct TakeStepResponse {
     /// Of `trace`.
     #[prost(message, repeated, tag = "4")]
     pub traced: ::prost::alloc::vec::Vec<TracedTransaction>,
+    /// Of `list_unfinished`.
+    #[prost(message, repeated, tag = "5")]
+    pub unfinished: ::prost::alloc::vec::Vec<UnfinishedTransaction>,
 }
 /// Generated client implementations.
 pub mod transaction_service_client {

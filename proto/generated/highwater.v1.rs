@@ -5093,6 +5093,9 @@ pub struct ReplicaDescription {
     /// Where an open transaction holds back readers of committed records. Absent: none does.
     #[prost(uint64, optional, tag = "10")]
     pub last_stable_offset: ::core::option::Option<u64>,
+    /// The producer id of that transaction.
+    #[prost(int64, optional, tag = "11")]
+    pub blocking_producer_id: ::core::option::Option<i64>,
 }
 /// How far a replica is compacted, as of the cleaner's last look at it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9919,15 +9922,20 @@ pub struct LeaderlessPartition {
     /// Milliseconds since the answering broker's replica last knew a leader; 0 if that is not known.
     #[prost(uint64, tag = "10")]
     pub leaderless_ms: u64,
-    /// The transactions that are open at the end of that replica's log, if they were asked for.
+    /// If they were asked for: the transactions that are open at the end of that replica's log, and
+    /// those of which it has nothing although their coordinators count the partition in.
     #[prost(message, repeated, tag = "11")]
     pub transactions: ::prost::alloc::vec::Vec<InterruptedTransaction>,
     /// The stopped replica that `replica` was to replace, if its data directory is not lost. It has no
     /// vote, but can be kept unless it has a failure. `group_ids` and `transactions` are not its own.
     #[prost(message, optional, tag = "12")]
     pub replaced: ::core::option::Option<ReplicaState>,
+    /// Whether all coordinators have told their transactions. Otherwise `transactions` may lack some
+    /// of which the replica has nothing.
+    #[prost(bool, tag = "13")]
+    pub has_all_transactions: bool,
 }
-/// A transaction that is open in a replica from which a partition could be recovered.
+/// A transaction that is unfinished in a partition that could be recovered.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InterruptedTransaction {
     /// Whose it is; absent if no coordinator says so, or the caller may not describe the owner.
@@ -9936,7 +9944,7 @@ pub struct InterruptedTransaction {
     /// The producer id and epoch of its batches. The epoch is 0 if the replica only holds offsets that it staged.
     #[prost(message, optional, tag = "2")]
     pub producer: ::core::option::Option<ProducerIdentity>,
-    /// The offset of its first record; absent if the replica is its coordinator, or only holds offsets that it staged.
+    /// The offset of its first record; absent if the replica has none, as that of a coordinator.
     #[prost(uint64, optional, tag = "3")]
     pub first_offset: ::core::option::Option<u64>,
     /// How it ends after a recovery from this replica.

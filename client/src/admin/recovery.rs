@@ -47,23 +47,6 @@ impl Admin {
         Ok(plan(&answers, logs))
     }
 
-    /// Adds to [`OfflinePartition::transactions`] those of which the remaining replica has no
-    /// record, although their coordinators count the partition in. Returns whether all
-    /// coordinators have answered.
-    ///
-    /// # Errors
-    /// No broker can be reached.
-    pub async fn add_lost_transactions(
-        &self,
-        lost: &mut [OfflinePartition],
-    ) -> Result<bool, Error> {
-        let (all_open, are_all) = self.reachable_transactions().await?;
-        for open in all_open {
-            lost.iter_mut().for_each(|it| it.add_if_lost(&open));
-        }
-        Ok(are_all)
-    }
-
     /// Recovers a partition from its one remaining replica. **Records that only the other replicas
     /// held are lost permanently.** Unless none can be, the undecided transactions that have the
     /// partition are aborted.

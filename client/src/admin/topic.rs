@@ -111,6 +111,8 @@ pub struct ReplicaDescription {
     pub deletes_expired_below: Offset,
     /// Where an open transaction holds back readers of committed records. `None` if none does.
     pub last_stable_offset: Option<Offset>,
+    /// The producer id of that transaction.
+    pub blocking_producer_id: Option<i64>,
 }
 
 /// The part that a replica has in its partition.
@@ -333,6 +335,7 @@ fn replica(replica: v1::ReplicaDescription) -> ReplicaDescription {
         leaderless_for: replica.leaderless_ms.map(Duration::from_millis),
         deletes_expired_below: Offset(replica.deletes_expired_below),
         last_stable_offset: replica.last_stable_offset.map(Offset),
+        blocking_producer_id: replica.blocking_producer_id,
         compaction: replica.compaction.map(|status| CompactionStatus {
             code: status.code,
             message: status.message,

@@ -2,18 +2,13 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use highwater_proto::{TopicPartition, v1};
-use tokio::time::timeout;
 use v1::transactions_service_client::TransactionsServiceClient;
 
 use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
 use crate::groups::ask_coordinator;
 use crate::line::Line;
-use crate::{Admin, Error, TransactionOwner, metadata};
-
-/// How long a broker may take to list. It waits a while for coordinators without a leader.
-const LIST_LIMIT: Duration = Duration::from_secs(5);
+use crate::{Admin, Error, TransactionOwner};
 
 /// The state of an owner's current or last transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +26,9 @@ pub enum TransactionState {
     Committed,
     /// It is aborted in all partitions.
     Aborted,
+    /// Its commit came together with its last batches. It is committed if all of those are stored,
+    /// and aborted otherwise; neither its timeout nor an operator ends it.
+    Staging,
 }
 
 impl std::fmt::Display for TransactionState {
@@ -38,6 +36,7 @@ impl std::fmt::Display for TransactionState {
         f.write_str(match self {
             Self::Empty => "empty",
             Self::Open => "open",
+            Self::Staging => "staging",
             Self::Committing => "committing",
             Self::Aborting => "aborting",
             Self::Committed => "committed",
@@ -66,8 +65,6 @@ pub struct TransactionDescription {
     pub partitions: Vec<TopicPartition>,
     /// The broker that coordinates it.
     pub coordinator: u32,
-    /// Whether it is open only until the batches that came with its commit are stored.
-    pub(crate) is_staging: bool,
 }
 
 impl From<v1::DescribedTransaction> for TransactionDescription {
@@ -83,6 +80,7 @@ impl From<v1::DescribedTransaction> for TransactionDescription {
         Self {
             state: match described.state() {
                 Wire::Unspecified | Wire::Empty => TransactionState::Empty,
+                Wire::Ongoing if described.is_staging => TransactionState::Staging,
                 Wire::Ongoing => TransactionState::Open,
                 Wire::PrepareCommit => TransactionState::Committing,
                 Wire::PrepareAbort => TransactionState::Aborting,
@@ -96,7 +94,6 @@ impl From<v1::DescribedTransaction> for TransactionDescription {
             age: described.age_ms.map(Duration::from_millis),
             partitions: partitions.collect(),
             coordinator: described.coordinator_broker_id,
-            is_staging: described.is_staging,
         }
     }
 }
@@ -120,34 +117,6 @@ impl Admin {
     /// As [`Admin::transactions`].
     pub async fn open_transactions(&self) -> Result<Vec<TransactionDescription>, Error> {
         self.list_transactions(true).await
-    }
-
-    /// The open transactions of the coordinators that answer at once, and whether those are all.
-    pub(super) async fn reachable_transactions(
-        &self,
-    ) -> Result<(Vec<TransactionDescription>, bool), Error> {
-        let brokers = self.raw().metadata(&[]).await?.brokers;
-        let asked = brokers
-            .iter()
-            .filter(|it| it.alive)
-            .map(|broker| async move {
-                let line = self.cluster.channel(&metadata::address_of(broker)).ok()?;
-                let request = self
-                    .cluster
-                    .request(v1::ListTransactionsRequest { open_only: true });
-                let answer = timeout(LIST_LIMIT, client(line).list_transactions(request)).await;
-                Some(answer.ok()?.ok()?.into_inner())
-            });
-        let answers = Vec::from_iter(join_all(asked).await.into_iter().flatten());
-        let is_missing = |index| {
-            let mut elsewhere = answers.iter().map(|it| &it.elsewhere);
-            elsewhere.all(|others| others.iter().any(|it| it.coordinator == index))
-        };
-        let first = answers.first().map(|it| &it.elsewhere);
-        let are_all =
-            first.is_some_and(|others| !others.iter().any(|it| is_missing(it.coordinator)));
-        let listed = answers.into_iter().flat_map(|it| it.transactions);
-        Ok((listed.map(Into::into).collect(), are_all))
     }
 
     async fn list_transactions(
@@ -201,5 +170,23 @@ impl Admin {
         };
         let key = transaction.owner.coordinator_key();
         Ok(ask_coordinator!(self, key, abort_transaction, request, Repeat::Unsafe)?.aborted)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_parallel_commit_that_waits_for_its_batches_is_not_open() {
+        let states = [false, true].map(|is_staging| {
+            let described = v1::DescribedTransaction {
+                state: v1::TransactionState::Ongoing.into(),
+                is_staging,
+                ..Default::default()
+            };
+            TransactionDescription::from(described).state.to_string()
+        });
+        assert_eq!(states, ["open", "staging"]);
     }
 }

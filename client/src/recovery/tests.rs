@@ -294,10 +294,11 @@ fn a_failed_replica_is_kept_only_if_it_is_chosen_and_then_never_without_a_loss()
         let known = answers(placed, &[(1, state(8, "")), (2, state(7, "zeros"))]);
         let kept = super::plan(&known, &[37]).remove(0);
         assert_eq!((kept.request.replica_id, kept.lost), (37, lost));
-        assert_eq!((kept.is_failed, kept.is_lossless), (true, false));
+        assert_eq!(kept.failure.as_deref(), Some("zeros"));
+        assert!(!kept.is_lossless);
         assert_eq!(Vec::from_iter(kept.unused.iter().map(|it| it.log)), [38]);
         // A whole one that is named is not taken for a failed one.
-        assert!(!super::plan(&known, &[38])[0].is_failed);
+        assert_eq!(super::plan(&known, &[38])[0].failure, None);
     }
 }
 
@@ -463,38 +464,4 @@ fn who_heard_a_silent_broker_last_says_how_long_it_still_has() {
         .map(|at| (at.broker, at.lost_in.as_secs()))
         .collect();
     assert_eq!(left, [(4, 40), (5, 0)]);
-}
-
-#[test]
-fn a_transaction_whose_records_are_all_lost_is_listed_once() {
-    use v1::TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
-    let mut lost = plan(&answers(&[1, 2, 3], &[(1, holds(1, 2))])).remove(0);
-    let mut hopeless = OfflinePartition {
-        survivor: None,
-        ..lost.clone()
-    };
-    for (topic, state, is_staging, expected) in [
-        ("other", PrepareCommit, false, None),
-        ("t", PrepareAbort, false, None),
-        ("t", Ongoing, false, Some(TransactionFate::Open)),
-        ("t", Ongoing, false, Some(TransactionFate::Open)),
-        ("t", Ongoing, true, Some(TransactionFate::Committing)),
-        ("t", PrepareCommit, false, Some(TransactionFate::Committed)),
-    ] {
-        let described = v1::DescribedTransaction {
-            state: state.into(),
-            is_staging,
-            partitions: vec![v1::TopicPartitions {
-                topic: topic.to_owned(),
-                partitions: vec![0],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
-        hopeless.add_if_lost(&described.clone().into());
-        lost.add_if_lost(&described.into());
-        let fates = Vec::from_iter(lost.transactions.iter().map(|it| it.fate));
-        assert_eq!(fates, Vec::from_iter(expected));
-    }
-    assert_eq!(hopeless.transactions, []);
 }

@@ -99,6 +99,8 @@ pub(crate) struct PartitionFacts {
     pub(crate) open_transaction: Option<highwater_client::TransactionDescription>,
     /// Where a transaction holds them back, also one that no coordinator lists.
     pub(crate) held_back_at: Option<u64>,
+    /// The producer id of that transaction.
+    pub(crate) blocking_producer_id: Option<i64>,
     /// Of a compacted topic: the leader's dirty bytes, and what its cleaner says.
     pub(crate) compaction: Option<(u64, String)>,
 }

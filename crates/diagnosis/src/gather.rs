@@ -170,6 +170,8 @@ impl Brokers {
         let of_followers = followers.flat_map(|ReplicaFacts { broker, .. }| {
             self.findings(*broker).map(|finding| (*broker, finding))
         });
+        let blocking_producer_id =
+            by_leader.and_then(|it| it.replica.as_ref()?.blocking_producer_id);
         PartitionFacts {
             topic: topic.to_owned(),
             partition: newest.partition,
@@ -199,7 +201,12 @@ impl Brokers {
                 limit: described.request_memory_limit_bytes,
             }),
             moving: self.moving(topic, newest.partition),
-            open_transaction: oldest_in(&self.open_transactions, topic, newest.partition),
+            open_transaction: oldest_in(
+                &self.open_transactions,
+                (topic, newest.partition),
+                blocking_producer_id,
+            ),
+            blocking_producer_id,
             held_back_at: by_leader.and_then(|it| Some(it.replica.as_ref()?.last_stable_offset?.0)),
             compaction: by_leader.and_then(compaction),
         }

@@ -16,14 +16,19 @@ const NOTICEABLE_AGE: Duration = Duration::from_secs(2);
 /// Time between two looks at a partition whose readers are held back.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
-/// The oldest of `open` that has held back a partition for a noticeable time.
+/// The oldest of `open` that has held back a partition for a noticeable time. It must be that of
+/// the `blocking` producer, if the leader names one. Older brokers do not; a transaction that is
+/// ending may have ended here already.
 pub(crate) fn oldest_in(
     open: &[TransactionDescription],
-    topic: &str,
-    partition: u32,
+    (topic, partition): (&str, u32),
+    blocking: Option<i64>,
 ) -> Option<TransactionDescription> {
     let holds_back = |one: &&TransactionDescription| {
-        one.age >= Some(NOTICEABLE_AGE) && one.partitions.iter().any(|of| of.is(topic, partition))
+        let is_open = one.state == TransactionState::Open;
+        one.age >= Some(NOTICEABLE_AGE)
+            && blocking.map_or(is_open, |id| id == one.producer_id)
+            && one.partitions.iter().any(|of| of.is(topic, partition))
     };
     open.iter()
         .filter(holds_back)
@@ -65,9 +70,10 @@ impl Brokers {
                         .any(|it| it.health == ReplicaHealth::Leads)
                 };
                 for (first, later) in topic.iter_mut().zip(later).filter(|it| is_led(&it.1)) {
-                    first
-                        .held_back_at
-                        .take_if(|at| Some(*at) != later.held_back_at);
+                    if first.unnamed_at().is_some() && first.held_back_at != later.held_back_at {
+                        first.held_back_at = None;
+                        first.open_transaction = later.open_transaction;
+                    }
                 }
             }
         }
@@ -75,7 +81,11 @@ impl Brokers {
         if let Ok(Ok(open)) = timeout(ANSWER_LIMIT, admin.open_transactions()).await {
             let all = topics.into_iter().flatten();
             for held in all.filter(|it| it.unnamed_at().is_some()) {
-                held.open_transaction = oldest_in(&open, &held.topic, held.partition);
+                held.open_transaction = oldest_in(
+                    &open,
+                    (&held.topic, held.partition),
+                    held.blocking_producer_id,
+                );
             }
         }
     }

@@ -217,7 +217,8 @@ fn replica_description(replica: LocalReplica) -> v1::ReplicaDescription {
         deletes_expired_below: replica.deletes_expired_below.0,
         finding: replica.finding.map(health_finding),
         high_watermark: replica.high_watermark.0,
-        last_stable_offset: replica.last_stable_offset.map(u64::from),
+        last_stable_offset: replica.blocking.map(|(offset, _)| offset.0),
+        blocking_producer_id: replica.blocking.map(|(_, producer)| producer.0),
         newest_timestamp_ms: replica.newest_timestamp_ms,
         leaderless_ms: replica.leaderless_for.map(millis),
     }

@@ -79,6 +79,7 @@ fn leaderless_partition(partition: LeaderlessPartition) -> v1::LeaderlessPartiti
         lost_broker_ids: partition.lost,
         rebuilding_broker_ids: partition.rebuilding,
         leaderless_ms: millis(partition.leaderless_for),
+        has_all_transactions: partition.has_all_transactions,
         transactions: partition
             .transactions
             .into_iter()

@@ -68,8 +68,10 @@ pub struct LeaderlessPartition {
     pub rebuilding: Vec<u32>,
     /// For how long this broker's replica has known no leader.
     pub leaderless_for: Duration,
-    /// The transactions that are open in that replica, once they are added.
+    /// The transactions that are unfinished in it, once they are added.
     pub transactions: Vec<InterruptedTransaction>,
+    /// Whether all coordinators have told theirs.
+    pub has_all_transactions: bool,
 }
 
 /// A broker that no peer has heard from for a while.
@@ -241,6 +243,7 @@ impl Recovery {
             rebuilding: standing(Standing::Rebuilding),
             leaderless_for: election.leaderless_for,
             transactions: Vec::new(),
+            has_all_transactions: false,
         }
     }
 

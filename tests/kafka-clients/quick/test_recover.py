@@ -168,6 +168,7 @@ def test_an_aborted_transaction_is_not_committed_with_the_next_one(
         told(cluster, "cluster recover t --dry-run", rf"t +0 +x +\d+ .*{fate}")
         [recovered] = cluster.cli_json("cluster recover t --yes")
         unseen = [it["fate"] for it in recovered["transactions"] if it["first_offset"] is None]
+        assert recovered["has_all_transactions"]
         assert unseen == {"is lost": ["open"], "is committing": ["committed"]}.get(next_one, [])
         if next_one == "begins later":
             producer.produce("t", b"next")
@@ -228,6 +229,46 @@ def test_a_coordinator_without_a_leader_hides_no_transaction_of_another(tmp_path
         lose_disks(cluster, tmp_path, 3, 4)
         cluster.start(2)
         told(cluster, "cluster recover t --dry-run", r"(?s)not answer.*t +0 +x +the recovery")
+
+
+def test_a_transaction_whose_staged_offsets_are_all_lost_is_listed(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 5, {**SETTINGS, "groups.coordinators": 2}, seeds=1) as cluster:
+        cluster.cli("topic create t")
+        settings = {"bootstrap.servers": cluster.bootstrap}
+        own = {"transactional.id": "x", "transaction.timeout.ms": 600_000}
+        producer = Producer({**settings, **own})
+        producer.init_transactions(TIMEOUT_S)
+        # The first one coordinates `g`, the second one `x`.
+        cluster.cli("cluster move __consumer_groups 0 --to 3,4,2 --wait")
+        cluster.cli("cluster move __consumer_groups 1 --to 1,5,3 --wait")
+        refused = cluster.attempt("cluster move __consumer_groups 1 --to 1,5,3,2")
+        assert "the cluster chooses their number" in refused.stderr, refused
+        with closing(Consumer({**settings, "group.id": "g"})) as consumer:
+            group = consumer.consumer_group_metadata()
+        cluster.stop(2)
+        producer.begin_transaction()
+        producer.send_offsets_to_transaction([TopicPartition("t", 0, 7)], group, TIMEOUT_S)
+        lose_disks(cluster, tmp_path, 3, 4)
+        cluster.start(2)
+        listed = r"__consumer_groups +0 +x +the recovery aborts it"
+        told(cluster, "cluster recover __consumer_groups --dry-run", listed)
+
+
+def test_explain_names_the_transaction_that_readers_wait_for(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 1, SETTINGS) as cluster:
+        for topic in ("t", "other"):
+            cluster.cli(f"topic create {topic}")
+        settings = {"bootstrap.servers": cluster.bootstrap, "transaction.timeout.ms": 600_000}
+        older, first = (Producer({**settings, "transactional.id": it}) for it in ("older", "first"))
+        for producer in (older, first):
+            producer.init_transactions(TIMEOUT_S)
+            producer.begin_transaction()
+        for producer, topic in ((older, "other"), (first, "t"), (older, "t")):
+            producer.produce(topic, b"open")
+            assert producer.flush(TIMEOUT_S) == 0
+        assert told(cluster, "topic explain t", r'(?<=transaction of ")\w+') == "first"
+        first.commit_transaction(TIMEOUT_S)
+        told(cluster, "topic explain t", 'transaction of "older"')
 
 
 @pytest.mark.parametrize("is_committed", [False, True])

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use highwater_consensus::{ShardOperation, StateWithTail};
 use highwater_coordinator::transaction::{
-    self, Answer, Command, Owner, PublishedTransactions, Remnant, Traced,
+    self, Answer, Command, Owner, PublishedTransactions, Remnant, Traced, Transaction,
 };
 use highwater_machines::{HostedCoordinator, HostedPartition, transactions_after};
 use highwater_partition::{self as partition, OpenTransaction, State};
@@ -81,6 +81,22 @@ impl TransactionSteps {
             }
         }
         Traces { found, failures }
+    }
+
+    /// The unfinished transactions of the coordinators that answer, and whether those are all.
+    pub async fn unfinished(&self) -> (Vec<(Owner, Transaction)>, bool) {
+        let step = Step::ListUnfinished(wire::ListUnfinishedStep {});
+        let (mut found, mut are_all) = (Vec::new(), true);
+        for answer in self.at_all_coordinators(step, TRACE_LIMIT).await {
+            let listed = answer.ok().and_then(|answer| {
+                let listed = answer.unfinished.into_iter();
+                let decoded = listed.map(|one| transaction::wire::decode_unfinished(one).ok());
+                decoded.collect::<Option<Vec<_>>>()
+            });
+            are_all &= listed.is_some();
+            found.extend(listed.unwrap_or_default());
+        }
+        (found, are_all)
     }
 
     /// Whether a committed transaction may still be open in a partition or group that is led here,

@@ -154,6 +154,13 @@ impl TransactionSteps {
                         .collect(),
                     ..Taken::default()
                 },
+                Answer::Transactions(all) => Taken {
+                    unfinished: (all.iter())
+                        .filter(|(_, one)| one.phase.is_unfinished())
+                        .map(|(owner, one)| transaction::wire::encode_unfinished(owner, one))
+                        .collect(),
+                    ..Taken::default()
+                },
                 _ => Taken::default(),
             },
         )

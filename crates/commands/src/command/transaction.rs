@@ -95,6 +95,11 @@ async fn abort(owner: &str, consent: &Consent, context: &CommandContext) -> Resu
     let what = format!("cannot abort the transaction of {owner:?}");
     let admin = context.connect(&what).await?.admin();
     let mut found = find(&admin, &what, owner).await?;
+    if found.state == TransactionState::Staging {
+        let why = "its commit came with its last batches and may be acknowledged, so only their \
+                   partitions decide it";
+        return Err(Failure::new(what, why).remedy("each needs a leader: highwater cluster health"));
+    }
     if found.state != TransactionState::Open {
         return Err(Failure::new(
             what,

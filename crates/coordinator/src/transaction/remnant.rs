@@ -70,7 +70,7 @@ impl Traced {
 
 impl Transaction {
     /// The producer id and epoch in the batches of the current or last transaction.
-    pub(crate) fn last_writer(&self) -> Producer {
+    pub fn last_writer(&self) -> Producer {
         match self.phase {
             Phase::Empty | Phase::Ongoing => self.producer,
             Phase::Staging | Phase::Prepare(_) | Phase::Complete(_) => self.writer,
@@ -78,7 +78,7 @@ impl Transaction {
     }
 
     /// Whether the remnant is part of the unfinished transaction.
-    pub(crate) fn is_going_to_end(&self, remnant: &Remnant) -> bool {
+    pub fn is_going_to_end(&self, remnant: &Remnant) -> bool {
         let writer = self.last_writer();
         let has_number = self.number == remnant.number;
         let is_part = match &remnant.partition {

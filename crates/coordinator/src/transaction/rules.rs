@@ -201,8 +201,9 @@ impl Transaction {
         self.previous = None;
     }
 
-    /// Whether the last transaction is aborted, and its producer id may be [retired](Self::retire).
-    pub(crate) fn is_given_up(&self) -> bool {
+    /// Whether the last transaction is aborted, and its producer id may be retired. An abort from
+    /// before that is no surer: a deposed leader may have stored it while its successor committed.
+    pub fn is_given_up(&self) -> bool {
         self.is_aborted() && self.producer.is_exhausted()
     }
 

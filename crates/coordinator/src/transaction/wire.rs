@@ -98,6 +98,24 @@ pub fn decode_traced(traced: wire::TracedTransaction) -> Traced {
     }
 }
 
+/// Encodes a part of the answer to a `ListUnfinishedStep`.
+pub fn encode_unfinished(owner: &Owner, transaction: &Transaction) -> wire::UnfinishedTransaction {
+    wire::UnfinishedTransaction {
+        name: owner.name().to_string(),
+        member: encode_member(owner),
+        transaction: Some(encode_transaction(transaction)),
+    }
+}
+
+/// Decodes what [`encode_unfinished`] made.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn decode_unfinished(one: wire::UnfinishedTransaction) -> Result<(Owner, Transaction), String> {
+    let transaction = decode_transaction(one.transaction.unwrap_or_default())?;
+    Ok((decode_owner(&one.name, one.member), transaction))
+}
+
 fn decode_remnant(remnant: wire::TransactionRemnant) -> Result<Remnant, String> {
     let partition = remnant.partition.map(Some).map(decode_partition);
     Ok(Remnant {
@@ -158,6 +176,7 @@ pub fn decode_step(step: Step, losses: impl FnOnce() -> Arc<Losses>) -> Result<C
             let remnants = step.remnants.into_iter().map(decode_remnant);
             Command::Trace(remnants.collect::<Result<_, String>>()?)
         }
+        Step::ListUnfinished(_) => Command::List,
         Step::EndInPartition(_) | Step::Probe(_) => {
             return Err("the step is no command of a coordinator".to_owned());
         }

@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use highwater_cluster::{Traces, remnants_in, transactions_in};
 use highwater_controller::{Feature, RecoverPartition};
-use highwater_coordinator::transaction::{Owner, Phase, PublishedTransactions, Remnant, Traced};
+use highwater_coordinator::coordinator_of;
+use highwater_coordinator::transaction::{
+    Owner, Participants, Phase, PublishedTransactions, Remnant, Traced, Transaction,
+};
 use highwater_machines::{HostedCoordinator, HostedPartition};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_proto::transaction::{Outcome, Producer};
-use highwater_proto::{PartitionIndex, TopicId};
+use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
 use highwater_storage::Offset;
 use tokio::time::Instant;
 
@@ -22,13 +25,13 @@ const LEADER_WAIT: Duration = Duration::from_secs(3);
 /// Interval between looks at whether the partition has it.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// A transaction that is open in a replica from which a partition could be recovered.
+/// A transaction that is unfinished in a partition that could be recovered.
 pub struct InterruptedTransaction {
     /// `None` if it is not known, or the caller may not describe it.
     pub owner: Option<Owner>,
     /// With epoch 0 if the replica holds only its staged offsets.
     pub producer: Producer,
-    /// `None` if the replica is a coordinator: its own, or that of a group with its offsets.
+    /// `None` if the replica has no record of it, as that of a coordinator.
     pub first_offset: Option<Offset>,
     /// `None` if a coordinator does not answer.
     pub fate: Option<Fate>,
@@ -48,40 +51,81 @@ pub enum Fate {
 }
 
 impl Recovery {
-    /// Adds the transactions that are open in the local replicas of these partitions.
+    /// Adds the transactions that are unfinished in those of these partitions that have a replica
+    /// here.
     pub async fn add_transactions(&self, caller: &Caller, partitions: &mut [LeaderlessPartition]) {
-        let (mut places, mut remnants) = (Vec::new(), Vec::new());
-        let hosted = self.partitions.hosted.load();
-        for (at, partition) in partitions.iter_mut().enumerate() {
-            let (topic, index) = (partition.topic_id, partition.index);
-            if let Some(here) = self.transactional(topic, index) {
-                for (open, remnant) in remnants_in(&here, true).await.unwrap_or_default() {
-                    places.push((at, Some(open.first_offset)));
-                    remnants.push(remnant);
-                }
-            } else if let Some(coordinator) = hosted.coordinator(index)
-                && coordinator.partition.topic.id == topic
+        let mut kept = Vec::new();
+        let is_here = |it: &&mut LeaderlessPartition| it.replica.is_some() || it.replaced.is_some();
+        for partition in partitions.iter_mut().filter(is_here) {
+            let remnants = self.read_replica(caller, partition).await;
+            kept.push((partition, remnants));
+        }
+        if kept.is_empty() {
+            return;
+        }
+        let all = Vec::from_iter(kept.iter().flat_map(|it| &it.1).map(|it| it.0));
+        let (Traces { found, failures }, (listed, are_all)) =
+            tokio::join!(self.steps.trace(&all), self.steps.unfinished());
+        let unowned = failures.is_empty().then_some(Fate::Forgotten);
+        let (image, mut found) = (self.partitions.cluster.image(), found.into_iter());
+        for (partition, remnants) in kept {
+            for (&(remnant, first_offset), traced) in remnants.iter().zip(&mut found) {
+                partition.transactions.push(InterruptedTransaction {
+                    fate: traced.as_ref().map(fate).or(unowned),
+                    owner: traced.and_then(|traced| shown(caller, traced.owner)),
+                    producer: remnant.producer,
+                    first_offset,
+                });
+            }
+            let id = TopicIdPartition {
+                topic: partition.topic_id,
+                index: partition.index,
+            };
+            let coordinators = image.coordinators().filter(|it| it.id == id.topic);
+            let coordinators = coordinators.map(|it| it.partitions.len());
+            for (owner, one) in listed
+                .iter()
+                .filter(|it| has_part_in(&it.1, id, coordinators))
             {
-                let with_tail = transactions_in(coordinator).await;
-                let found = with_tail.as_ref().unwrap_or(&coordinator.view.transactions);
-                partition.transactions = unfinished(caller, found);
-                for remnant in staged_by_others(found, &partition.transactions) {
-                    places.push((at, None));
-                    remnants.push(remnant);
+                let fate = fate_as_listed(one);
+                let is_listed = remnants.iter().any(|it| one.is_going_to_end(&it.0));
+                if !is_listed && fate != Fate::Decided(Outcome::Abort) {
+                    let missing = without_records(caller, owner.clone(), one, fate);
+                    partition.transactions.push(missing);
                 }
             }
+            partition.has_all_transactions = are_all;
         }
-        let Traces { found, failures } = self.steps.trace(&remnants).await;
-        let all = places.into_iter().zip(remnants).zip(found);
-        for (((at, first_offset), remnant), traced) in all {
-            let unowned = failures.is_empty().then_some(Fate::Forgotten);
-            partitions[at].transactions.push(InterruptedTransaction {
-                fate: traced.as_ref().map(fate).or(unowned),
-                owner: traced.and_then(|traced| shown(caller, traced.owner)),
-                producer: remnant.producer,
-                first_offset,
-            });
+    }
+
+    /// Adds the transactions that the local replica coordinates, and returns what others have left
+    /// in it, with the offset of their first record.
+    async fn read_replica(
+        &self,
+        caller: &Caller,
+        partition: &mut LeaderlessPartition,
+    ) -> Vec<(Remnant, Option<Offset>)> {
+        if let Some(here) = self.transactional(partition.topic_id, partition.index) {
+            let open = remnants_in(&here, true).await.into_iter().flatten();
+            return Vec::from_iter(open.map(|(open, remnant)| (remnant, Some(open.first_offset))));
         }
+        let hosted = self.partitions.hosted.load();
+        let coordinator = hosted.coordinator(partition.index);
+        let Some(coordinator) =
+            coordinator.filter(|it| it.partition.topic.id == partition.topic_id)
+        else {
+            return Vec::new();
+        };
+        let with_tail = transactions_in(coordinator).await;
+        let found = with_tail.as_ref().unwrap_or(&coordinator.view.transactions);
+        let own = found.unfinished(|_| true).into_iter().map(|(owner, one)| {
+            let applied = coordinator.view.transactions.of(&owner);
+            let fate = fate_at_own_coordinator(&one, applied.as_deref());
+            without_records(caller, owner, &one, fate)
+        });
+        partition.transactions = own.collect();
+        let staged = staged_by_others(found, &partition.transactions).into_iter();
+        staged.map(|remnant| (remnant, None)).collect()
     }
 
     /// Whether transactions may be open in the replica to keep. A stopped one cannot tell, nor can
@@ -155,21 +199,52 @@ fn fate(traced: &Traced) -> Fate {
     }
 }
 
-/// The unfinished transactions of a coordinator. The decision of an open one may be among what is
-/// lost.
-fn unfinished(caller: &Caller, found: &PublishedTransactions) -> Vec<InterruptedTransaction> {
-    let all = found.unfinished(|_| true);
-    let interrupted = all.into_iter().map(|(owner, one)| InterruptedTransaction {
+/// The fate of an unfinished transaction whose coordinator has a leader.
+fn fate_as_listed(transaction: &Transaction) -> Fate {
+    match transaction.phase {
+        _ if transaction.is_given_up() => Fate::Forgotten,
+        Phase::Prepare(outcome) => Fate::Decided(outcome),
+        Phase::Staging => Fate::Committing,
+        _ => Fate::Open,
+    }
+}
+
+/// The fate of one at the end of a coordinator's kept log. Its commit may be among what is lost,
+/// also after an abort that is not `applied`: a deposed leader may have stored that.
+fn fate_at_own_coordinator(transaction: &Transaction, applied: Option<&Transaction>) -> Fate {
+    match fate_as_listed(transaction) {
+        Fate::Open => Fate::Forgotten,
+        Fate::Decided(Outcome::Abort) if applied != Some(transaction) => Fate::Forgotten,
+        fate => fate,
+    }
+}
+
+/// Whether a transaction has a partition, or one of its groups if that is one of so many
+/// `coordinators`.
+fn has_part_in(
+    transaction: &Transaction,
+    partition: TopicIdPartition,
+    coordinators: Option<usize>,
+) -> bool {
+    let Participants { partitions, groups } = &transaction.participants;
+    match coordinators {
+        Some(count) => (groups.iter()).any(|it| coordinator_of(it, count) == partition.index),
+        None => partitions.contains(&partition),
+    }
+}
+
+fn without_records(
+    caller: &Caller,
+    owner: Owner,
+    transaction: &Transaction,
+    fate: Fate,
+) -> InterruptedTransaction {
+    InterruptedTransaction {
         owner: shown(caller, owner),
-        producer: one.producer,
+        producer: transaction.last_writer(),
         first_offset: None,
-        fate: Some(match one.phase {
-            Phase::Prepare(outcome) => Fate::Decided(outcome),
-            Phase::Staging => Fate::Committing,
-            _ => Fate::Forgotten,
-        }),
-    });
-    interrupted.collect()
+        fate: Some(fate),
+    }
 }
 
 /// The offsets that transactions other than `own` have staged in the groups of a coordinator.
@@ -223,5 +298,23 @@ mod tests {
         assert_eq!(fate(&traced), Fate::Decided(Outcome::Abort));
         traced.is_given_up = true;
         assert_eq!(fate(&traced), Fate::Forgotten);
+    }
+
+    #[test]
+    fn an_abort_is_known_once_a_majority_has_it_and_until_its_producer_is_retired() {
+        let mut open = Transaction::default();
+        open.phase = Phase::Ongoing;
+        let mut aborted = open.clone();
+        aborted.phase = Phase::Prepare(Outcome::Abort);
+        let mut retired = aborted.clone();
+        retired.producer = Producer::new(0, i16::MAX);
+        for (last, applied, fate) in [
+            (&open, &open, Fate::Forgotten),
+            (&aborted, &open, Fate::Forgotten),
+            (&aborted, &aborted, Fate::Decided(Outcome::Abort)),
+            (&retired, &retired, Fate::Forgotten),
+        ] {
+            assert_eq!(fate_at_own_coordinator(last, Some(applied)), fate);
+        }
     }
 }

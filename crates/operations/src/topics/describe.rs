@@ -15,7 +15,7 @@ use highwater_net::health::{Health, HealthFinding};
 use highwater_partition::{
     Command, PartitionRole, ProducerLimits, ProducerSummary, Response, State, compaction,
 };
-use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason};
+use highwater_proto::{ApiError, BrokerId, PartitionIndex, ProducerId, Reason};
 use highwater_storage::{LogId, Offset};
 use highwater_topic::config_keys::{self, Setting};
 use tokio::time::Instant;
@@ -87,8 +87,8 @@ pub struct LocalReplica {
     /// Compaction may have removed the tombstones below this offset.
     pub deletes_expired_below: Offset,
     pub high_watermark: Offset,
-    /// `None` unless it is below the high watermark.
-    pub last_stable_offset: Option<Offset>,
+    /// Where a transaction holds back readers of committed records, and its producer.
+    pub blocking: Option<(Offset, ProducerId)>,
     pub newest_timestamp_ms: Option<i64>,
     pub leaderless_for: Option<Duration>,
 }
@@ -314,7 +314,7 @@ fn replica(
             compaction: None,
             deletes_expired_below: Offset(0),
             high_watermark: Offset(0),
-            last_stable_offset: None,
+            blocking: None,
             newest_timestamp_ms: None,
             leaderless_for: None,
         };
@@ -329,6 +329,13 @@ fn replica(
         PartitionRole::Quarantined => ReplicaStanding::Failed,
     };
     let (newest, high_watermark) = (here.log.local_max_timestamp(), here.shared.high_watermark());
+    let stable = here.shared.last_stable_offset();
+    let oldest = here
+        .shared
+        .transactions()
+        .open
+        .first()
+        .map(|it| it.producer.id);
     let refusal = here.shared.producer_refusal(limits);
     let finding = finding.or_else(|| health.damaged_ranges_of(LogId(id.0)));
     LocalReplica {
@@ -337,8 +344,9 @@ fn replica(
         compaction: here.shared.compaction(),
         deletes_expired_below: here.shared.delete_horizon().expired_below(),
         high_watermark,
-        last_stable_offset: Some(here.shared.last_stable_offset())
-            .filter(|it| *it < high_watermark),
+        blocking: oldest
+            .filter(|_| stable < high_watermark)
+            .map(|id| (stable, id)),
         newest_timestamp_ms: newest.filter(|newest| *newest >= 0),
         leaderless_for: here.shared.leaderless_for(),
     }

@@ -20,7 +20,7 @@ use serde::Serialize;
 use self::advice::{check_chosen, left_out, nothing_left, origin_note, repair_note, repair_steps};
 use self::groups::{older_offsets, skipped_records, undone};
 use self::survivors::Survivors;
-use self::transactions::{TransactionRow, add_lost, interrupted};
+use self::transactions::{TransactionRow, interrupted, unlisted};
 use super::survey::elections;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
@@ -84,6 +84,8 @@ struct Row {
     needs_repair: bool,
     /// The transactions that are unfinished in it.
     transactions: Vec<TransactionRow>,
+    /// Whether all coordinators have told theirs.
+    has_all_transactions: bool,
 }
 
 /// A broker that was heard lately, as JSON.
@@ -115,6 +117,7 @@ impl Row {
             lossless: lost.is_lossless,
             needs_repair: lost.is_damaged,
             transactions: lost.transactions.iter().map(Into::into).collect(),
+            has_all_transactions: lost.has_all_transactions,
         }
     }
 }
@@ -128,9 +131,8 @@ fn may_be_back(lost: &OfflinePartition) -> impl Iterator<Item = &SilentBroker> {
 /// Shows the data loss, asks for confirmation, and recovers each partition separately.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect(WHAT).await?.admin();
-    let mut lost = verified_plan(&admin, &options, context).await?;
+    let lost = verified_plan(&admin, &options, context).await?;
     check_chosen(&options.keep, &lost)?;
-    tell(add_lost(&admin, &mut lost).await, context);
     let others = stuck_otherwise(&admin, &options.topics, &lost).await;
     if lost.is_empty() && others.is_none() {
         context.note(
@@ -175,6 +177,7 @@ async fn warn(
         context,
     );
     tell(undone(lost), context);
+    tell(unlisted(lost), context);
     tell(interrupted(lost), context);
     tell(left_out(lost), context);
     tell(lost.iter().filter_map(origin_note), context);
@@ -446,7 +449,7 @@ fn is_coordinator(partition: &OfflinePartition) -> bool {
 
 /// Whether the kept replica does not run, so that its groups are not known.
 fn is_unread(partition: &OfflinePartition) -> bool {
-    partition.is_stopped || partition.is_failed
+    partition.is_stopped || partition.failure.is_some()
 }
 
 fn numbers(brokers: &[u32]) -> String {

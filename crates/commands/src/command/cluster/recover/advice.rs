@@ -122,8 +122,7 @@ fn place(lost: &OfflinePartition) -> String {
 /// What the table does not show of the kept replica.
 pub(super) fn origin_note(lost: &OfflinePartition) -> Option<String> {
     let (place, broker) = (place(lost), lost.survivor.as_ref()?.broker);
-    if let Some(log) = lost.kept_log().filter(|_| lost.is_failed) {
-        let failure = &lost.failure;
+    if let Some((log, failure)) = lost.kept_log().zip(lost.failure.as_ref()) {
         let more = match is_coordinator(lost) {
             true => GROUPS_GO_BACK,
             false => "It may have open transactions that are not listed",
@@ -140,7 +139,7 @@ pub(super) fn origin_note(lost: &OfflinePartition) -> Option<String> {
         return Some(format!(
             "{place} would continue with the replica that a rebuild was replacing on broker \
              {broker}. It lacks what its repair has given up, although HOLDS includes that. It is \
-             stopped, so its open transactions cannot be listed"
+             stopped, so it may have open transactions that are not listed"
         ));
     }
     (lost.lost.is_empty() && lost.replicas == [broker]).then(|| {

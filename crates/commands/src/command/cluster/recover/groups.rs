@@ -48,7 +48,7 @@ pub(super) fn undone(lost: &[OfflinePartition]) -> Option<String> {
 
 /// Whether it continues, but may lose records.
 fn is_cut(lost: &OfflinePartition) -> bool {
-    !is_coordinator(lost) && !lost.is_lossless && lost.survivor.is_some()
+    !is_coordinator(lost) && lost.is_lossy()
 }
 
 /// Warns of groups that have read lost records. New records get those offsets, and would be

@@ -68,5 +68,5 @@ impl Survivors {
 /// A failed one is read by its repair.
 fn survivor(lost: &OfflinePartition) -> Option<Replica> {
     let broker = lost.survivor.as_ref()?.broker;
-    (!lost.is_failed).then(|| (lost.topic.clone(), lost.partition, broker))
+    (lost.failure.is_none()).then(|| (lost.topic.clone(), lost.partition, broker))
 }

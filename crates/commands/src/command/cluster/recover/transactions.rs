@@ -1,6 +1,6 @@
 //! The transactions that a recovery interrupts, for people and for programs.
 
-use highwater_client::{Admin, InterruptedTransaction, OfflinePartition, TransactionFate};
+use highwater_client::{InterruptedTransaction, OfflinePartition, TransactionFate};
 use highwater_terminal::Table;
 use serde::Serialize;
 
@@ -28,12 +28,10 @@ impl From<&InterruptedTransaction> for TransactionRow {
     }
 }
 
-/// Adds the transactions that only their coordinators know, or says that this has failed.
-pub(super) async fn add_lost(admin: &Admin, lost: &mut [OfflinePartition]) -> Option<String> {
-    lost.iter()
-        .find(|it| it.survivor.is_some() && !it.is_lossless)?;
-    let added = admin.add_lost_transactions(lost).await;
-    (!matches!(added, Ok(true))).then(|| {
+/// Warns if a transaction may lose a part without being listed.
+pub(super) fn unlisted(lost: &[OfflinePartition]) -> Option<String> {
+    let is_in_doubt = |it: &OfflinePartition| it.is_lossy() && !it.has_all_transactions;
+    lost.iter().any(is_in_doubt).then(|| {
         "a coordinator does not answer, so transactions may be open that are not listed. If the \
          commit of one was asked for, even without an answer, it can still succeed, and lacks what \
          is lost"
@@ -74,7 +72,7 @@ fn outlook(
     all: &[OfflinePartition],
 ) -> &'static str {
     let mut recovered = all.iter().filter(|it| it.survivor.is_some());
-    let is_any_lossy = recovered.clone().any(|it| !it.is_lossless);
+    let is_any_lossy = all.iter().any(OfflinePartition::is_lossy);
     match fate {
         TransactionFate::Open if !partition.is_lossless => {
             "the recovery aborts it, unless its producer commits first"
