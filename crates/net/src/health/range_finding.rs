@@ -50,6 +50,18 @@ pub enum Prospect {
 }
 
 impl RangeFinding<'_> {
+    fn third_replica(&self) -> String {
+        let remedy = match self.is_internal {
+            true => "a replica is added automatically when three brokers are up".to_owned(),
+            false => format!(
+                "add a replica with `highwater topic alter {} -r 3`, or move this one away with \
+                 `highwater cluster move`",
+                self.topic
+            ),
+        };
+        format!("It is no majority that could rebuild this one: {remedy}")
+    }
+
     fn outlook(&self) -> (HealthState, String) {
         let Self {
             topic,
@@ -83,14 +95,7 @@ impl RangeFinding<'_> {
                 "This one is rebuilt once the others are a majority that is in sync: start the \
                  brokers that hold them",
             ),
-            Prospect::NeedsThirdReplica if self.is_internal => whole(
-                "It is no majority that could rebuild this one: a replica is added automatically \
-                 when three brokers are up",
-            ),
-            Prospect::NeedsThirdReplica => whole(&format!(
-                "It is no majority that could rebuild this one: add a replica with `highwater \
-                 topic alter {topic} -r 3`, or move this one away with `highwater cluster move`"
-            )),
+            Prospect::NeedsThirdReplica => whole(&self.third_replica()),
             Prospect::AwaitBrokers(brokers) => critical(format!(
                 "No replica that has them is in reach, so their readers and new replicas wait. \
                  Start brokers {}, or make them reachable",
