@@ -73,6 +73,26 @@ test("what is too large or stalls is refused", async () => {
   assert.equal(deep.status, 400);
 });
 
+test("a client that reads only once it has sent its body learns why that is refused", async () => {
+  const socket = open(post(`content-length: ${32 * MIB}`)).pause();
+  assert.ifError(await new Promise((sent) => socket.write(Buffer.alloc(32 * MIB), sent)));
+  const [answer] = await once(socket.resume(), "data");
+  assert.match(String(answer), /^HTTP\/1.1 413/);
+  socket.destroy();
+});
+
+test("HEAD is answered, and what HTTP means otherwise than it would be done is refused", async () => {
+  const ask = (line, header = "x: y", body = "") =>
+    answerTo(
+      `${line} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n${header}\r\n\r\n${body}`,
+    );
+  assert.match(await ask("GET /api/v1/topics", "host: other"), /^HTTP\/1.1 400/);
+  assert.match(await ask("DELETE /api/v1/topics/t", 'if-match: "1"'), /^HTTP\/1.1 412/);
+  const packed = ["transfer-encoding: gzip, chunked", "2\r\n{}\r\n0\r\n\r\n"];
+  assert.match(await ask("POST /api/v1/topics/t/records", ...packed), /^HTTP\/1.1 415/);
+  assert.match(await ask("HEAD /api/v1/topics/t"), /^HTTP\/1.1 200.*\r\n\r\n$/s);
+});
+
 test("a flood of bodies that grow when they are read takes bounded memory", async () => {
   const bodies = [
     `[${"{},".repeat(5 * MIB)}{}]`,

@@ -62,7 +62,7 @@ static TAG: LazyLock<String> = LazyLock::new(|| {
 
 /// The answer if the request is for one of them. They hold no secret, so they need no login.
 pub(crate) fn get(request: &Parts) -> Option<Answer> {
-    if !matches!(request.method, Method::GET | Method::HEAD) {
+    if request.method != Method::GET {
         return None;
     }
     let (name, bytes) = match request.uri.path() {

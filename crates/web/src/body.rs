@@ -1,7 +1,7 @@
 //! Reads the body of a request.
 
 use highwater_client::Reason;
-use http::header::CONTENT_ENCODING;
+use http::header::{CONTENT_ENCODING, TRANSFER_ENCODING};
 use http::{HeaderMap, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
@@ -37,10 +37,11 @@ pub(crate) async fn read(
 /// Refuses a compressed body, which would be stored as it is. Some clients name a charset there.
 pub(crate) fn check_is_plain(headers: &HeaderMap) -> Result<(), Error> {
     const COMPRESSIONS: &str = "gzip deflate br zstd compress snappy lz4 bzip2 xz";
-    let values = headers.get_all(CONTENT_ENCODING).into_iter();
+    let values = [CONTENT_ENCODING, TRANSFER_ENCODING].map(|name| headers.get_all(name));
+    let values = values.into_iter().flatten();
     let mut names = values.map(|it| it.to_str().unwrap_or_default().to_ascii_lowercase());
     if names.any(|names| COMPRESSIONS.split(' ').any(|it| names.contains(it))) {
-        let message = "a compressed body is not read: send it without Content-Encoding";
+        let message = "a compressed body is not read: send it uncompressed";
         return Err(Error::invalid(message).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
     }
     Ok(())

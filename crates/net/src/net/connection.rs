@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use highwater_access::{Login, Method};
 use highwater_proto::{ApiError, BrokerId, Reason};
 use highwater_storage::fs::exit_if_unreadable;
 use rustls::pki_types::CertificateDer;
-use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::WaitForCancellationFutureOwned;
@@ -132,6 +133,10 @@ impl ConnectionInfo {
     }
 }
 
+/// For how long, and how much, a connection that lingers is read.
+const MAX_LINGER: Duration = Duration::from_secs(5);
+const MAX_LINGER_BYTES: u64 = 64 << 20;
+
 type Cancelled = Pin<Box<WaitForCancellationFutureOwned>>;
 
 /// An accepted connection; holds its place at its listener until dropped.
@@ -189,6 +194,17 @@ impl Connection {
             transport,
             first_words,
             _listing: listing,
+        }
+    }
+
+    /// Discards what the client still sends, within limits, also before its login. A close with
+    /// unread bytes resets the connection, and the client may lose the last answer with it.
+    pub async fn linger(mut self) {
+        let mut rest = self.transport.io().take(MAX_LINGER_BYTES);
+        let mut sink = tokio::io::sink();
+        tokio::select! {
+            _ = tokio::time::timeout(MAX_LINGER, tokio::io::copy(&mut rest, &mut sink)) => {}
+            () = &mut self.is_cut => {}
         }
     }
 
