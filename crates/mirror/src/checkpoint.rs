@@ -13,9 +13,14 @@
 //!  8     producer start        the target offset that has sequence number 0
 //! 16 *   anchors               source offset, target offset; at least one
 //! ```
+//!
+//! That is the value of a record. Its header `deleted`, which older programs pass over, has two
+//! source offsets of 8 bytes.
+
+use std::ops::RangeInclusive;
 
 use bytes::{Buf, BufMut};
-use highwater_proto::batch::{BatchHeader, ProducerStamp};
+use highwater_proto::batch::{BatchHeader, Header, Headers, ProducerStamp};
 use highwater_proto::{ProducerEpoch, ProducerId, Sequence, TopicId};
 use uuid::Uuid;
 
@@ -28,6 +33,7 @@ const KEEPS_OFFSETS: u8 = 2;
 const WITH_ROUND: u8 = 3;
 const FLAG_KEEPS_OFFSETS: u8 = 1;
 const FLAG_FINAL: u8 = 2;
+const DELETED: &str = "deleted";
 /// Sequence numbers wrap around here.
 const SEQUENCES: u64 = 1 << 31;
 
@@ -56,6 +62,8 @@ pub(crate) struct Checkpoint {
     pub(crate) producer: Producer,
     pub(crate) producer_start: u64,
     pub(crate) map: OffsetMap,
+    /// The first and the last source offset of this round that was deleted before it was copied.
+    pub(crate) deleted: Option<RangeInclusive<u64>>,
 }
 
 impl Checkpoint {
@@ -132,7 +140,24 @@ impl Checkpoint {
             },
             producer_start: bytes.try_get_u64().ok()?,
             map: decode_map(bytes)?,
+            deleted: None,
         })
+    }
+
+    pub(crate) fn headers(&self) -> Vec<Header> {
+        let deleted = self.deleted.iter().map(|offsets| {
+            let ends = [offsets.start().to_be_bytes(), offsets.end().to_be_bytes()];
+            Header::new(DELETED, ends.concat())
+        });
+        deleted.collect()
+    }
+
+    /// With what the headers of its record say.
+    pub(crate) fn with_headers(self, headers: &Headers) -> Self {
+        let deleted = headers.get(DELETED);
+        let deleted =
+            deleted.and_then(|mut it| Some(it.try_get_u64().ok()?..=it.try_get_u64().ok()?));
+        Self { deleted, ..self }
     }
 }
 
@@ -168,6 +193,7 @@ mod tests {
                 source: 9,
                 target: 8,
             }),
+            deleted: None,
         }
     }
 
@@ -178,6 +204,15 @@ mod tests {
         let golden = [&head[..], &long(7), &long(9), &long(8)].concat();
         assert_eq!(checkpoint().encode(), golden);
         assert_eq!(Checkpoint::decode(&golden), Some(checkpoint()));
+        let overtaken = Checkpoint {
+            deleted: Some(1..=2),
+            ..checkpoint()
+        };
+        let header = Header::new("deleted", [long(1), long(2)].concat());
+        assert_eq!(
+            (&overtaken.encode(), overtaken.headers()),
+            (&golden, vec![header])
+        );
         for (start, is_final, round) in [(&[2][..], false, 0), (&[3, 3, 0, 0, 0, 4], true, 4)] {
             let later = Checkpoint {
                 keeps_offsets: true,

@@ -46,6 +46,7 @@ impl CheckpointLog<'_> {
         let appended = builder.append(&NewRecord {
             timestamp_ms: i64::try_from(now.as_millis()).unwrap_or_default(),
             value: Some(&checkpoint.encode()),
+            headers: &checkpoint.headers(),
             ..NewRecord::default()
         });
         let batch = appended
@@ -318,11 +319,14 @@ impl CheckpointLog<'_> {
         let missing = || Error::transient(format!("{partition} lacks offset {offset}"));
         let batch = self.cluster.batch_at(partition, offset).await?;
         let record = find_record(batch.ok_or_else(missing)?, offset)?.ok_or_else(missing)?;
-        Checkpoint::decode(&record.value.unwrap_or_default()).ok_or_else(|| {
-            Error::permanent(format!(
-                "offset {offset} in {partition} is not a checkpoint"
-            ))
-            .remedy("if a newer version of highwater began this copy, continue with that one")
-        })
+        let found = Checkpoint::decode(&record.value.unwrap_or_default());
+        found
+            .map(|it| it.with_headers(&record.headers))
+            .ok_or_else(|| {
+                Error::permanent(format!(
+                    "offset {offset} in {partition} is not a checkpoint"
+                ))
+                .remedy("if a newer version of highwater began this copy, continue with that one")
+            })
     }
 }

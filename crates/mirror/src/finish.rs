@@ -3,6 +3,7 @@
 //! Each partition gets a final checkpoint. Runs look at the checkpoints before they append, and
 //! stop when they see it.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use futures::future::try_join_all;
@@ -37,6 +38,8 @@ pub struct Ending {
     /// Source offsets from the first record that was not copied on. `None` if the source was not
     /// asked.
     pub missing: Option<u64>,
+    /// The first and the last offset that the source deleted before the copy had reached it.
+    pub deleted: Option<RangeInclusive<u64>>,
     /// Whether the target has deleted all records before `target_offset`.
     pub has_expired: bool,
     /// Whether an earlier call had finished the copy.
@@ -140,6 +143,7 @@ impl<'a> Finish<'a> {
                     last_timestamp_ms: None,
                     has_expired: false,
                     missing: Some(rest.end - rest.start),
+                    deleted: None,
                     was_finished: copied.was_finished,
                 });
             }
@@ -220,6 +224,7 @@ impl<'a> Finish<'a> {
                 source: 0,
                 target: bounds.start,
             }),
+            deleted: None,
         })
     }
 
@@ -265,7 +270,7 @@ impl<'a> Finish<'a> {
             _ => None,
         };
         let last = last.filter(|last| last.base_offset.0 < at.target);
-        let mut missing = None;
+        let (mut missing, mut deleted) = (None, closing.as_ref().and_then(|it| it.deleted.clone()));
         if let Some((source, topic)) = self.original(copied).await? {
             let original = &topic.partition(index);
             let from = match &closing {
@@ -274,6 +279,11 @@ impl<'a> Finish<'a> {
             };
             let rest = source.rest(original, from).await?;
             missing = Some(rest.end - rest.start);
+            // Only a later batch would have brought these into a checkpoint.
+            let start = source.bounds(original).await?.start;
+            if from < start {
+                deleted = Some(deleted.map_or(from, |it| *it.start())..=start - 1);
+            }
         }
         Ok(Ending {
             topic: copied.name.to_owned(),
@@ -282,6 +292,7 @@ impl<'a> Finish<'a> {
             target_offset: at.target,
             last_timestamp_ms: last.map(|last| last.max_timestamp_ms),
             missing,
+            deleted,
             has_expired: (1..=start).contains(&at.target),
             was_finished: copied.was_finished,
         })

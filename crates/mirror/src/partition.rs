@@ -6,6 +6,7 @@ mod resuming;
 mod translating;
 
 use std::cell::{Cell, RefCell};
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -75,6 +76,8 @@ struct Position {
     keeps_offsets: bool,
     /// Set on the way back.
     origin: Option<Rc<Origin>>,
+    /// For the next checkpoint.
+    deleted: Option<RangeInclusive<u64>>,
 }
 
 impl Position {
@@ -240,6 +243,8 @@ impl<'a> PartitionCopy<'a> {
         {
             Err(error) if error.kind == ErrorKind::OffsetOutOfRange => {
                 position.next.source = self.skip_deleted(next.source, error).await?;
+                let first = position.deleted.map_or(next.source, |it| *it.start());
+                position.deleted = Some(first..=position.next.source - 1);
                 self.publish(&position, asked_at);
                 return Ok(position);
             }
@@ -309,7 +314,8 @@ impl<'a> PartitionCopy<'a> {
     }
 
     async fn append(&self, position: &mut Position, batch: &Batch) -> Result<()> {
-        let mut checkpoint = match position.checkpoint.clone() {
+        let last = position.checkpoint.clone();
+        let mut checkpoint = match last.filter(|last| last.deleted == position.deleted) {
             Some(last) if last.map.agrees_with(&batch.map, batch.end.target) => last,
             _ => self.write_checkpoint(position, &batch.map, false).await?,
         };
@@ -357,6 +363,7 @@ impl<'a> PartitionCopy<'a> {
             producer,
             producer_start,
             map: map.clone(),
+            deleted: position.deleted.clone(),
         });
         self.log().append(&checkpoint).await?;
         position.checkpoint = Some(Rc::clone(&checkpoint));

@@ -127,7 +127,7 @@ pub(crate) async fn last_checkpoint(
 pub(crate) fn conflict(target: &str, problem: impl Into<String>) -> Error {
     Error::permanent(problem).remedy(format!(
         "copy under another name with --prefix, or start over: delete \"{target}\" and, if it \
-         exists, \"{}\" in the target",
+         exists, \"{}\" in the target. Records that only the target has are lost then",
         checkpoint_topic(target)
     ))
 }

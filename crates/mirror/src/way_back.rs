@@ -121,6 +121,7 @@ impl Fork {
                 source: start,
                 target: end,
             }),
+            deleted: None,
         })
     }
 }

@@ -64,6 +64,7 @@ impl PartitionCopy<'_> {
             source_epoch: None,
             reached_at: asked_at,
             keeps_offsets,
+            deleted: checkpoint.as_ref().and_then(|it| it.deleted.clone()),
             checkpoint: checkpoint.map(Rc::new),
             next_checkpoint_offset,
             origin: origin.map(Rc::new),

@@ -10,7 +10,7 @@ mod way_back;
 use std::cell::RefCell;
 use std::time::Duration;
 
-use highwater_mirror::{Commit, ErrorKind, Event, Groups, Mirror, Options};
+use highwater_mirror::{Commit, ErrorKind, Event, Finish, Groups, Mirror, Options};
 use highwater_proto::TopicPartition;
 use memory::{Fate, Fault, Memory};
 
@@ -182,6 +182,46 @@ async fn records_deleted_before_they_were_copied_are_reported() {
     pair.source.log(TOPIC).start = 24;
     assert!(pair.run().await.contains("deleted offsets 9 to 23"));
     pair.assert_holds(&[5, 6, 8, 24, 25, 29]);
+}
+
+#[tokio::test]
+async fn a_finish_tells_what_earlier_runs_have_found_deleted() {
+    for keep_offsets in [false, true] {
+        let pair = Pair::new();
+        let options = Options {
+            keep_offsets,
+            interval: Duration::from_millis(1),
+            ..options()
+        };
+        copy(&pair.source, &pair.target, options.clone()).await;
+        // Two runs each pass over two offsets, and a third over none.
+        for (start, next) in [(33, 33), (36, 36), (36, 38)] {
+            pair.source.log(TOPIC).put(next, next);
+            pair.source.log(TOPIC).start = start;
+            pair.source.log(TOPIC).end = next + 1;
+            pair.run().await;
+        }
+        let finish = Finish::new(Some(&pair.source), &pair.target, &options, &|_| ());
+        let ending = finish.topic(TOPIC).await.unwrap().remove(0);
+        let first = if keep_offsets { END } else { 30 };
+        assert_eq!(
+            (ending.missing, ending.deleted),
+            (Some(0), Some(first..=35))
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_finish_tells_what_was_deleted_behind_the_last_copy() {
+    let (pair, options) = (Pair::copied().await, options());
+    pair.source.log(TOPIC).end = END + 2;
+    pair.source.log(TOPIC).start = END + 2;
+    let finish = Finish::new(Some(&pair.source), &pair.target, &options, &|_| ());
+    let ending = finish.topic(TOPIC).await.unwrap().remove(0);
+    assert_eq!(
+        (ending.missing, ending.deleted),
+        (Some(0), Some(30..=END + 1))
+    );
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! `--finish`: ends the copies of topics, and prints where each partition stands.
 
+use std::ops::RangeInclusive;
+
 use futures::future::join_all;
 use highwater_mirror::{Ending, Finish};
 use highwater_terminal::{Table, counted};
@@ -19,6 +21,7 @@ struct EndingJson<'a> {
     target_offset: u64,
     last_timestamp_ms: Option<i64>,
     missing: Option<u64>,
+    deleted: Option<[u64; 2]>,
 }
 
 pub(super) async fn run(
@@ -35,6 +38,15 @@ pub(super) async fn run(
         }
     }
     context.answer(|| table(&endings), || json(&endings))?;
+    for ending in &endings {
+        if let Some((first, last)) = ending.deleted.clone().map(RangeInclusive::into_inner) {
+            context.note(&format!(
+                "partition {} of \"{}\": some or all of the offsets {first} to {last} were deleted \
+                 in the source before they were copied; MISSING does not count them",
+                ending.partition, ending.topic
+            ));
+        }
+    }
     if !endings.is_empty() && endings.iter().all(|ending| ending.was_finished) {
         context.note(
             "these copies had been finished before; a copy is finished in its target. Commits that \
@@ -105,6 +117,7 @@ fn json(endings: &[Ending]) -> Vec<EndingJson<'_>> {
         target_offset: ending.target_offset,
         last_timestamp_ms: ending.last_timestamp_ms,
         missing: ending.missing,
+        deleted: ending.deleted.as_ref().map(|it| [*it.start(), *it.end()]),
     });
     endings.collect()
 }
