@@ -55,8 +55,15 @@ export function Apps() {
   );
 }
 
+/**
+ * One that restores its state may have yet to look at its inputs.
+ * @param {Schemas["Task"]} task
+ */
+const knowsLag = (task) => task.lag > 0 || task.restore_records_left === null;
+
 /** @param {Schemas["Task"]} task */
 function heldBy({ held_by: hold, restore_records_left: left, reported_at_ms }) {
+  if (left === 0) return "the restore of its state";
   if (left !== null) return `the restore of its state, ${counted(left, "record")} left`;
   if (!hold) return "–";
   const { topic, partition, since_ms, reason } = hold;
@@ -84,7 +91,11 @@ function stages(app) {
     { title: "Task", cell: (it) => `${it.stage}/${it.partition}` },
     { title: "Watermark", kind: "mono", cell: (it) => watermark([it]) ?? "–" },
     { title: "Held by", kind: "grow", cell: heldBy },
-    { title: "Lag", kind: "number", cell: (it) => (running.includes(it) ? count(it.lag) : "–") },
+    {
+      title: "Lag",
+      kind: "number",
+      cell: (it) => (running.includes(it) && knowsLag(it) ? count(it.lag) : "–"),
+    },
     { title: "State", kind: "number wide", cell: (it) => bytes(it.state_bytes) },
     { title: "Reported", kind: "number wide", cell: (it) => ago(it.reported_at_ms) },
   ];
@@ -141,7 +152,8 @@ export function App({ name, tab }) {
       const [day, hour] = watermark(app.tasks)?.split(/(?<=\d) /) ?? [];
       // A task that nobody runs reports nothing, while its input grows.
       const isCurrent = app.tasks.every((task) => app.copies.includes(task.owner));
-      const lag = isCurrent ? count(sum(app.tasks.map((it) => it.lag))) : "see its group";
+      const isKnown = isCurrent && app.tasks.every(knowsLag);
+      const lag = isKnown ? count(sum(app.tasks.map((it) => it.lag))) : "see its group";
       return [
         stats([
           ["Watermark", hour ?? day ?? "–", hour && `on ${day}, the lowest`],

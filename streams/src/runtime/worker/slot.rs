@@ -415,11 +415,12 @@ impl Slot {
             ..TaskStatus::default()
         };
         let (mut behind, mut notes) = (Some(0), Vec::new());
+        let lag = |positions: &mut dyn Iterator<Item = u64>| {
+            let inputs = positions.zip(&self.input_ends);
+            inputs.map(|(at, end)| end.saturating_sub(at)).sum()
+        };
         if let Phase::Running(task) = &self.phase {
-            let inputs = task.inputs.iter().zip(&self.input_ends);
-            status.lag = inputs
-                .map(|(input, end)| end.saturating_sub(input.position))
-                .sum();
+            status.lag = lag(&mut task.inputs.iter().map(|input| input.position));
             status.watermark_ms = task.watermark().map(Time::as_millis);
             status.held_by = task.held_by(now);
             notes = self.notes.current(&self.session, self.id, task, now);
@@ -428,7 +429,12 @@ impl Slot {
                 .ends
                 .first()
                 .map(|end| end.saturating_sub(self.store.offset));
-            status.restore_records_left = behind.or(Some(0));
+            let mut left = behind.unwrap_or_default();
+            if let Phase::Restoring { end } = self.phase {
+                left = left.max(end.saturating_sub(self.store.offset));
+                status.lag = lag(&mut self.committed.iter().map(|it| it.offset));
+            }
+            status.restore_records_left = Some(left);
         }
         if matches!(&self.phase, Phase::Locating(_, waits) if waits.load(Ordering::Relaxed)) {
             notes.push("it waits for the last commit of a copy of another program".to_owned());

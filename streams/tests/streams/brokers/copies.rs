@@ -1,6 +1,8 @@
 //! Copies that start, share the work and stop.
 
-use highwater_streams::{Delivery, Start, Topic, at};
+use highwater_client::Record;
+use highwater_kit::PATIENCE;
+use highwater_streams::{App, Delivery, Start, Topic, at};
 
 use super::{Cluster, app, bare_word_count, runs, until, word_count};
 use crate::fixture::{minutes, text};
@@ -39,6 +41,43 @@ async fn a_standby_takes_over_without_restoring() {
     cluster.await_output("a=2 b=2 c=2 d=2").await;
     assert_eq!(second.status().restored_records, 4);
     second.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_task_that_restores_its_state_tells_its_lag() {
+    let counter = |app: App| {
+        app.stream(&text("in")).count().to(&Topic::json("out"));
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a"]).await;
+    cluster.run(counter(app())).await;
+    cluster.send(&["a", "b", "c"]).await;
+    // A restore waits for a transaction that is open in the state log.
+    let topics = cluster.client.admin().topics().await.unwrap();
+    let log = topics
+        .iter()
+        .find(|it| it.name.ends_with("-state"))
+        .unwrap();
+    let producer = cluster
+        .client
+        .producer()
+        .override_owner()
+        .transaction_timeout(PATIENCE * 2);
+    let producer = producer.transactional("earlier").await.unwrap();
+    let open = producer.transaction().await.unwrap();
+    let sent = open.send(Record::to(&*log.name).key("k").value("v")).await;
+    sent.unwrap().await.unwrap();
+
+    let mut copy = cluster.start(counter(app())).await;
+    until(&mut copy, |status| {
+        let mut tasks = status.tasks.iter();
+        tasks.any(|task| task.lag == 3 && task.restore_records_left > Some(0))
+    })
+    .await;
+    open.abort().await.unwrap();
+    cluster.await_output("a=2 b=1 c=1").await;
+    copy.stop().await.unwrap();
 }
 
 #[tokio::test]

@@ -97,6 +97,10 @@ fn text(app: &Described, now_ms: i64) -> String {
         }
         // A task that nobody runs reports nothing, while its input grows.
         let (owner, lag) = match app.copies.contains(&task.owner) {
+            // It may have yet to look at its inputs.
+            true if task.lag == 0 && task.restore_records_left.is_some() => {
+                (task.owner.as_str(), "-".to_owned())
+            }
             true => (task.owner.as_str(), task.lag.to_string()),
             false => ("-", "-".to_owned()),
         };
@@ -124,6 +128,7 @@ fn watermark(task: &TaskStatus) -> String {
 
 fn held_by(task: &TaskStatus) -> String {
     match (task.restore_records_left, &task.held_by) {
+        (Some(0), _) => "the restore of its state".to_owned(),
         (Some(left), _) => format!("the restore of its state, {left} records left"),
         (None, Some(hold)) => {
             let lasted = span(since(hold.since_ms, task.reported_at_ms));
