@@ -159,7 +159,10 @@ pub enum Error {
         problem: String,
     },
     /// There is no change of replicas to undo.
-    #[error("no change of replicas is under way that could be cancelled")]
+    #[error(
+        "no change of replicas is under way that could be cancelled. Those of a \
+         decommissioning end with `highwater cluster cancel --broker BROKER`"
+    )]
     NothingToCancel,
     /// The change of replicas is part of the decommissioning of a broker.
     #[error(

@@ -128,7 +128,8 @@ fn rack_exposed(exposure: &RackExposure) -> Option<HealthFinding> {
     let of_partitions = exposure.example.as_ref().map(|example| {
         format!(
             "{} of the partitions have most of their replicas in one rack and would stop with it, \
-             such as {example}. To spread them: highwater cluster balance",
+             such as {example}. To spread them, once no broker is being decommissioned: \
+             highwater cluster balance",
             exposure.partitions
         )
     });

@@ -59,11 +59,11 @@ fn message(topic: &Topic, recoveries: &[(PartitionIndex, &Recovery)]) -> String 
         places.push(format!("and in {} more", recoveries.len() - NAMED));
     }
     format!(
-        "{began}. If records had been acknowledged there, they are lost: {}, and perhaps earlier \
-         where `cluster recover` has shown a second offset. A transaction that may have lost a \
-         part or its end is aborted unless its coordinator knows it as committed; the brokers' \
-         logs name each. This stays until they have their {count} replicas again: `highwater \
-         topic alter {name} -r {count}`",
+        "{began}. Unless `cluster recover` has shown that nothing is lost, any acknowledged \
+         records are lost {}, and perhaps earlier where it has shown a second offset. A \
+         transaction that may have lost a part or its end is aborted unless its coordinator knows \
+         it as committed; the brokers' logs name each. This stays until they have their {count} \
+         replicas again: `highwater topic alter {name} -r {count}`",
         places.join(", ")
     )
 }

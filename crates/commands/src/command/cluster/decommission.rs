@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
+use highwater_client::question::stuck;
 use highwater_client::{Admin, BrokerDescription, BrokerState, Reassignment};
 use highwater_terminal::{Progress, counted};
 use tokio::time::Instant;
 
 use super::moves::{Planned, note_rack_risks, planned_table, summary};
+use super::survey::elections;
 use crate::confirm::Consent;
 use crate::context::{CommandContext, tell};
 use crate::explain::explain;
@@ -55,11 +57,25 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let planned = planned.map_err(|error| explain(&what, &error))?;
     let mut planned: Vec<_> = planned.into_iter().map(Planned::from).collect();
     note_rack_risks(&admin, context, &planned).await;
+    let moves = admin.reassignments(None).await.unwrap_or_default();
+    let leaving = moves
+        .iter()
+        .filter(|it| it.removing.contains(&broker))
+        .count();
+    if leaving > 0 {
+        let replicas = counted(leaving as u64, "replica");
+        context.note(&format!(
+            "already being moved off broker {broker}: {replicas}; see highwater cluster moves"
+        ));
+    }
+    if let Some(warning) = leaderless(&admin, broker).await {
+        context.note(&warning);
+    }
     if options.dry_run {
         context.note("dry run: nothing was changed");
         return context.answer(|| planned_table(&planned), || &planned);
     }
-    let replicas = counted(planned.len() as u64, "replica");
+    let replicas = counted((planned.len() + leaving) as u64, "replica");
     let deed = format!("move {replicas} off broker {broker} and remove it from the cluster");
     options.consent.ask_of_cluster(context, &what, &deed)?;
     let begun = admin.reassign(Reassignment::decommission(broker)).await;
@@ -69,6 +85,21 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         wait(&admin, &what, broker).await?;
     }
     context.answer(|| planned_table(&planned), || &planned)
+}
+
+/// Warns of the broker's partitions that get no leader, whether they are being moved or not.
+async fn leaderless(admin: &Admin, broker: u32) -> Option<String> {
+    let mut elections = elections(admin).await;
+    elections.retain(|_, election| election.replicas.contains(&broker));
+    let stuck = stuck(&elections);
+    let (place, why) = stuck.first()?;
+    Some(format!(
+        "warning: keep the data directory of broker {broker}. It has replicas of {} without a \
+         leader, which cannot move, such as {}-{}: {why}",
+        counted(stuck.len() as u64, "partition"),
+        place.topic,
+        place.partition
+    ))
 }
 
 /// Waits until the broker is removed.
@@ -97,7 +128,8 @@ async fn wait(admin: &Admin, what: &str, broker: u32) -> Result<(), Failure> {
         let moves = admin.reassignments(None).await;
         let mut moves = moves.map_err(|error| explain(what, &error))?;
         moves.retain(|moving| moving.removing.contains(&broker));
-        if !moves.is_empty() {
+        // Only a leader knows the progress, and makes any.
+        if moves.iter().any(|moving| moving.progress.is_some()) {
             still_since = Some(Instant::now());
         } else if still_since
             .take_if(|at| at.elapsed() >= STANDSTILL)
