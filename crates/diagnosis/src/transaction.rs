@@ -96,8 +96,9 @@ pub(crate) fn explain(facts: &PartitionFacts) -> Option<Verdict> {
     if let Some(offset) = facts.unnamed_at() {
         let why = format!(
             "readers of committed records wait at offset {offset} for a transaction that no \
-             coordinator names; see `highwater transaction list`. If its coordinator has lost it, \
-             it is aborted within seconds, once all partitions of __consumer_groups have a leader"
+             coordinator names to you; see `highwater transaction list`. Either you may not \
+             describe its owner, or its coordinator is away or has lost it. A lost one is aborted \
+             within seconds, once all partitions of __consumer_groups have a leader"
         );
         return Some(Verdict::new(Cause::OpenTransaction, why));
     }

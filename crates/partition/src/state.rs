@@ -100,16 +100,34 @@ impl State {
         snapshot: &[u8],
         frames: impl Iterator<Item = Frame>,
     ) -> Result<Vec<(OpenTransaction, u64)>, BadSnapshot> {
-        let mut state = Self::decode(snapshot)?;
-        for frame in frames {
-            if state.apply_frame(&frame).is_err() {
-                break;
-            }
-        }
-        let table = &state.transactions;
+        let table = Self::after(snapshot, frames)?.transactions;
         let numbered =
             |open: &OpenTransaction| (*open, table.status(open.producer.id).fence.number);
         Ok(table.view().open.iter().map(numbered).collect())
+    }
+
+    /// For each of these producers, the number below which its transactions have ended by then.
+    ///
+    /// # Errors
+    /// As [`open_after`](Self::open_after).
+    pub fn ended_after(
+        snapshot: &[u8],
+        frames: impl Iterator<Item = Frame>,
+        producers: &[ProducerId],
+    ) -> Result<Vec<u64>, BadSnapshot> {
+        let table = Self::after(snapshot, frames)?.transactions;
+        Ok(Vec::from_iter(
+            producers.iter().map(|id| table.status(*id).fence.number),
+        ))
+    }
+
+    fn after(
+        snapshot: &[u8],
+        mut frames: impl Iterator<Item = Frame>,
+    ) -> Result<Self, BadSnapshot> {
+        let mut state = Self::decode(snapshot)?;
+        drop(frames.try_for_each(|frame| state.apply_frame(&frame)));
+        Ok(state)
     }
 
     /// Applies an entry as the log stores it. The error says why it is invalid.

@@ -216,6 +216,14 @@ pub async fn remnants_in(
     Some(remnants.collect())
 }
 
+/// For each producer, the number below which its transactions have their marker in a replica of a
+/// partition, applied or not.
+pub async fn ended_in(here: &HostedPartition, producers: Vec<ProducerId>) -> Option<Vec<u64>> {
+    let (snapshot, reads) = snapshot_and_tail(here, true).await?;
+    let find = move || State::ended_after(&snapshot, reads.flatten(), &producers);
+    tokio::task::spawn_blocking(find).await.ok()?.ok()
+}
+
 /// The transactions that a recovery would find in a replica of a coordinator. That commits the
 /// entries which have reached no majority, and a decision may be among them.
 pub async fn transactions_in(coordinator: &HostedCoordinator) -> Option<PublishedTransactions> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cluster::{Traces, remnants_in, transactions_in};
+use highwater_cluster::{Traces, ended_in, remnants_in, transactions_in};
 use highwater_controller::{Feature, RecoverPartition};
 use highwater_coordinator::coordinator_of;
 use highwater_coordinator::transaction::{
@@ -83,19 +83,32 @@ impl Recovery {
             };
             let coordinators = image.coordinators().filter(|it| it.id == id.topic);
             let coordinators = coordinators.map(|it| it.partitions.len());
-            for (owner, one) in listed
-                .iter()
-                .filter(|it| has_part_in(&it.1, id, coordinators))
-            {
-                let fate = fate_as_listed(one);
-                let is_listed = remnants.iter().any(|it| one.is_going_to_end(&it.0));
-                if !is_listed && fate != Fate::Decided(Outcome::Abort) {
-                    let missing = without_records(caller, owner.clone(), one, fate);
-                    partition.transactions.push(missing);
-                }
+            let missing = listed.iter().filter(|(_, one)| {
+                has_part_in(one, id, coordinators)
+                    && fate_as_listed(one) != Fate::Decided(Outcome::Abort)
+                    && !remnants.iter().any(|it| one.is_going_to_end(&it.0))
+            });
+            for (owner, one) in self.without_marker(id, missing.collect()).await {
+                let missing = without_records(caller, owner.clone(), one, fate_as_listed(one));
+                partition.transactions.push(missing);
             }
             partition.has_all_transactions = are_all;
         }
+    }
+
+    /// Leaves out the transactions that the local replica has whole, and that wait only for others.
+    async fn without_marker<'a>(
+        &self,
+        partition: TopicIdPartition,
+        mut all: Vec<&'a (Owner, Transaction)>,
+    ) -> Vec<&'a (Owner, Transaction)> {
+        let here = self.transactional(partition.topic, partition.index);
+        if let Some(here) = here.filter(|_| all.iter().any(|(_, one)| one.phase.is_ending())) {
+            let producers = all.iter().map(|(_, one)| one.last_writer().id).collect();
+            let mut ended = ended_in(&here, producers).await.into_iter().flatten();
+            all.retain(|(_, one)| ended.next().is_none_or(|below| below <= one.number));
+        }
+        all
     }
 
     /// Adds the transactions that the local replica coordinates, and returns what others have left
