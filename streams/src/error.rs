@@ -75,9 +75,10 @@ pub enum Error {
 
     /// Records were deleted before the app read them.
     #[error(
-        "{missing} records of {topic}/{partition} were deleted before the app read them. To go on \
-         without them, move that partition to its first offset with `highwater group seek APP \
-         --to-file FILE`"
+        "{missing} records of {topic}/{partition} were deleted before the app read them, unless a \
+         recovery or a repair has set its offsets back: then it needs `highwater app reset` or a \
+         savepoint. Otherwise, to go on without them, move that partition to its first offset with \
+         `highwater group seek APP --to-file FILE`"
     )]
     Gap {
         /// The topic.

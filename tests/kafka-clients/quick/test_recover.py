@@ -254,6 +254,66 @@ def test_a_transaction_whose_staged_offsets_are_all_lost_is_listed(tmp_path: Pat
         told(cluster, "cluster recover __consumer_groups --dry-run", listed)
 
 
+def test_a_commit_that_the_kept_replica_has_whole_is_not_listed(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 5, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
+        for topic, brokers in (("t", "3,4,2"), ("other", "4")):
+            cluster.cli(f"topic create {topic} -r {brokers.count(',') + 1}")
+            cluster.cli(f"cluster move {topic} 0 --to {brokers} --wait")
+        settings = {"transactional.id": "x", "transaction.timeout.ms": 600_000}
+        producer = Producer({"bootstrap.servers": cluster.bootstrap, **settings})
+        producer.init_transactions(TIMEOUT_S)
+        cluster.cli("cluster move __consumer_groups 0 --to 1,5,2 --wait")
+        producer.begin_transaction()
+        for topic in ("t", "other"):
+            producer.produce(topic, b"whole")
+        assert producer.flush(TIMEOUT_S) == 0
+        cluster.kill(4)
+        producer.commit_transaction(TIMEOUT_S)
+        wait_for("its marker", lambda: committed(cluster))
+        cluster.kill(3)
+
+        def listed() -> list[tuple[bool, list[object]]]:
+            planned = cluster.cli_json("cluster recover t --dry-run")
+            return [(it["has_all_transactions"], it["transactions"]) for it in planned]
+
+        wait_for("a list without it", lambda: listed() == [(True, [])])
+        told(cluster, "transaction list", "committing")
+
+
+def test_the_apps_whose_state_offsets_or_results_go_back_are_named(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 4, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
+        hit = {"a-sum-state": ["a"], "out": ["b"], "__consumer_groups": ["c"]}
+        hit |= {"d-dead": [], "floor-plan": [], "in": []}
+        for topic in ("a-plan", "b-plan", "c-plan", "d-plan", "b-watermarks.out"):
+            cluster.cli(f"topic create {topic} -r 1 -c owner={topic[0]}")
+            cluster.cli(f"cluster move {topic} 0 --to 1 --wait")
+        for topic in ("a-sum-state", "d-dead"):
+            cluster.cli(f"topic create {topic} -r 3 -c owner={topic[0]}")
+        cluster.cli("topic create in out floor-plan -r 3")
+        cluster.cli("group seek c --to start --topics in")
+        for topic in hit:
+            cluster.cli(f"cluster move {topic} 0 --to 2,3,4 --wait")
+        lose_disks(cluster, tmp_path, 3, 4)
+
+        def named() -> dict[str, list[str]]:
+            return {it["topic"]: it["apps"] for it in cluster.cli_json("cluster recover --dry-run")}
+
+        wait_for("the apps", lambda: named() == hit)
+        told(cluster, "cluster recover --dry-run", "(?s)streams apps: a, b, c.*highwater app reset")
+
+
+def test_a_decommissioning_names_a_move_that_has_no_leader(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 5, SETTINGS, seeds=1) as cluster:
+        cluster.cli("topic create t -r 3")
+        cluster.cli("cluster move t 0 --to 1,4,5 --wait")
+        cluster.kill(2)
+        cluster.cli("cluster move t 0 --to 1,4,2")
+        cluster.kill(4)
+        cluster.kill(5)
+        warned = "(?s)moved off broker 5: 1 replica.*keep the data directory.*such as t-0"
+        told(cluster, "cluster decommission 5 --dry-run", warned)
+
+
 def test_explain_names_the_transaction_that_readers_wait_for(tmp_path: Path) -> None:
     with Highwater(tmp_path, 1, SETTINGS) as cluster:
         for topic in ("t", "other"):

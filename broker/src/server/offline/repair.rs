@@ -245,7 +245,8 @@ fn advise(aftermath: &Aftermath, fences_producers: bool) {
     if aftermath.loses_commits {
         println!(
             "recent commits of consumer groups may be undone, also those of transactions whose \
-             records stay. The groups then process some records again"
+             records stay. The groups then process some records again. A streams app counts them \
+             twice, unless you restore a savepoint or run `highwater app reset`"
         );
     }
     if aftermath.loses_commits || fences_producers {

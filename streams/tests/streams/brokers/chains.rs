@@ -2,6 +2,7 @@
 
 use highwater_streams::{App, Backend, Client, Time, Topic, Tumbling, at};
 
+use super::past::command;
 use super::{Cluster, until};
 use crate::fixture::{minutes, patient, seconds, text};
 
@@ -72,6 +73,25 @@ async fn the_second_app_waits_while_the_first_is_stopped_and_says_so() {
         .await_output(&format!("{}=2", now.as_millis() / 60_000 % 60))
         .await;
     assert_eq!(second.stop().await.unwrap().late, 0);
+}
+
+/// As the manual and `cluster recover` advise it.
+#[tokio::test]
+async fn a_chain_that_is_trimmed_and_reset_computes_the_same_again() {
+    let cluster = Cluster::new(1).await;
+    for time in ["10:00", "10:00", "10:01"] {
+        cluster.send_to("in", "k", "v", at(time)).await;
+    }
+    for results in [2, 4] {
+        cluster.run(copier(&patient("in"))).await;
+        cluster.run(counter(&patient("between"), minutes(1))).await;
+        assert_eq!(cluster.shown("out").await, "0=2 1=1");
+        assert_eq!(cluster.records("out").await.len(), results);
+        command(&cluster, "topic trim between --before end").await;
+        for app in ["first", "second"] {
+            command(&cluster, &format!("app reset {app} --to earliest")).await;
+        }
+    }
 }
 
 /// `highwater app reset` and `restore` delete the watermarks, and the next start creates them.

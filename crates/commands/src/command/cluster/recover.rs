@@ -1,7 +1,9 @@
 //! `highwater cluster recover`
 
 mod advice;
+mod apps;
 mod groups;
+mod row;
 mod survivors;
 mod transactions;
 
@@ -15,12 +17,13 @@ use highwater_client::{
     Admin, GROUPS_TOPIC, Moves, OfflinePartition, Reason, RemainingReplica, SilentBroker,
 };
 use highwater_terminal::{Table, counted};
-use serde::Serialize;
 
 use self::advice::{check_chosen, left_out, nothing_left, origin_note, repair_note, repair_steps};
+use self::apps::Apps;
 use self::groups::{older_offsets, skipped_records, undone};
+use self::row::Row;
 use self::survivors::Survivors;
-use self::transactions::{TransactionRow, interrupted, unlisted};
+use self::transactions::{interrupted, unlisted};
 use super::survey::elections;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
@@ -60,68 +63,6 @@ pub(crate) struct Options {
     consent: Consent,
 }
 
-/// A partition, as JSON.
-#[derive(Debug, Serialize)]
-struct Row {
-    topic: String,
-    partition: u32,
-    replicas: Vec<u32>,
-    lost: Vec<u32>,
-    /// The broker whose replica it is recovered from; null if no replica is left.
-    survivor: Option<u32>,
-    /// What the survivor holds. Records acknowledged from `log_end_offset` on are lost, and from
-    /// `high_watermark` on they may be: another leader may have overruled the survivor's.
-    log_start_offset: Option<u64>,
-    log_end_offset: Option<u64>,
-    high_watermark: Option<u64>,
-    /// Those of the lost brokers that count as lost only later, and in how many milliseconds.
-    may_be_back: Vec<MayBeBack>,
-    /// Consumer groups whose latest commits may be lost, if the partition stores offsets.
-    groups: Vec<String>,
-    /// Whether the survivor is certain to hold every committed record.
-    lossless: bool,
-    /// Whether the survivor has damage whose loss `highwater-broker repair` must accept.
-    needs_repair: bool,
-    /// The transactions that are unfinished in it.
-    transactions: Vec<TransactionRow>,
-    /// Whether all coordinators have told theirs.
-    has_all_transactions: bool,
-}
-
-/// A broker that was heard lately, as JSON.
-#[derive(Debug, Serialize)]
-struct MayBeBack {
-    broker: u32,
-    lost_in_ms: u128,
-}
-
-impl Row {
-    fn of(lost: &OfflinePartition) -> Self {
-        let survivor = lost.survivor.as_ref();
-        Self {
-            topic: lost.topic.clone(),
-            partition: lost.partition,
-            replicas: lost.replicas.clone(),
-            lost: lost.lost.clone(),
-            survivor: survivor.map(|at| at.broker),
-            log_start_offset: survivor.map(|at| at.log_start_offset),
-            log_end_offset: survivor.map(|at| at.log_end_offset),
-            high_watermark: survivor.map(|at| at.high_watermark),
-            may_be_back: may_be_back(lost)
-                .map(|silent| MayBeBack {
-                    broker: silent.broker,
-                    lost_in_ms: silent.lost_in.as_millis(),
-                })
-                .collect(),
-            groups: lost.groups.clone(),
-            lossless: lost.is_lossless,
-            needs_repair: lost.is_damaged,
-            transactions: lost.transactions.iter().map(Into::into).collect(),
-            has_all_transactions: lost.has_all_transactions,
-        }
-    }
-}
-
 /// The brokers that do not count as lost yet.
 fn may_be_back(lost: &OfflinePartition) -> impl Iterator<Item = &SilentBroker> {
     let silent = lost.silent.iter();
@@ -141,39 +82,46 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         );
     }
     tell(others, context);
+    let apps = Apps::find(&admin, &lost).await;
     let are_coordinators_up = !lost.iter().any(is_coordinator);
     if options.dry_run || lost.is_empty() {
-        warn(&admin, &lost, are_coordinators_up, context).await;
-        return answer(&lost, context);
+        warn(&admin, &lost, &apps, are_coordinators_up, context).await;
+        return answer(&lost, &apps, context);
     }
     let (mendable, hopeless): (Vec<_>, Vec<_>) =
         lost.into_iter().partition(|lost| lost.survivor.is_some());
     for partition in &hopeless {
         context.report(&nothing_left(partition));
     }
+    tell(apps.warning(&hopeless), context);
     if !mendable.is_empty() {
         context.note(&table(&mendable));
-        warn(&admin, &mendable, are_coordinators_up, context).await;
+        warn(&admin, &mendable, &apps, are_coordinators_up, context).await;
         options.consent.insist(WHAT, &question(&mendable))?;
     }
     let recovered = recover(&admin, mendable, context).await;
     restore_replicas(&admin, &recovered, context).await;
     if !are_coordinators_up {
-        tell(skipped_records(&admin, &recovered, true).await, context);
+        tell(
+            skipped_records(&admin, &recovered, &apps, true).await,
+            context,
+        );
     }
-    answer(&recovered, context)
+    answer(&recovered, &apps, context)
 }
 
 /// Tells what is lost besides the records, and where a repair may keep more.
 async fn warn(
     admin: &Admin,
     lost: &[OfflinePartition],
+    apps: &Apps,
     are_coordinators_up: bool,
     context: &CommandContext,
 ) {
     tell(older_offsets(lost), context);
+    tell(apps.warning(lost), context);
     tell(
-        skipped_records(admin, lost, are_coordinators_up).await,
+        skipped_records(admin, lost, apps, are_coordinators_up).await,
         context,
     );
     tell(undone(lost), context);
@@ -372,8 +320,8 @@ async fn recover(
     recovered
 }
 
-fn answer(lost: &[OfflinePartition], context: &CommandContext) -> Result<(), Failure> {
-    let rows: Vec<Row> = lost.iter().map(Row::of).collect();
+fn answer(lost: &[OfflinePartition], apps: &Apps, context: &CommandContext) -> Result<(), Failure> {
+    let rows: Vec<Row> = lost.iter().map(|it| Row::of(it, apps)).collect();
     context.answer(|| table(lost), || &rows)
 }
 

@@ -6,12 +6,13 @@ use futures::{StreamExt, TryStreamExt, stream};
 use highwater_client::{Admin, Error, OfflinePartition};
 use highwater_diagnosis::quoted;
 
+use super::apps::Apps;
 use super::{is_coordinator, is_unread, some_of};
 
-/// How long the coordinators get to tell the groups' offsets.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Groups whose offsets are fetched at once.
-const AT_ONCE: usize = 16;
+/// How long the brokers get to answer what only a note depends on.
+pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+/// Groups or topics that are asked about at once.
+pub(super) const AT_ONCE: usize = 16;
 
 /// Which consumer groups may read records again, or be gone.
 pub(super) fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
@@ -56,12 +57,15 @@ fn is_cut(lost: &OfflinePartition) -> bool {
 pub(super) async fn skipped_records(
     admin: &Admin,
     lost: &[OfflinePartition],
+    apps: &Apps,
     are_coordinators_up: bool,
 ) -> Option<String> {
     let cut = Vec::from_iter(lost.iter().filter(|it| is_cut(it)));
     cut.first()?;
+    // A seek would undo the reset or restore that such an app needs.
+    let is_reset = |group: &str| apps.is_hit_by_any(group, lost);
     let found = match are_coordinators_up {
-        true => tokio::time::timeout(PATIENCE, seeks(admin, &cut))
+        true => tokio::time::timeout(PATIENCE, seeks(admin, &cut, is_reset))
             .await
             .ok(),
         false => None,
@@ -74,12 +78,16 @@ pub(super) async fn skipped_records(
     Some(format!(
         "new records get the offsets of the lost ones, so a group that has read those would skip \
          them. Stop its members, and set it back to the end of the kept replica after the \
-         recovery:\n  {commands}"
+         recovery, unless it is an app that you reset or restore:\n  {commands}"
     ))
 }
 
 /// The commands that set back each commit beyond the end of a kept replica.
-async fn seeks(admin: &Admin, cut: &[&OfflinePartition]) -> Result<Vec<String>, Error> {
+async fn seeks(
+    admin: &Admin,
+    cut: &[&OfflinePartition],
+    is_left_out: impl Fn(&str) -> bool,
+) -> Result<Vec<String>, Error> {
     let of_group = async |id: String| {
         let offsets = admin.committed_offsets(&id).await?;
         let group = quoted(&id);
@@ -93,7 +101,7 @@ async fn seeks(admin: &Admin, cut: &[&OfflinePartition]) -> Result<Vec<String>, 
         Ok::<_, Error>(Vec::from_iter(seeks))
     };
     let groups = admin.groups().await?.into_iter();
-    let groups = groups.filter(|group| group.committed_partitions > 0);
+    let groups = groups.filter(|group| group.committed_partitions > 0 && !is_left_out(&group.id));
     let fetched = stream::iter(groups).map(|group| of_group(group.id));
     fetched.buffered(AT_ONCE).try_concat().await
 }

@@ -1,0 +1,130 @@
+//! What a recovery does to streams apps.
+//!
+//! An app commits its state, its offsets and its results together. A recovery sets only some of
+//! them back, and the app cannot tell. Its plan may be among the partitions without a leader, so
+//! only the names and owners of topics are used.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::{StreamExt, stream};
+use highwater_client::{Admin, OfflinePartition};
+use highwater_streams_plan::topics;
+
+use super::groups::{AT_ONCE, PATIENCE};
+use super::{is_coordinator, is_unread, some_of};
+
+const REMEDY: &str = "\
+    Their state, offsets and outputs do not go back together. Stop each before the recovery, and \
+    afterwards do one of these, but no `group seek`:
+  highwater app restore APP FILE           # from a savepoint that is older than the loss
+  highwater app reset APP --to earliest    # if its inputs still have all records
+Both write results again, which their readers get twice. If another app reads them: trim that \
+    topic to its end, and reset both apps before either starts";
+
+/// The apps that the partitions of a recovery belong to.
+#[derive(Debug, Default)]
+pub(super) struct Apps {
+    /// The owner of each topic that could be asked for.
+    owners: BTreeMap<String, Option<String>>,
+    /// Whether the topics could be listed, and each plan's owner is known.
+    has_all_plans: bool,
+}
+
+impl Apps {
+    pub(super) async fn find(admin: &Admin, lost: &[OfflinePartition]) -> Self {
+        let mut apps = Self::default();
+        if lost.iter().any(|it| !it.is_lossless) {
+            // What is not found in time stays unknown.
+            drop(tokio::time::timeout(PATIENCE, apps.look_up(admin, lost)).await);
+        }
+        apps
+    }
+
+    async fn look_up(&mut self, admin: &Admin, lost: &[OfflinePartition]) {
+        let Ok(all) = admin.topics().await else {
+            return;
+        };
+        let cut = lost.iter().filter(|it| !it.is_lossless);
+        let cut = BTreeSet::from_iter(cut.map(|it| it.topic.as_str()));
+        let is_plan = |name: &str| name.ends_with(&topics::plan(""));
+        let is_needed = |name: &&String| {
+            let output = topics::parse_watermarks(name).map(|(_, output)| output);
+            is_plan(name)
+                || cut.contains(name.as_str())
+                || output.is_some_and(|it| cut.contains(it))
+        };
+        let needed = all.iter().map(|it| &it.name).filter(is_needed);
+        let described = stream::iter(needed.clone()).map(|name| admin.topic_with_configs(name));
+        let mut described = described.buffer_unordered(AT_ONCE);
+        while let Some(topic) = described.next().await {
+            if let Ok(mut topic) = topic {
+                self.owners
+                    .insert(topic.name, topic.configs.remove("owner"));
+            }
+        }
+        let mut plans = needed.filter(|name| is_plan(name));
+        self.has_all_plans = plans.all(|name| self.owners.contains_key(name));
+    }
+
+    /// An app exists if it owns its plan topic.
+    fn is_app(&self, name: &str) -> bool {
+        self.owner(&topics::plan(name)) == Some(name)
+    }
+
+    fn owner(&self, topic: &str) -> Option<&str> {
+        self.owners.get(topic)?.as_deref()
+    }
+
+    /// The apps that the recovery of a partition may leave inconsistent; `None` if not known.
+    pub(super) fn hit_by<'a>(
+        &'a self,
+        lost: &'a OfflinePartition,
+    ) -> Option<impl Iterator<Item = &'a str>> {
+        let is_known = is_coordinator(lost) || self.owners.contains_key(&lost.topic);
+        if !(lost.is_lossless || is_known && self.has_all_plans) {
+            return None;
+        }
+        let plan = topics::plan("");
+        let named = self
+            .owners
+            .keys()
+            .filter_map(move |it| it.strip_suffix(&plan));
+        Some(
+            named
+                .filter(move |app| !lost.is_lossless && self.is_app(app) && self.is_hit(app, lost)),
+        )
+    }
+
+    fn is_hit(&self, app: &str, lost: &OfflinePartition) -> bool {
+        if is_coordinator(lost) {
+            let are_all = !is_unread(lost) && lost.groups.len() == lost.group_count as usize;
+            return !are_all || lost.groups.iter().any(|group| group == app);
+        }
+        let is_set_aside = [topics::late(app), topics::dead(app)].contains(&lost.topic);
+        let is_output = self.owner(&topics::watermarks(app, &lost.topic)) == Some(app);
+        is_output || self.owner(&lost.topic) == Some(app) && !is_set_aside
+    }
+
+    /// Whether the recovery of one of these partitions is known to hit this app.
+    pub(super) fn is_hit_by_any(&self, app: &str, lost: &[OfflinePartition]) -> bool {
+        let mut hit = lost.iter().filter_map(|it| self.hit_by(it)).flatten();
+        hit.any(|it| it == app)
+    }
+
+    /// Names the apps, and what makes their results right again.
+    pub(super) fn warning(&self, lost: &[OfflinePartition]) -> Option<String> {
+        let hit = lost.iter().map(|it| self.hit_by(it));
+        let which = match hit.collect::<Option<Vec<_>>>() {
+            Some(hit) => {
+                let hit = BTreeSet::from_iter(hit.into_iter().flatten());
+                hit.first()?;
+                let names = Vec::from_iter(hit.into_iter().map(str::to_owned));
+                format!("these streams apps: {}", some_of(&names, names.len(), ", "))
+            }
+            None => "any streams app that keeps its state, offsets or results there".to_owned(),
+        };
+        Some(format!(
+            "results can be wrong afterwards, without an error, for {which}. {REMEDY}"
+        ))
+    }
+}
