@@ -279,7 +279,7 @@ impl<'a> Finish<'a> {
             };
             let rest = source.rest(original, from).await?;
             missing = Some(rest.end - rest.start);
-            // Only a later batch would have brought these into a checkpoint.
+            // No run has come upon these.
             let start = source.bounds(original).await?.start;
             if from < start {
                 deleted = Some(deleted.map_or(from, |it| *it.start())..=start - 1);

@@ -243,8 +243,7 @@ impl<'a> PartitionCopy<'a> {
         {
             Err(error) if error.kind == ErrorKind::OffsetOutOfRange => {
                 position.next.source = self.skip_deleted(next.source, error).await?;
-                let first = position.deleted.map_or(next.source, |it| *it.start());
-                position.deleted = Some(first..=position.next.source - 1);
+                self.store_deleted(&mut position, next.source).await?;
                 self.publish(&position, asked_at);
                 return Ok(position);
             }
@@ -311,6 +310,19 @@ impl<'a> PartitionCopy<'a> {
             start - 1
         ));
         Ok(start)
+    }
+
+    /// Stores that the source offsets `from` there up to the position are deleted: no record may
+    /// follow. The map stays, since another run or a late batch may still bring those records.
+    async fn store_deleted(&self, position: &mut Position, from: u64) -> Result<()> {
+        let first = position.deleted.as_ref().map_or(from, |it| *it.start());
+        position.deleted = Some(first..=position.next.source - 1);
+        let last = position.checkpoint.clone();
+        if let Some(last) = last.filter(|last| last.deleted != position.deleted) {
+            self.check_unchanged(position).await?;
+            self.write_checkpoint(position, &last.map, false).await?;
+        }
+        Ok(())
     }
 
     async fn append(&self, position: &mut Position, batch: &Batch) -> Result<()> {

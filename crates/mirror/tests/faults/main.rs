@@ -225,6 +225,19 @@ async fn a_finish_tells_what_was_deleted_behind_the_last_copy() {
 }
 
 #[tokio::test]
+async fn a_failover_tells_what_a_run_has_found_deleted_at_the_end() {
+    let (pair, options) = (Pair::copied().await, options());
+    pair.source.log(TOPIC).end = END + 2;
+    pair.source.log(TOPIC).start = END + 2;
+    assert!(pair.run().await.contains("deleted offsets 30 to 32"));
+    let finish = Finish::new(None, &pair.target, &options, &|_| ());
+    let ending = finish.topic(TOPIC).await.unwrap().remove(0);
+    assert_eq!(ending.deleted, Some(30..=END + 1));
+    // A batch that arrives late is still mapped to its own offsets.
+    assert_eq!(ending.source_offset, 30);
+}
+
+#[tokio::test]
 async fn an_expired_producer_id_is_replaced() {
     let pair = Pair::new();
     pair.interrupt(1, Fate::Stored, ErrorKind::Permanent).await;

@@ -42,7 +42,8 @@ pub(super) async fn run(
         if let Some((first, last)) = ending.deleted.clone().map(RangeInclusive::into_inner) {
             context.note(&format!(
                 "partition {} of \"{}\": some or all of the offsets {first} to {last} were deleted \
-                 in the source before they were copied; MISSING does not count them",
+                 in the source before they were copied. Any committed records there are \
+                 lost, and MISSING does not count them",
                 ending.partition, ending.topic
             ));
         }
