@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use highwater_client::question::stuck;
-use highwater_client::{Admin, BrokerDescription, BrokerState, Reassignment};
+use highwater_client::{Admin, BrokerDescription, BrokerState, OngoingMove, Reassignment};
 use highwater_terminal::{Progress, counted};
 use tokio::time::Instant;
 
@@ -17,7 +17,7 @@ use crate::failure::Failure;
 
 /// The polling interval while waiting for the broker's removal.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// The time without a move after which the wait is explained.
+/// The time without progress after which the wait is explained.
 const STANDSTILL: Duration = Duration::from_secs(10);
 
 /// Options of `highwater cluster decommission`.
@@ -58,14 +58,13 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let mut planned: Vec<_> = planned.into_iter().map(Planned::from).collect();
     note_rack_risks(&admin, context, &planned).await;
     let moves = admin.reassignments(None).await.unwrap_or_default();
-    let leaving = moves
-        .iter()
-        .filter(|it| it.removing.contains(&broker))
-        .count();
-    if leaving > 0 {
-        let replicas = counted(leaving as u64, "replica");
+    let is_own = |it: &&OngoingMove| it.removing.contains(&broker) || it.adding.contains(&broker);
+    let moving = moves.iter().filter(is_own).count();
+    if moving > 0 {
+        let replicas = counted(moving as u64, "replica");
         context.note(&format!(
-            "already being moved off broker {broker}: {replicas}; see highwater cluster moves"
+            "not listed, because already moving to or from broker {broker}: {replicas}. See: \
+             highwater cluster moves"
         ));
     }
     if let Some(warning) = leaderless(&admin, broker).await {
@@ -75,7 +74,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         context.note("dry run: nothing was changed");
         return context.answer(|| planned_table(&planned), || &planned);
     }
-    let replicas = counted((planned.len() + leaving) as u64, "replica");
+    let replicas = counted((planned.len() + moving) as u64, "replica");
     let deed = format!("move {replicas} off broker {broker} and remove it from the cluster");
     options.consent.ask_of_cluster(context, &what, &deed)?;
     let begun = admin.reassign(Reassignment::decommission(broker)).await;
@@ -105,6 +104,7 @@ async fn leaderless(admin: &Admin, broker: u32) -> Option<String> {
 /// Waits until the broker is removed.
 async fn wait(admin: &Admin, what: &str, broker: u32) -> Result<(), Failure> {
     let (progress, mut still_since) = (Progress::open_ended(), Some(Instant::now()));
+    let mut copied_before = Vec::new();
     loop {
         let topology = admin.topology(&[]).await;
         let topology = topology.map_err(|error| explain(what, &error))?;
@@ -128,9 +128,10 @@ async fn wait(admin: &Admin, what: &str, broker: u32) -> Result<(), Failure> {
         let moves = admin.reassignments(None).await;
         let mut moves = moves.map_err(|error| explain(what, &error))?;
         moves.retain(|moving| moving.removing.contains(&broker));
-        // Only a leader knows the progress, and makes any.
-        if moves.iter().any(|moving| moving.progress.is_some()) {
-            still_since = Some(Instant::now());
+        let known = moves.iter().filter_map(|moving| moving.progress);
+        let copied = Vec::from_iter(known.map(|progress| progress.entries_copied));
+        if copied != copied_before {
+            (copied_before, still_since) = (copied, Some(Instant::now()));
         } else if still_since
             .take_if(|at| at.elapsed() >= STANDSTILL)
             .is_some()
