@@ -411,7 +411,8 @@ pub struct TaskStatus {
     pub reported_at_ms: i64,
     /// The watermark in milliseconds since 1970, if there is one yet.
     pub watermark_ms: Option<i64>,
-    /// Input records that are not processed yet. 0 while a restore has yet to look them up.
+    /// Input records that are not processed yet. During a restore it is as of its start, and 0
+    /// until that is known.
     pub lag: u64,
     /// While the task restores its state, the records of the state log that are left.
     pub restore_records_left: Option<u64>,

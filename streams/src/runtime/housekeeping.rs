@@ -119,11 +119,13 @@ impl<'a> Housekeeping<'a> {
             .any(|(id, task)| stages[id.stage].carries_time() && task.status.watermark_ms.is_none())
     }
 
-    /// Whether a task has come, gone, finished restoring, or got a note since the last round.
+    /// Whether a task has come, gone, learned its lag, finished restoring, or got a note since the
+    /// last round.
     fn have_tasks_changed(&self) -> bool {
         let phase = |TaskReport { status, notes }| {
             let is_restoring = status.restore_records_left.is_some();
-            (status.stage, status.partition, is_restoring, notes.len())
+            let restore = is_restoring.then_some(status.lag > 0);
+            (status.stage, status.partition, restore, notes.len())
         };
         let published = self.published.iter().cloned();
         let board = self.session.instance.board();

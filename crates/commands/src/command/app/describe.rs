@@ -96,13 +96,10 @@ fn text(app: &Described, now_ms: i64) -> String {
             notes.extend([&*visible(note.as_bytes()), "\n"]);
         }
         // A task that nobody runs reports nothing, while its input grows.
-        let (owner, lag) = match app.copies.contains(&task.owner) {
-            // It may have yet to look at its inputs.
-            true if task.lag == 0 && task.restore_records_left.is_some() => {
-                (task.owner.as_str(), "-".to_owned())
-            }
-            true => (task.owner.as_str(), task.lag.to_string()),
-            false => ("-", "-".to_owned()),
+        let (owner, lag, hold) = match app.copies.contains(&task.owner) {
+            true => (task.owner.as_str(), lag(task), held_by(task)),
+            false if task.restore_records_left.is_some() => ("-", "-".to_owned(), "-".to_owned()),
+            false => ("-", "-".to_owned(), held_by(task)),
         };
         tasks.row([
             &format!("{}/{}", task.stage, task.partition),
@@ -111,11 +108,19 @@ fn text(app: &Described, now_ms: i64) -> String {
             &lag,
             &human_bytes(task.state_bytes),
             &watermark(task),
-            &held_by(task),
+            &hold,
         ]);
     }
     let gap = if notes.is_empty() { "" } else { "\n" };
     format!("{summary}\n{stages}\n{tasks}{gap}{notes}")
+}
+
+/// A task that restores its state knows only what waited when it began.
+fn lag(task: &TaskStatus) -> String {
+    match (task.restore_records_left, task.lag) {
+        (Some(_), 0) => "-".to_owned(),
+        (_, lag) => lag.to_string(),
+    }
 }
 
 fn watermark(task: &TaskStatus) -> String {
