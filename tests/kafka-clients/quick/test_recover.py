@@ -282,7 +282,8 @@ def test_a_commit_that_the_kept_replica_has_whole_is_not_listed(tmp_path: Path) 
 
 def test_the_apps_whose_state_offsets_or_results_go_back_are_named(tmp_path: Path) -> None:
     with Highwater(tmp_path, 4, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
-        hit = {"a-sum-state": ["a"], "out": ["b"], "__consumer_groups": ["c"]}
+        # The kept coordinator knows the group of `c`, and would not know later ones.
+        hit = {"a-sum-state": ["a"], "out": ["b"], "__consumer_groups": ["a", "b", "c", "d"]}
         hit |= {"d-dead": [], "floor-plan": [], "in": []}
         for topic in ("a-plan", "b-plan", "c-plan", "d-plan", "b-watermarks.out"):
             cluster.cli(f"topic create {topic} -r 1 -c owner={topic[0]}")
@@ -299,7 +300,7 @@ def test_the_apps_whose_state_offsets_or_results_go_back_are_named(tmp_path: Pat
             return {it["topic"]: it["apps"] for it in cluster.cli_json("cluster recover --dry-run")}
 
         wait_for("the apps", lambda: named() == hit)
-        told(cluster, "cluster recover --dry-run", "(?s)streams apps: a, b, c.*highwater app reset")
+        told(cluster, "cluster recover --dry-run", "(?s)streams apps: a, b, c, d.*highwater app reset")
 
 
 def test_a_decommissioning_names_a_move_that_has_no_leader(tmp_path: Path) -> None:
@@ -310,8 +311,9 @@ def test_a_decommissioning_names_a_move_that_has_no_leader(tmp_path: Path) -> No
         cluster.cli("cluster move t 0 --to 1,4,2")
         cluster.kill(4)
         cluster.kill(5)
-        warned = "(?s)moved off broker 5: 1 replica.*keep the data directory.*such as t-0"
+        warned = "(?s)to or from broker 5: 1 replica.*keep the data directory.*such as t-0"
         told(cluster, "cluster decommission 5 --dry-run", warned)
+        told(cluster, "cluster decommission 2 --dry-run", "to or from broker 2: 1 replica")
 
 
 def test_explain_names_the_transaction_that_readers_wait_for(tmp_path: Path) -> None:

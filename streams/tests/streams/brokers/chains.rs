@@ -2,7 +2,7 @@
 
 use highwater_streams::{App, Backend, Client, Time, Topic, Tumbling, at};
 
-use super::past::command;
+use super::past::{attempt, command};
 use super::{Cluster, until};
 use crate::fixture::{minutes, patient, seconds, text};
 
@@ -75,7 +75,7 @@ async fn the_second_app_waits_while_the_first_is_stopped_and_says_so() {
     assert_eq!(second.stop().await.unwrap().late, 0);
 }
 
-/// As the manual and `cluster recover` advise it.
+/// As the manual advises it.
 #[tokio::test]
 async fn a_chain_that_is_trimmed_and_reset_computes_the_same_again() {
     let cluster = Cluster::new(1).await;
@@ -88,8 +88,14 @@ async fn a_chain_that_is_trimmed_and_reset_computes_the_same_again() {
         assert_eq!(cluster.shown("out").await, "0=2 1=1");
         assert_eq!(cluster.records("out").await.len(), results);
         command(&cluster, "topic trim between --before end").await;
-        for app in ["first", "second"] {
-            command(&cluster, &format!("app reset {app} --to earliest")).await;
+        for (app, is_trimmed) in [("first", false), ("second", true)] {
+            let reset = attempt(&cluster, &format!("app reset {app} --to earliest")).await;
+            assert!(reset.failures.is_empty(), "{:?}", reset.failures);
+            let mut notes = reset.notes.iter();
+            assert_eq!(
+                notes.any(|it| it.contains("its oldest records")),
+                is_trimmed
+            );
         }
     }
 }

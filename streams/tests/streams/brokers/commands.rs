@@ -50,6 +50,24 @@ async fn an_output_stays_if_the_app_is_its_owner() {
     }
 }
 
+/// As the manual and `cluster recover` advise it.
+#[tokio::test]
+async fn an_app_whose_plan_is_lost_is_reset_once_that_topic_exists_again() {
+    let cluster = Cluster::new(1).await;
+    cluster.send(&["a", "a"]).await;
+    cluster.run(counting("in", "out")).await;
+    let client = Client::connect(cluster.brokers[0].address()).await.unwrap();
+    let admin = client.admin().override_owner();
+    admin.delete_topic("app-plan", None).await.unwrap();
+    let create = "topic create app-plan -p 1 -c owner=app -c cleanup.policy=compact";
+    for line in [create, "app reset app --to earliest"] {
+        command(&cluster, line).await;
+    }
+    cluster.send(&["a"]).await;
+    assert_eq!(cluster.run(counting("in", "out")).await.records, 3);
+    assert_eq!(cluster.shown("out").await, "a=3");
+}
+
 #[tokio::test]
 async fn a_topic_of_a_step_with_other_configs_is_saved_restored_and_discarded() {
     for topic in ["app-count-state", "app-count-moved"] {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use highwater_client::{Admin, Client, Error, Offset, Producer, Record, TopicSummary};
 use highwater_streams_plan::{INPUTS_KEY, Input, PLAN_KEY, Plan, TABLES_KEY, UNFINISHED, topics};
-use highwater_terminal::Table;
+use highwater_terminal::{Table, counted};
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -122,6 +122,14 @@ async fn prepare(
             partition: position.partition,
             offset: position.nearest_held(),
         }));
+        let expired = found.iter().filter(|at| at.held.start > 0).count();
+        if expired > 0 && !is_table && matches!(to, OffsetSpec::Start) {
+            warnings.note(&format!(
+                "warning: {topic} has deleted its oldest records in {}, so the new state lacks \
+                 them",
+                counted(expired as u64, "partition")
+            ));
+        }
         let is_read_again = found.iter().any(|at| at.nearest_held() < at.held.end);
         has_events |= is_read_again && (!is_table || moves_changes(&plan));
         let offsets = Vec::from_iter(found.iter().map(Position::nearest_held));

@@ -204,7 +204,10 @@ impl StoredApp {
             return Ok(());
         }
         Err(Failure::new(what, "it is running; nothing was done")
-            .remedy("stop all its copies; one that was killed counts until its session ends"))
+            .remedy(
+            "stop all its copies; one that was killed, or could not leave its group, counts until \
+             its session ends",
+        ))
     }
 }
 

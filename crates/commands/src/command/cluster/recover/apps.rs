@@ -5,21 +5,26 @@
 //! only the names and owners of topics are used.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use futures::future::join_all;
 use futures::{StreamExt, stream};
-use highwater_client::{Admin, OfflinePartition};
+use highwater_client::{Admin, OfflinePartition, Reason};
 use highwater_streams_plan::topics;
+use tokio::time::timeout;
 
 use super::groups::{AT_ONCE, PATIENCE};
-use super::{is_coordinator, is_unread, some_of};
+use super::{is_coordinator, some_of};
 
+/// How long a coordinator that has a leader gets to answer.
+const COORDINATOR_PATIENCE: Duration = Duration::from_secs(3);
 const REMEDY: &str = "\
     Their state, offsets and outputs do not go back together. Stop each before the recovery, and \
     afterwards do one of these, but no `group seek`:
-  highwater app restore APP FILE           # from a savepoint that is older than the loss
+  highwater app restore APP FILE           # if saved before the kept replicas fell behind
   highwater app reset APP --to earliest    # if its inputs still have all records
-Both write results again, which their readers get twice. If another app reads them: trim that \
-    topic to its end, and reset both apps before either starts";
+Both write results again, which their readers get twice. If another app reads them, first see \
+    \"Streams apps\" on the manual's page about repair";
 
 /// The apps that the partitions of a recovery belong to.
 #[derive(Debug, Default)]
@@ -28,6 +33,8 @@ pub(super) struct Apps {
     owners: BTreeMap<String, Option<String>>,
     /// Whether the topics could be listed, and each plan's owner is known.
     has_all_plans: bool,
+    /// The apps that no kept coordinator knows, and for which no other answers.
+    unplaced: BTreeSet<String>,
 }
 
 impl Apps {
@@ -35,7 +42,7 @@ impl Apps {
         let mut apps = Self::default();
         if lost.iter().any(|it| !it.is_lossless) {
             // What is not found in time stays unknown.
-            drop(tokio::time::timeout(PATIENCE, apps.look_up(admin, lost)).await);
+            drop(timeout(PATIENCE, apps.look_up(admin, lost)).await);
         }
         apps
     }
@@ -63,7 +70,33 @@ impl Apps {
             }
         }
         let mut plans = needed.filter(|name| is_plan(name));
-        self.has_all_plans = plans.all(|name| self.owners.contains_key(name));
+        let has_all_plans = plans.all(|name| self.owners.contains_key(name));
+        if lost.iter().any(|it| is_coordinator(it) && !it.is_lossless) {
+            self.unplaced = self.find_unplaced(admin, lost).await;
+        }
+        self.has_all_plans = has_all_plans;
+    }
+
+    /// A kept replica that is behind, or does not run, cannot name all groups of its coordinator.
+    async fn find_unplaced(&self, admin: &Admin, lost: &[OfflinePartition]) -> BTreeSet<String> {
+        let known = BTreeSet::from_iter(lost.iter().flat_map(|it| &it.groups).map(String::as_str));
+        let asked = self
+            .names()
+            .filter(|app| !known.contains(app))
+            .map(async |app| {
+                match timeout(COORDINATOR_PATIENCE, admin.committed_offsets(app)).await {
+                    Ok(Ok(_)) => None,
+                    Ok(Err(error)) if error.reason() == Reason::GroupIdNotFound => None,
+                    _ => Some(app.to_owned()),
+                }
+            });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    fn names(&self) -> impl Iterator<Item = &str> {
+        let plan = topics::plan("");
+        let named = (self.owners.keys()).filter_map(move |it| it.strip_suffix(&plan));
+        named.filter(|name| self.is_app(name))
     }
 
     /// An app exists if it owns its plan topic.
@@ -84,21 +117,12 @@ impl Apps {
         if !(lost.is_lossless || is_known && self.has_all_plans) {
             return None;
         }
-        let plan = topics::plan("");
-        let named = self
-            .owners
-            .keys()
-            .filter_map(move |it| it.strip_suffix(&plan));
-        Some(
-            named
-                .filter(move |app| !lost.is_lossless && self.is_app(app) && self.is_hit(app, lost)),
-        )
+        Some((self.names()).filter(move |app| !lost.is_lossless && self.is_hit(app, lost)))
     }
 
     fn is_hit(&self, app: &str, lost: &OfflinePartition) -> bool {
         if is_coordinator(lost) {
-            let are_all = !is_unread(lost) && lost.groups.len() == lost.group_count as usize;
-            return !are_all || lost.groups.iter().any(|group| group == app);
+            return self.unplaced.contains(app) || lost.groups.iter().any(|group| group == app);
         }
         let is_set_aside = [topics::late(app), topics::dead(app)].contains(&lost.topic);
         let is_output = self.owner(&topics::watermarks(app, &lost.topic)) == Some(app);
@@ -123,8 +147,19 @@ impl Apps {
             }
             None => "any streams app that keeps its state, offsets or results there".to_owned(),
         };
+        let gone = lost.iter().filter(|it| it.survivor.is_none());
+        let gone = BTreeSet::from_iter(gone.map(|it| &it.topic));
+        let planless = self.names().filter(|app| gone.contains(&topics::plan(app)));
+        let plans = planless.map(|app| {
+            format!(
+                "\nIf you delete {0}, create it again before that, and before the app starts: \
+                 highwater topic create {0} -p 1 -c owner={app} -c cleanup.policy=compact",
+                topics::plan(app)
+            )
+        });
         Some(format!(
-            "results can be wrong afterwards, without an error, for {which}. {REMEDY}"
+            "results can be wrong afterwards, without an error, for {which}. {REMEDY}{}",
+            String::from_iter(plans)
         ))
     }
 }
