@@ -17,7 +17,7 @@
 //! That is the value of a record. Its header `deleted`, which older programs pass over, has two
 //! source offsets of 8 bytes.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::{Buf, BufMut};
 use highwater_proto::batch::{BatchHeader, Header, Headers, ProducerStamp};
@@ -161,6 +161,20 @@ impl Checkpoint {
     }
 }
 
+/// The offsets that were known to be deleted, widened by `more`.
+pub(crate) fn with_deleted(
+    known: Option<&RangeInclusive<u64>>,
+    more: Range<u64>,
+) -> Option<RangeInclusive<u64>> {
+    if more.is_empty() {
+        return known.cloned();
+    }
+    let (first, last) = (more.start, more.end - 1);
+    Some(known.map_or(first..=last, |it| {
+        first.min(*it.start())..=last.max(*it.end())
+    }))
+}
+
 fn decode_map(mut bytes: &[u8]) -> Option<OffsetMap> {
     let mut anchors = Vec::new();
     while !bytes.is_empty() {
@@ -231,6 +245,14 @@ mod tests {
         let bytes = checkpoint().encode();
         assert!((0..bytes.len()).all(|cut| Checkpoint::decode(&bytes[..cut]).is_none()));
         assert_eq!(Checkpoint::decode(&[&bytes[..], &[0; 16]].concat()), None);
+    }
+
+    #[test]
+    fn deleted_offsets_widen_in_both_directions() {
+        let known = 30..=32;
+        for (more, all) in [(20..33, 20..=32), (40..42, 30..=41), (9..9, 30..=32)] {
+            assert_eq!(with_deleted(Some(&known), more), Some(all));
+        }
     }
 
     #[test]

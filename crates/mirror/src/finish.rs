@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use highwater_proto::TopicId;
 
-use crate::checkpoint::Checkpoint;
+use crate::checkpoint::{Checkpoint, with_deleted};
 use crate::checkpoint_log::CheckpointLog;
 use crate::common_record::Common;
 use crate::likeness::{Likeness, Side};
@@ -281,9 +281,7 @@ impl<'a> Finish<'a> {
             missing = Some(rest.end - rest.start);
             // No run has come upon these.
             let start = source.bounds(original).await?.start;
-            if from < start {
-                deleted = Some(deleted.map_or(from, |it| *it.start())..=start - 1);
-            }
+            deleted = with_deleted(deleted.as_ref(), from.max(at.source)..start);
         }
         Ok(Ending {
             topic: copied.name.to_owned(),

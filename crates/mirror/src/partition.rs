@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use highwater_proto::batch::set_producer;
 
 use self::freshness::Freshness;
-use crate::checkpoint::Checkpoint;
+use crate::checkpoint::{Checkpoint, with_deleted};
 use crate::checkpoint_log::CheckpointLog;
 use crate::configs::batch_limit;
 use crate::context::Context;
@@ -315,8 +315,7 @@ impl<'a> PartitionCopy<'a> {
     /// Stores that the source offsets `from` there up to the position are deleted: no record may
     /// follow. The map stays, since another run or a late batch may still bring those records.
     async fn store_deleted(&self, position: &mut Position, from: u64) -> Result<()> {
-        let first = position.deleted.as_ref().map_or(from, |it| *it.start());
-        position.deleted = Some(first..=position.next.source - 1);
+        position.deleted = with_deleted(position.deleted.as_ref(), from..position.next.source);
         let last = position.checkpoint.clone();
         if let Some(last) = last.filter(|last| last.deleted != position.deleted) {
             self.check_unchanged(position).await?;

@@ -225,6 +225,15 @@ async fn a_finish_tells_what_was_deleted_behind_the_last_copy() {
 }
 
 #[tokio::test]
+async fn what_had_expired_before_the_copy_began_is_no_loss() {
+    let (pair, options) = (Pair::new(), options());
+    pair.source.log(TOPIC).start = END;
+    pair.run().await;
+    let finish = Finish::new(Some(&pair.source), &pair.target, &options, &|_| ());
+    assert_eq!(finish.topic(TOPIC).await.unwrap()[0].deleted, None);
+}
+
+#[tokio::test]
 async fn a_failover_tells_what_a_run_has_found_deleted_at_the_end() {
     let (pair, options) = (Pair::copied().await, options());
     pair.source.log(TOPIC).end = END + 2;
