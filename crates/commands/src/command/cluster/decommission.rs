@@ -17,7 +17,7 @@ use crate::failure::Failure;
 
 /// The polling interval while waiting for the broker's removal.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// The time without progress after which the wait is explained.
+/// The time without a move that can go on, after which the wait is explained.
 const STANDSTILL: Duration = Duration::from_secs(10);
 
 /// Options of `highwater cluster decommission`.
@@ -104,7 +104,6 @@ async fn leaderless(admin: &Admin, broker: u32) -> Option<String> {
 /// Waits until the broker is removed.
 async fn wait(admin: &Admin, what: &str, broker: u32) -> Result<(), Failure> {
     let (progress, mut still_since) = (Progress::open_ended(), Some(Instant::now()));
-    let mut copied_before = Vec::new();
     loop {
         let topology = admin.topology(&[]).await;
         let topology = topology.map_err(|error| explain(what, &error))?;
@@ -128,20 +127,24 @@ async fn wait(admin: &Admin, what: &str, broker: u32) -> Result<(), Failure> {
         let moves = admin.reassignments(None).await;
         let mut moves = moves.map_err(|error| explain(what, &error))?;
         moves.retain(|moving| moving.removing.contains(&broker));
-        let known = moves.iter().filter_map(|moving| moving.progress);
-        let copied = Vec::from_iter(known.map(|progress| progress.entries_copied));
-        if copied != copied_before {
-            (copied_before, still_since) = (copied, Some(Instant::now()));
+        // Only a leader knows the progress, and makes any.
+        let goes_on = |moving: &OngoingMove| {
+            moving.progress.is_some() && moving.adding.iter().all(|to| topology.is_up(*to))
+        };
+        if moves.iter().any(goes_on) {
+            still_since = Some(Instant::now());
         } else if still_since
             .take_if(|at| at.elapsed() >= STANDSTILL)
             .is_some()
         {
+            let down = topology.brokers.iter().filter(|it| !topology.is_up(it.id));
+            let down = String::from_iter(down.map(|it| format!("Broker {} is down. ", it.id)));
             tell(&format!(
-                "waiting: nothing moves off broker {broker}. A replica needs a leader, and another \
-                 broker that is up and has room; it waits for one that is down if that keeps its \
-                 racks apart. Without replicas, the broker still stays while one that is down has \
-                 not heard of a change of the controller's voters. Start or decommission the \
-                 brokers that are down. See: highwater cluster health\n"
+                "waiting: nothing moves off broker {broker}. {down}A replica needs a leader, and \
+                 another broker that is up and has room; it waits for one that is down if that \
+                 keeps its racks apart. Without replicas, the broker still stays while one that \
+                 is down has not heard of a change of the controller's voters. Start or \
+                 decommission the brokers that are down. See: highwater cluster health\n"
             ));
         }
         progress.draw(summary(&moves));
