@@ -152,7 +152,7 @@ impl Apps {
         let planless = self.names().filter(|app| gone.contains(&topics::plan(app)));
         let plans = planless.map(|app| {
             format!(
-                "\nIf you delete {0}, create it again before that, and before the app starts: \
+                "\nIf you delete {0}, create it again before you restore, reset or start the app: \
                  highwater topic create {0} -p 1 -c owner={app} -c cleanup.policy=compact",
                 topics::plan(app)
             )
