@@ -300,7 +300,11 @@ def test_the_apps_whose_state_offsets_or_results_go_back_are_named(tmp_path: Pat
             return {it["topic"]: it["apps"] for it in cluster.cli_json("cluster recover --dry-run")}
 
         wait_for("the apps", lambda: named() == hit)
-        told(cluster, "cluster recover --dry-run", "(?s)streams apps: a, b, c, d.*highwater app reset")
+        told(
+            cluster,
+            "cluster recover --dry-run",
+            "(?s)streams apps: a, b, c, d.*highwater app reset",
+        )
 
 
 def test_a_decommissioning_names_a_move_that_has_no_leader(tmp_path: Path) -> None:
@@ -314,6 +318,27 @@ def test_a_decommissioning_names_a_move_that_has_no_leader(tmp_path: Path) -> No
         warned = "(?s)to or from broker 5: 1 replica.*keep the data directory.*such as t-0"
         told(cluster, "cluster decommission 5 --dry-run", warned)
         told(cluster, "cluster decommission 2 --dry-run", "to or from broker 2: 1 replica")
+
+
+def test_a_queue_that_began_among_the_lost_records_skips_no_new_job(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 5, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
+        cluster.cli("topic create t -r 3")
+        cluster.cli("cluster move t 0 --to 3,4,2 --wait")
+        cluster.cli("group alter q -c share.auto.offset.reset=latest")
+        cluster.cli("group seek any --to start --topics t")
+        cluster.cli("cluster move __consumer_groups 0 --to 5,1,3 --wait")
+        cluster.stop(2)
+        cluster.cli("produce t", "lost\nlost\n")
+        work = partial(cluster.cli, "consume t --queue q -e")
+        assert work() == ""
+        # Its coordinator is away until the new jobs are there.
+        cluster.stop(5)
+        lose_disks(cluster, tmp_path, 3, 4)
+        cluster.start(2)
+        cluster.cli("cluster recover t --yes")
+        cluster.cli("produce t", "a\nb\nc\n")
+        cluster.start(5)
+        assert len(wait_for("the jobs", work).splitlines()) == 3
 
 
 def test_explain_names_the_transaction_that_readers_wait_for(tmp_path: Path) -> None:
