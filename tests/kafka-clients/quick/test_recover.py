@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
-from harness.brokers import Highwater
+from harness.brokers import Highwater, binary
 from harness.damage import (
     are_zeros_noticed,
     committed,
@@ -21,7 +21,7 @@ from harness.damage import (
     zero_from,
     zero_journal_from,
 )
-from harness.processes import TIMEOUT_S, wait_for
+from harness.processes import TIMEOUT_S, Process, wait_for
 
 SETTINGS = {"cluster.balancing": "off", "cluster.controller_voters": 1}
 # A log gets its first segment only when it has 4 KiB.
@@ -318,6 +318,20 @@ def test_a_decommissioning_names_a_move_that_has_no_leader(tmp_path: Path) -> No
         warned = "(?s)to or from broker 5: 1 replica.*keep the data directory.*such as t-0"
         told(cluster, "cluster decommission 5 --dry-run", warned)
         told(cluster, "cluster decommission 2 --dry-run", "to or from broker 2: 1 replica")
+
+
+def test_a_decommissioning_says_that_a_move_waits_for_a_full_disk(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 3, SETTINGS, seeds=1) as cluster:
+        cluster.cli("topic create t -r 1")
+        cluster.cli("cluster move t 0 --to 3 --wait")
+        cluster.cli("produce t --compression none", f"{LONG}\n")
+        cluster.stop(2)
+        cluster.configure(2, {"storage.min_free_bytes": 1 << 40})
+        cluster.start(2)
+        told(cluster, "cluster move t 0 --to 2", "broker 2 gets")
+        words = ("--brokers", cluster.grpc, "cluster", "decommission", "3", "--wait")
+        with Process(tmp_path / "wait.log", binary("highwater"), *words) as waiting:
+            wait_for("the cause", lambda: "Broker 2 has a full disk" in waiting.output())
 
 
 def test_a_queue_that_began_among_the_lost_records_skips_no_new_job(tmp_path: Path) -> None:

@@ -1,10 +1,13 @@
 //! `highwater cluster decommission`
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use highwater_client::question::stuck;
-use highwater_client::{Admin, BrokerDescription, BrokerState, OngoingMove, Reassignment};
+use highwater_client::question::{describe_brokers, stuck};
+use highwater_client::{
+    Admin, BrokerDescription, BrokerState, FindingReason, OngoingMove, Reassignment,
+};
 use highwater_terminal::{Progress, counted};
 use tokio::time::Instant;
 
@@ -17,8 +20,13 @@ use crate::failure::Failure;
 
 /// The polling interval while waiting for the broker's removal.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// The time without a move that can go on, after which the wait is explained.
+/// The time without progress after which the wait is explained.
 const STANDSTILL: Duration = Duration::from_secs(10);
+const WHAT_MOVES_NEED: &str = "\
+    A replica needs a leader, and another broker that is up and has room; it waits for one that is \
+    down if that keeps its racks apart. Without replicas, the broker still stays while one that is \
+    down has not heard of a change of the controller's voters. Start or decommission the brokers \
+    that are down. See: highwater cluster health";
 
 /// Options of `highwater cluster decommission`.
 #[derive(Debug, Args)]
@@ -101,9 +109,34 @@ async fn leaderless(admin: &Admin, broker: u32) -> Option<String> {
     ))
 }
 
+/// Names the brokers that are down or full. `None` if nothing hinders the moves: the progress of a
+/// large one is told in steps that take long.
+async fn standstill(
+    admin: &Admin,
+    brokers: &[BrokerDescription],
+    moves: &[OngoingMove],
+) -> Option<String> {
+    let mut troubled = BTreeMap::new();
+    for report in describe_brokers(admin, brokers).await.unwrap_or_default() {
+        let mut findings = report.status.iter().flat_map(|it| &it.cluster.findings);
+        if findings.any(|it| it.is(FindingReason::DiskFull)) {
+            troubled.insert(report.broker.id, "has a full disk");
+        }
+    }
+    let down = brokers.iter().filter(|it| !it.is_up);
+    troubled.extend(down.map(|it| (it.id, "is down")));
+    // Only a leader knows the progress, and makes any.
+    let is_hindered = |moving: &OngoingMove| {
+        moving.progress.is_none() || moving.adding.iter().any(|to| troubled.contains_key(to))
+    };
+    let named = (troubled.iter()).map(|(id, what)| format!("Broker {id} {what}. "));
+    (moves.is_empty() || moves.iter().any(is_hindered)).then(|| named.collect())
+}
+
 /// Waits until the broker is removed.
 async fn wait(admin: &Admin, what: &str, broker: u32) -> Result<(), Failure> {
     let (progress, mut still_since) = (Progress::open_ended(), Some(Instant::now()));
+    let mut copied_before = Vec::new();
     loop {
         let topology = admin.topology(&[]).await;
         let topology = topology.map_err(|error| explain(what, &error))?;
@@ -127,25 +160,17 @@ async fn wait(admin: &Admin, what: &str, broker: u32) -> Result<(), Failure> {
         let moves = admin.reassignments(None).await;
         let mut moves = moves.map_err(|error| explain(what, &error))?;
         moves.retain(|moving| moving.removing.contains(&broker));
-        // Only a leader knows the progress, and makes any.
-        let goes_on = |moving: &OngoingMove| {
-            moving.progress.is_some() && moving.adding.iter().all(|to| topology.is_up(*to))
-        };
-        if moves.iter().any(goes_on) {
-            still_since = Some(Instant::now());
-        } else if still_since
-            .take_if(|at| at.elapsed() >= STANDSTILL)
-            .is_some()
-        {
-            let down = topology.brokers.iter().filter(|it| !topology.is_up(it.id));
-            let down = String::from_iter(down.map(|it| format!("Broker {} is down. ", it.id)));
-            tell(&format!(
-                "waiting: nothing moves off broker {broker}. {down}A replica needs a leader, and \
-                 another broker that is up and has room; it waits for one that is down if that \
-                 keeps its racks apart. Without replicas, the broker still stays while one that \
-                 is down has not heard of a change of the controller's voters. Start or \
-                 decommission the brokers that are down. See: highwater cluster health\n"
-            ));
+        let known = moves.iter().filter_map(|moving| moving.progress);
+        let copied = Vec::from_iter(known.map(|progress| progress.entries_copied));
+        if copied != copied_before {
+            (copied_before, still_since) = (copied, Some(Instant::now()));
+        } else if (still_since.take_if(|at| at.elapsed() >= STANDSTILL)).is_some() {
+            match standstill(admin, &topology.brokers, &moves).await {
+                Some(found) => tell(&format!(
+                    "waiting: nothing moves off broker {broker}. {found}{WHAT_MOVES_NEED}\n"
+                )),
+                None => still_since = Some(Instant::now()),
+            }
         }
         progress.draw(summary(&moves));
         tokio::time::sleep(LOOK_INTERVAL).await;
