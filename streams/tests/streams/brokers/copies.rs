@@ -66,7 +66,7 @@ async fn a_task_that_restores_its_state_tells_its_lag() {
         .transaction_timeout(PATIENCE * 2);
     let producer = producer.transactional("earlier").await.unwrap();
     let open = producer.transaction().await.unwrap();
-    let sent = open.send(Record::to(&*log.name).key("k").value("v")).await;
+    let sent = open.send(Record::to(&log.name).key("k").value("v")).await;
     sent.unwrap().await.unwrap();
 
     let mut copy = cluster.start(counter(app())).await;
