@@ -3520,6 +3520,9 @@ pub struct KeptQueue {
     /// Whether the partition has confirmed it.
     #[prost(bool, tag = "5")]
     pub is_confirmed: bool,
+    /// The term in which the partition has last confirmed the control's offset; 0: it has not.
+    #[prost(uint64, tag = "6")]
+    pub confirmed_term: u64,
 }
 /// A producer id with its epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6269,6 +6272,10 @@ pub struct ControlQueueRequest {
     /// What.
     #[prost(message, optional, tag = "2")]
     pub control: ::core::option::Option<QueueControl>,
+    /// The term in which the partition has confirmed the control's offset; 0: it has not. If the log
+    /// has lost the queue, it begins no later than at the first record of a later term.
+    #[prost(uint64, tag = "3")]
+    pub confirmed_term: u64,
 }
 /// The control is applied.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6279,6 +6286,9 @@ pub struct ControlQueueResponse {
     /// The first offset that the queue is not done with; 0 without a queue.
     #[prost(uint64, tag = "2")]
     pub start_offset: u64,
+    /// The leader's term.
+    #[prost(uint64, tag = "3")]
+    pub term: u64,
 }
 /// Asks where a queue stands.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

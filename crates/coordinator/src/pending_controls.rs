@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use highwater_proto::queue::Control;
 use highwater_proto::{ApiError, TopicIdPartition};
+use highwater_storage::Term;
 use tokio::sync::watch;
 
 /// Only groups with a pending control have an entry.
@@ -18,6 +19,9 @@ pub struct PendingControl {
     pub partition: TopicIdPartition,
     /// The control.
     pub control: Control,
+    /// If it opens a queue again: the term in which the partition has confirmed its offset. In a
+    /// log that has gone back, the records of later terms are new, whatever their offsets.
+    pub confirmed_term: Option<Term>,
     /// Why this broker's last attempt to deliver it has failed.
     pub failure: Option<ApiError>,
 }
@@ -106,20 +110,15 @@ impl PendingControls {
     }
 
     /// Replaces the controls of a group. One whose generation stays keeps its failure.
-    pub(crate) fn publish(&self, group: &Arc<str>, controls: Vec<(TopicIdPartition, Control)>) {
+    pub(crate) fn publish(&self, group: &Arc<str>, controls: Vec<PendingControl>) {
         self.0.send_if_modified(|groups| {
             let before = groups.remove(group).unwrap_or_default();
             let mut after = BTreeMap::new();
-            for (partition, control) in controls {
-                let known = before.get(&partition);
-                let known = known.filter(|it| it.control.generation == control.generation);
-                let failure = known.and_then(|it| it.failure.clone());
-                let pending = PendingControl {
-                    partition,
-                    control,
-                    failure,
-                };
-                after.insert(partition, pending);
+            for mut pending in controls {
+                let known = before.get(&pending.partition);
+                let known = known.filter(|it| it.control.generation == pending.control.generation);
+                pending.failure = known.and_then(|it| it.failure.clone());
+                after.insert(pending.partition, pending);
             }
             let has_changed = after != before;
             if !after.is_empty() {
@@ -161,7 +160,7 @@ mod tests {
 
     use super::*;
 
-    fn control(index: u32, generation: u64) -> (TopicIdPartition, Control) {
+    fn control(index: u32, generation: u64) -> PendingControl {
         let partition = TopicIdPartition {
             topic: TopicId::default(),
             index: PartitionIndex(index),
@@ -172,7 +171,12 @@ mod tests {
             is_native: false,
             action: Action::Drop,
         };
-        (partition, control)
+        PendingControl {
+            partition,
+            control,
+            confirmed_term: None,
+            failure: None,
+        }
     }
 
     #[test]
@@ -183,8 +187,8 @@ mod tests {
             outcome.map(|it| it.map_err(|error| error.reason))
         };
         let fail = |index, reason| {
-            let (partition, control) = control(index, 1);
-            controls.note_failure(partition, &control, ApiError::new(reason, ""));
+            let failed = control(index, 1);
+            controls.note_failure(failed.partition, &failed.control, ApiError::new(reason, ""));
         };
         controls.publish(&group, vec![control(0, 1), control(1, 1)]);
         fail(0, Reason::LimitExceeded);

@@ -15,7 +15,6 @@ use highwater_coordinator::share::{Action, Outcome, Receipt, Request};
 use highwater_coordinator::{Command, PendingControl};
 use highwater_machines::HostedCoordinator;
 use highwater_partition::PartitionRole;
-use highwater_proto::queue::{self, Confirmation, Control, Start};
 use highwater_proto::{ApiError, Reason, TopicIdPartition};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
@@ -121,7 +120,7 @@ impl QueueControls {
         loop {
             let result = self.attempt(&pending, turns).await;
             let (outcome, pause) = match &result {
-                Ok(confirmation) => (Some(Outcome::At(*confirmation)), LONG_PAUSE),
+                Ok(outcome) => (Some(*outcome), LONG_PAUSE),
                 Err(error) if error.reason == Reason::LimitExceeded => {
                     (Some(Outcome::NoRoom), NO_ROOM_PAUSE)
                 }
@@ -151,30 +150,15 @@ impl QueueControls {
         &self,
         pending: &PendingControl,
         turns: &Semaphore,
-    ) -> Result<Confirmation, ApiError> {
+    ) -> Result<Outcome, ApiError> {
         let _turn = turns.acquire().await;
-        let control = self.within_kept_log(pending);
         // Boxed, so that a control does not hold the memory of a call while it waits.
-        let calling = Box::pin(self.leaders.control(pending.partition, &control));
+        let calling = Box::pin(self.leaders.control(pending));
         let answer = tokio::time::timeout(ATTEMPT_LIMIT, calling).await;
         answer.unwrap_or_else(|_| {
             let message = "the partition's leader has not answered in time, and is asked again";
             Err(ApiError::new(Reason::RequestTimedOut, message))
         })
-    }
-
-    /// A queue that a recovery has lost is opened again no later than where the kept log ended.
-    /// The offsets from there on belong to new records.
-    fn within_kept_log(&self, pending: &PendingControl) -> Control {
-        let (mut control, at) = (pending.control.clone(), pending.partition);
-        if let queue::Action::Open(Start::Offset(start)) = &mut control.action {
-            let image = self.leaders.partitions.cluster.image();
-            let partition = image.topic(at.topic).and_then(|it| it.partition(at.index));
-            if let Some(recovery) = partition.and_then(|it| it.recovery.as_ref()) {
-                *start = recovery.log_end_offset.min(*start);
-            }
-        }
-        control
     }
 
     /// Hands answers to the coordinator, in one command for each group.

@@ -248,7 +248,8 @@ impl PartitionLog {
                 None => high = middle,
             }
         }
-        Ok(low)
+        // They may end within a batch.
+        Ok(low.min(held.end))
     }
 
     /// The term in which an offset was written, if it is among those `held`. Blocks.

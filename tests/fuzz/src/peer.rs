@@ -118,6 +118,7 @@ fn control_seeds() -> Vec<Vec<u8>> {
             ..QueueTarget::default()
         };
         let request = ControlQueueRequest {
+            confirmed_term: 0,
             target: Some(target),
             control: Some((&control).into()),
         };

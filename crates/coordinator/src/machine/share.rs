@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use highwater_consensus::machine::Timestamp;
-use highwater_proto::TopicIdPartition;
-use highwater_proto::queue::Control;
 
 use super::{CoordinatorMachine, Decided};
+use crate::PendingControl;
 use crate::command::{HeartbeatKind, Response};
 use crate::error::Error;
 use crate::group_update::GroupUpdate;
@@ -17,7 +16,7 @@ use crate::transaction::table::Change as TransactionChange;
 
 impl CoordinatorMachine {
     /// The pending controls of a group in the applied state.
-    pub(crate) fn applied_controls(&self, id: &Arc<str>) -> Vec<(TopicIdPartition, Control)> {
+    pub(crate) fn applied_controls(&self, id: &Arc<str>) -> Vec<PendingControl> {
         let group = self.applied.get(id).and_then(|it| as_share(&it.group));
         group.map_or_else(Vec::new, |group| group.controls(id))
     }

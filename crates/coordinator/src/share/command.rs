@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use highwater_proto::queue::{Confirmation, Start};
 use highwater_proto::{TopicId, TopicIdPartition};
+use highwater_storage::Term;
 use highwater_topic::ShareConfig;
 
 use super::group::Member;
@@ -75,8 +76,8 @@ pub struct Receipt {
 /// What a partition has done with a control.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It has applied or ignored it.
-    At(Confirmation),
+    /// It has applied or ignored it, in this term. A broker of an older version names none.
+    At(Confirmation, Option<Term>),
     /// It has no queue of this group, and no room for one.
     NoRoom,
 }

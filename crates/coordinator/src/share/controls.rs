@@ -205,15 +205,16 @@ impl<'a> ShareUpdate<'a> {
     /// What an outcome makes of a queue; `None`: it is gone.
     fn answered(&self, queue: Queue, outcome: Outcome) -> Option<Queue> {
         match (outcome, queue.action) {
-            (Outcome::At(theirs), _) if theirs.generation > queue.generation => Some(Queue {
+            (Outcome::At(theirs, _), _) if theirs.generation > queue.generation => Some(Queue {
                 generation: (self.next_generation()).max(theirs.generation.saturating_add(1)),
                 ..queue
             }),
-            (Outcome::At(_), Action::Drop) => None,
+            (Outcome::At(..), Action::Drop) => None,
             // A log that lacks the queue gets it at the same offset, and not at a later end.
-            (Outcome::At(theirs), action) => Some(Queue {
+            (Outcome::At(theirs, confirmed_term), action) => Some(Queue {
                 action: action.starting(Start::Offset(theirs.start)),
                 is_confirmed: true,
+                confirmed_term,
                 ..queue
             }),
             // With no queue to replace, it does what an open does, for which no join has to wait.
@@ -245,8 +246,13 @@ impl<'a> ShareUpdate<'a> {
             }
         }
         let generation = self.next_generation();
-        let queues = (actions.into_iter())
-            .map(|(at, action)| (at, Some(pending(generation, action, catalog.log_of(at)))));
+        let queues = actions.into_iter().map(|(at, action)| {
+            let mut queue = pending(generation, action, catalog.log_of(at));
+            if let (Action::Open(_), Some(reopened)) = (action, self.group().queues.get(&at)) {
+                queue.confirmed_term = reopened.confirmed_term;
+            }
+            (at, Some(queue))
+        });
         self.set_queues(queues.collect());
     }
 
@@ -268,6 +274,7 @@ fn pending(generation: u64, action: Action, log: u64) -> Queue {
         action,
         log,
         is_confirmed: false,
+        confirmed_term: None,
     }
 }
 

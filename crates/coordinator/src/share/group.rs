@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use highwater_proto::queue::{Action, Control};
 use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
+use highwater_storage::Term;
 
+use crate::PendingControl;
 use crate::group::{Group, Kind};
 
 /// A member of a share group.
@@ -45,6 +47,8 @@ pub(crate) struct Queue {
     pub(crate) log: u64,
     /// Never true for a drop, whose confirmation removes the queue.
     pub(crate) is_confirmed: bool,
+    /// See [`PendingControl::confirmed_term`].
+    pub(crate) confirmed_term: Option<Term>,
 }
 
 /// A change of a share group.
@@ -116,7 +120,7 @@ impl ShareGroup {
     }
 
     /// The controls that partitions have yet to confirm, for the group with this id.
-    pub(crate) fn controls(&self, id: &Arc<str>) -> Vec<(TopicIdPartition, Control)> {
+    pub(crate) fn controls(&self, id: &Arc<str>) -> Vec<PendingControl> {
         let controls = self.pending.iter().map(|partition| {
             let queue = &self.queues[partition];
             let control = Control {
@@ -125,7 +129,12 @@ impl ShareGroup {
                 is_native: self.is_native,
                 action: queue.action,
             };
-            (*partition, control)
+            PendingControl {
+                partition: *partition,
+                control,
+                confirmed_term: queue.confirmed_term,
+                failure: None,
+            }
         });
         controls.collect()
     }

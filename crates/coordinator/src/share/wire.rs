@@ -5,6 +5,7 @@ use std::sync::Arc;
 use highwater_proto::TopicIdPartition;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::queue::Control;
+use highwater_storage::Term;
 use wire::share_event::Change as WireChange;
 
 use super::group::{Change, Member, Queue, QueuedTopic, ShareGroup};
@@ -101,6 +102,7 @@ fn encode_queue((at, queue): &(TopicIdPartition, Option<Queue>)) -> wire::KeptQu
         control: control.as_ref().map(wire::QueueControl::from),
         log: queue.map_or(0, |queue| queue.log),
         is_confirmed: queue.is_some_and(|queue| queue.is_confirmed),
+        confirmed_term: queue.and_then(|it| it.confirmed_term).map_or(0, |it| it.0),
     }
 }
 
@@ -115,6 +117,7 @@ fn decode_queue(kept: wire::KeptQueue) -> Result<(TopicIdPartition, Option<Queue
         action: control.action,
         log: kept.log,
         is_confirmed: kept.is_confirmed,
+        confirmed_term: Some(Term(kept.confirmed_term)).filter(|it| it.0 != 0),
     };
     Ok((at, Some(queue)))
 }

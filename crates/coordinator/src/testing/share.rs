@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use highwater_proto::ProducerId;
 use highwater_proto::queue::{Confirmation, Start};
+use highwater_storage::Term;
 use highwater_testscript as script;
 use highwater_topic::ShareConfig;
 use highwater_topic::config_keys::{Configuration as _, Overrides};
@@ -90,12 +91,13 @@ impl ShareStage {
                     let pending = self.coordinator.view.controls.get(group, partition);
                     let generation = number(line, "to").or(pending.map(|it| it.control.generation));
                     let generation = generation.ok_or("no control is pending")?;
+                    let confirmation = Confirmation {
+                        generation: number(line, "at").unwrap_or(generation),
+                        start: number(line, "start").unwrap_or(0),
+                    };
                     let outcome = match line.arguments.contains(&"no-room") {
                         true => Outcome::NoRoom,
-                        false => Outcome::At(Confirmation {
-                            generation: number(line, "at").unwrap_or(generation),
-                            start: number(line, "start").unwrap_or(0),
-                        }),
+                        false => Outcome::At(confirmation, number(line, "term").map(Term)),
                     };
                     receipts.push(Receipt {
                         partition,
@@ -206,8 +208,12 @@ impl ShareStage {
             self.coordinator.name(&[pending.partition]),
         );
         let native = if control.is_native { ", native" } else { "" };
+        let term = pending
+            .confirmed_term
+            .map(|it| format!(" of term {}", it.0));
+        let term = term.unwrap_or_default();
         format!(
-            "{} in {partition}: {:?}, generation {}{native}",
+            "{} in {partition}: {:?}{term}, generation {}{native}",
             control.group, control.action, control.generation
         )
     }

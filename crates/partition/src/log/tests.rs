@@ -127,6 +127,15 @@ fn a_search_by_time_descends_through_the_pages_once() {
 }
 
 #[test]
+fn a_term_ends_no_later_than_the_offsets_that_are_searched() {
+    let (_replica, _bucket, log) = offloaded();
+    // Each batch has two records.
+    for end in [0, 1, 152, 153, 402, 403].map(Offset) {
+        assert_eq!(log.end_of_term(Offset(0)..end, Term(1)).unwrap(), end);
+    }
+}
+
+#[test]
 fn what_concerns_the_tail_needs_no_bucket() {
     let (_replica, bucket, log) = offloaded();
     bucket.set_down(true);

@@ -16,7 +16,7 @@ use highwater_proto::internal::v1::{self as wire, partition_event::Event};
 use highwater_proto::queue::Confirmation;
 use highwater_proto::transaction::{Marker, Outcome, Producer};
 use highwater_proto::{BrokerId, PartitionIndex, ProducerId, TopicId, TopicIdPartition};
-use highwater_storage::RaftIndex;
+use highwater_storage::{RaftIndex, Term};
 use prost::Message;
 use uuid::Uuid;
 
@@ -272,16 +272,17 @@ fn share_request(action: share::Action) -> coordinator::Command {
 /// Both partitions confirm the group's control with this number, counted from 0.
 fn share_report(number: u64) -> coordinator::Command {
     let generation = NOW.0.unsigned_abs() + number;
+    let confirmation = Confirmation {
+        generation,
+        start: 0,
+    };
     let receipt = |index| share::Receipt {
         partition: TopicIdPartition {
             index: PartitionIndex(index),
             ..PARTITION
         },
         generation,
-        outcome: share::Outcome::At(Confirmation {
-            generation,
-            start: 0,
-        }),
+        outcome: share::Outcome::At(confirmation, Some(Term(1))),
     };
     share_request(share::Action::Report(vec![receipt(0), receipt(1)]))
 }

@@ -42,9 +42,7 @@ pub(super) fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
 pub(super) fn undone(lost: &[OfflinePartition]) -> Option<String> {
     lost.iter().any(is_cut).then(|| {
         "trims and the progress of queues go back with the records: if the kept replica was \
-         behind, trim again, and expect queues to deliver finished jobs again. A queue that began \
-         among the lost records can skip new ones if its coordinator is away until the partition \
-         has its replicas again: highwater group seek GROUP --queue --to OFFSET --topics TOPIC"
+         behind, trim again, and expect queues to deliver finished jobs again"
             .to_owned()
     })
 }
