@@ -13536,6 +13536,9 @@ pub struct DescribedTransaction {
     /// Whether it is ongoing only until the batches that came with its commit are stored.
     #[prost(bool, tag = "8")]
     pub is_staging: bool,
+    /// The producer id in its batches, if its end has used up the epochs of that id.
+    #[prost(int64, optional, tag = "9")]
+    pub former_producer_id: ::core::option::Option<i64>,
 }
 /// Asks for transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

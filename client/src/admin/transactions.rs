@@ -55,6 +55,8 @@ pub struct TransactionDescription {
     pub producer_id: i64,
     /// The owner's producer epoch.
     pub producer_epoch: i32,
+    /// The producer id in its batches. It is not the owner's if its end has used up the epochs.
+    pub writer_id: i64,
     /// Its state.
     pub state: TransactionState,
     /// How long it may stay open.
@@ -90,6 +92,7 @@ impl From<v1::DescribedTransaction> for TransactionDescription {
             owner: TransactionOwner::of_message(described.owner.unwrap_or_default()),
             producer_id: producer.producer_id,
             producer_epoch: producer.producer_epoch,
+            writer_id: described.former_producer_id.unwrap_or(producer.producer_id),
             timeout: Duration::from_millis(described.timeout_ms.into()),
             age: described.age_ms.map(Duration::from_millis),
             partitions: partitions.collect(),
@@ -188,5 +191,21 @@ mod tests {
             TransactionDescription::from(described).state.to_string()
         });
         assert_eq!(states, ["open", "staging"]);
+    }
+
+    #[test]
+    fn a_transaction_that_has_used_up_its_epochs_keeps_the_id_of_its_batches() {
+        let writers = [None, Some(7)].map(|former_producer_id| {
+            let described = v1::DescribedTransaction {
+                producer: Some(v1::ProducerIdentity {
+                    producer_id: 8,
+                    producer_epoch: 0,
+                }),
+                former_producer_id,
+                ..Default::default()
+            };
+            TransactionDescription::from(described).writer_id
+        });
+        assert_eq!(writers, [8, 7]);
     }
 }

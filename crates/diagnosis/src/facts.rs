@@ -98,9 +98,7 @@ pub(crate) struct PartitionFacts {
     /// The oldest transaction that holds back its readers.
     pub(crate) open_transaction: Option<highwater_client::TransactionDescription>,
     /// Where a transaction holds them back, also one that no coordinator lists.
-    pub(crate) held_back_at: Option<u64>,
-    /// The producer id of that transaction.
-    pub(crate) blocking_producer_id: Option<i64>,
+    pub(crate) held_back: Option<crate::transaction::HeldBack>,
     /// Of a compacted topic: the leader's dirty bytes, and what its cleaner says.
     pub(crate) compaction: Option<(u64, String)>,
 }

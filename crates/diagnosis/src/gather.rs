@@ -18,7 +18,7 @@ use crate::facts::{
     CommittedFacts, GroupFacts, Leaderless, Moving, PartitionFacts, QueueFacts, ReplicaFacts,
     ReplicaHealth, RequestMemory,
 };
-use crate::transaction::oldest_in;
+use crate::transaction::{HeldBack, oldest_in};
 
 /// The brokers of the cluster, and the current activity among them.
 #[derive(Debug)]
@@ -170,8 +170,13 @@ impl Brokers {
         let of_followers = followers.flat_map(|ReplicaFacts { broker, .. }| {
             self.findings(*broker).map(|finding| (*broker, finding))
         });
-        let blocking_producer_id =
-            by_leader.and_then(|it| it.replica.as_ref()?.blocking_producer_id);
+        let held_back = by_leader.and_then(|it| {
+            let replica = it.replica.as_ref()?;
+            Some(HeldBack {
+                offset: replica.last_stable_offset?.0,
+                producer_id: replica.blocking_producer_id,
+            })
+        });
         PartitionFacts {
             topic: topic.to_owned(),
             partition: newest.partition,
@@ -204,10 +209,9 @@ impl Brokers {
             open_transaction: oldest_in(
                 &self.open_transactions,
                 (topic, newest.partition),
-                blocking_producer_id,
+                held_back,
             ),
-            blocking_producer_id,
-            held_back_at: by_leader.and_then(|it| Some(it.replica.as_ref()?.last_stable_offset?.0)),
+            held_back,
             compaction: by_leader.and_then(compaction),
         }
     }

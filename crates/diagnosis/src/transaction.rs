@@ -16,18 +16,26 @@ const NOTICEABLE_AGE: Duration = Duration::from_secs(2);
 /// Time between two looks at a partition whose readers are held back.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
+/// Where a transaction holds back the readers of a partition, according to its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct HeldBack {
+    pub(crate) offset: u64,
+    /// Older brokers do not name it.
+    pub(crate) producer_id: Option<i64>,
+}
+
 /// The oldest of `open` that has held back a partition for a noticeable time. It must be that of
-/// the `blocking` producer, if the leader names one. Older brokers do not; a transaction that is
-/// ending may have ended here already.
+/// the producer that the leader names, if any: a transaction that is ending may have ended here.
 pub(crate) fn oldest_in(
     open: &[TransactionDescription],
     (topic, partition): (&str, u32),
-    blocking: Option<i64>,
+    held_back: Option<HeldBack>,
 ) -> Option<TransactionDescription> {
+    let blocking = held_back.and_then(|it| it.producer_id);
     let holds_back = |one: &&TransactionDescription| {
         let is_open = one.state == TransactionState::Open;
         one.age >= Some(NOTICEABLE_AGE)
-            && blocking.map_or(is_open, |id| id == one.producer_id)
+            && blocking.map_or(is_open, |id| id == one.writer_id)
             && one.partitions.iter().any(|of| of.is(topic, partition))
     };
     open.iter()
@@ -39,8 +47,8 @@ pub(crate) fn oldest_in(
 impl PartitionFacts {
     /// Where a transaction holds back its readers, if none is named.
     fn unnamed_at(&self) -> Option<u64> {
-        self.held_back_at
-            .filter(|_| self.open_transaction.is_none())
+        let offset = self.held_back.map(|it| it.offset);
+        offset.filter(|_| self.open_transaction.is_none())
     }
 }
 
@@ -70,8 +78,8 @@ impl Brokers {
                         .any(|it| it.health == ReplicaHealth::Leads)
                 };
                 for (first, later) in topic.iter_mut().zip(later).filter(|it| is_led(&it.1)) {
-                    if first.unnamed_at().is_some() && first.held_back_at != later.held_back_at {
-                        first.held_back_at = None;
+                    if first.unnamed_at().is_some() && first.held_back != later.held_back {
+                        first.held_back = None;
                         first.open_transaction = later.open_transaction;
                     }
                 }
@@ -81,11 +89,8 @@ impl Brokers {
         if let Ok(Ok(open)) = timeout(ANSWER_LIMIT, admin.open_transactions()).await {
             let all = topics.into_iter().flatten();
             for held in all.filter(|it| it.unnamed_at().is_some()) {
-                held.open_transaction = oldest_in(
-                    &open,
-                    (&held.topic, held.partition),
-                    held.blocking_producer_id,
-                );
+                held.open_transaction =
+                    oldest_in(&open, (&held.topic, held.partition), held.held_back);
             }
         }
     }

@@ -166,6 +166,8 @@ impl Transactions {
             owner: Some(name_owner(owner)),
             producer: Some(identity(transaction.producer)),
             state: state.into(),
+            former_producer_id: Some(transaction.last_writer().id.0)
+                .filter(|id| *id != transaction.producer.id.0),
             is_staging: transaction.phase == Phase::Staging,
             timeout_ms: transaction.timeout_ms,
             age_ms: self.0.age_ms(transaction),
