@@ -217,6 +217,22 @@ fn a_finish_counts_a_partition_that_the_copy_never_saw() {
 }
 
 #[test]
+fn a_finish_tells_what_a_new_partition_has_deleted_between_two_runs() {
+    let (source, target) = (DevBroker::ephemeral(), DevBroker::ephemeral());
+    run(&source, "topic create orders -p 1");
+    produce(&source, "", 0..5);
+    run(&source, "topic trim orders --before 2");
+    documents(import(&source, &target, "orders"));
+    run(&source, "topic add-partitions orders -p 2");
+    produce(&source, "-p 1", 0..4);
+    run(&source, "topic trim orders -p 1 --before 3");
+    let finished = documents(import(&source, &target, "orders --finish"));
+    let endings = finished.last().unwrap().as_array().unwrap().iter();
+    let deleted = Vec::from_iter(endings.map(|it| it["deleted"].to_string()));
+    assert_eq!(deleted, ["null", "[0,2]"]);
+}
+
+#[test]
 fn a_finish_with_a_mistyped_topic_ends_nothing() {
     let (source, target) = (DevBroker::ephemeral(), DevBroker::ephemeral());
     run(&source, "topic create orders");

@@ -14,17 +14,15 @@
 //! 16 *   anchors               source offset, target offset; at least one
 //! ```
 //!
-//! That is the value of a record. Its header `deleted`, which older programs pass over, has two
-//! source offsets of 8 bytes.
-
-use std::ops::{Range, RangeInclusive};
+//! That is the value of a record. Its headers say what is [skipped](crate::skipped).
 
 use bytes::{Buf, BufMut};
-use highwater_proto::batch::{BatchHeader, Header, Headers, ProducerStamp};
+use highwater_proto::batch::{BatchHeader, ProducerStamp};
 use highwater_proto::{ProducerEpoch, ProducerId, Sequence, TopicId};
 use uuid::Uuid;
 
 use crate::offset_map::{Anchor, OffsetMap};
+use crate::skipped::Skipped;
 
 const VERSION: u8 = 1;
 /// Older programs must not continue such a copy: they would close its gaps.
@@ -33,7 +31,6 @@ const KEEPS_OFFSETS: u8 = 2;
 const WITH_ROUND: u8 = 3;
 const FLAG_KEEPS_OFFSETS: u8 = 1;
 const FLAG_FINAL: u8 = 2;
-const DELETED: &str = "deleted";
 /// Sequence numbers wrap around here.
 const SEQUENCES: u64 = 1 << 31;
 
@@ -62,8 +59,7 @@ pub(crate) struct Checkpoint {
     pub(crate) producer: Producer,
     pub(crate) producer_start: u64,
     pub(crate) map: OffsetMap,
-    /// The first and the last source offset of this round that was deleted before it was copied.
-    pub(crate) deleted: Option<RangeInclusive<u64>>,
+    pub(crate) skipped: Skipped,
 }
 
 impl Checkpoint {
@@ -140,39 +136,9 @@ impl Checkpoint {
             },
             producer_start: bytes.try_get_u64().ok()?,
             map: decode_map(bytes)?,
-            deleted: None,
+            skipped: Skipped::default(),
         })
     }
-
-    pub(crate) fn headers(&self) -> Vec<Header> {
-        let deleted = self.deleted.iter().map(|offsets| {
-            let ends = [offsets.start().to_be_bytes(), offsets.end().to_be_bytes()];
-            Header::new(DELETED, ends.concat())
-        });
-        deleted.collect()
-    }
-
-    /// With what the headers of its record say.
-    pub(crate) fn with_headers(self, headers: &Headers) -> Self {
-        let deleted = headers.get(DELETED);
-        let deleted =
-            deleted.and_then(|mut it| Some(it.try_get_u64().ok()?..=it.try_get_u64().ok()?));
-        Self { deleted, ..self }
-    }
-}
-
-/// The offsets that were known to be deleted, widened by `more`.
-pub(crate) fn with_deleted(
-    known: Option<&RangeInclusive<u64>>,
-    more: Range<u64>,
-) -> Option<RangeInclusive<u64>> {
-    if more.is_empty() {
-        return known.cloned();
-    }
-    let (first, last) = (more.start, more.end - 1);
-    Some(known.map_or(first..=last, |it| {
-        first.min(*it.start())..=last.max(*it.end())
-    }))
 }
 
 fn decode_map(mut bytes: &[u8]) -> Option<OffsetMap> {
@@ -207,7 +173,7 @@ mod tests {
                 source: 9,
                 target: 8,
             }),
-            deleted: None,
+            skipped: Skipped::default(),
         }
     }
 
@@ -218,15 +184,6 @@ mod tests {
         let golden = [&head[..], &long(7), &long(9), &long(8)].concat();
         assert_eq!(checkpoint().encode(), golden);
         assert_eq!(Checkpoint::decode(&golden), Some(checkpoint()));
-        let overtaken = Checkpoint {
-            deleted: Some(1..=2),
-            ..checkpoint()
-        };
-        let header = Header::new("deleted", [long(1), long(2)].concat());
-        assert_eq!(
-            (&overtaken.encode(), overtaken.headers()),
-            (&golden, vec![header])
-        );
         for (start, is_final, round) in [(&[2][..], false, 0), (&[3, 3, 0, 0, 0, 4], true, 4)] {
             let later = Checkpoint {
                 keeps_offsets: true,
@@ -245,14 +202,6 @@ mod tests {
         let bytes = checkpoint().encode();
         assert!((0..bytes.len()).all(|cut| Checkpoint::decode(&bytes[..cut]).is_none()));
         assert_eq!(Checkpoint::decode(&[&bytes[..], &[0; 16]].concat()), None);
-    }
-
-    #[test]
-    fn deleted_offsets_widen_in_both_directions() {
-        let known = 30..=32;
-        for (more, all) in [(20..33, 20..=32), (40..42, 30..=41), (9..9, 30..=32)] {
-            assert_eq!(with_deleted(Some(&known), more), Some(all));
-        }
     }
 
     #[test]

@@ -15,6 +15,7 @@ use crate::checkpoint::Checkpoint;
 use crate::likeness::{COMPARED, Likeness, Side, compare, may_compact};
 use crate::offset_map::Anchor;
 use crate::repack::find_record;
+use crate::skipped::Skipped;
 use crate::{Cluster, Error, Partition, Result, Topic};
 
 /// The last copy before some offset.
@@ -46,7 +47,7 @@ impl CheckpointLog<'_> {
         let appended = builder.append(&NewRecord {
             timestamp_ms: i64::try_from(now.as_millis()).unwrap_or_default(),
             value: Some(&checkpoint.encode()),
-            headers: &checkpoint.headers(),
+            headers: &checkpoint.skipped.encode(),
             ..NewRecord::default()
         });
         let batch = appended
@@ -319,14 +320,13 @@ impl CheckpointLog<'_> {
         let missing = || Error::transient(format!("{partition} lacks offset {offset}"));
         let batch = self.cluster.batch_at(partition, offset).await?;
         let record = find_record(batch.ok_or_else(missing)?, offset)?.ok_or_else(missing)?;
+        let skipped = Skipped::decode(&record.headers);
         let found = Checkpoint::decode(&record.value.unwrap_or_default());
-        found
-            .map(|it| it.with_headers(&record.headers))
-            .ok_or_else(|| {
-                Error::permanent(format!(
-                    "offset {offset} in {partition} is not a checkpoint"
-                ))
-                .remedy("if a newer version of highwater began this copy, continue with that one")
-            })
+        found.map(|it| Checkpoint { skipped, ..it }).ok_or_else(|| {
+            Error::permanent(format!(
+                "offset {offset} in {partition} is not a checkpoint"
+            ))
+            .remedy("if a newer version of highwater began this copy, continue with that one")
+        })
     }
 }

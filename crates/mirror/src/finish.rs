@@ -9,12 +9,13 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use highwater_proto::TopicId;
 
-use crate::checkpoint::{Checkpoint, with_deleted};
+use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
 use crate::common_record::Common;
 use crate::likeness::{Likeness, Side};
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::retry::Retry;
+use crate::skipped::Skipped;
 use crate::topic::{OF_ANOTHER_TOPIC, checkpoint_topic, conflict, copied_topics};
 use crate::way_back::lost_copies;
 use crate::{Bounds, Cluster, Error, Event, Options, Partition, Result, Topic};
@@ -126,15 +127,20 @@ impl<'a> Finish<'a> {
         Ok(Some((source, topic.ok_or_else(other)?)))
     }
 
-    /// The source's partitions from `first` on that have records. The copy never saw them.
+    /// The source's partitions from `first` on that have or had records. The copy never saw them.
     async fn never_copied(&self, copied: &Copied<'_>, first: u32) -> Result<Vec<Ending>> {
         let mut endings = Vec::new();
         let Some((source, topic)) = self.original(copied).await? else {
             return Ok(endings);
         };
         for index in first..topic.partitions {
-            let rest = source.rest(&topic.partition(index), 0).await?;
-            if !rest.is_empty() {
+            let original = &topic.partition(index);
+            let (rest, bounds) = (
+                source.rest(original, 0).await?,
+                source.bounds(original).await?,
+            );
+            let deleted = bounds.start.checked_sub(1).map(|last| 0..=last);
+            if !rest.is_empty() || deleted.is_some() {
                 endings.push(Ending {
                     topic: copied.name.to_owned(),
                     partition: index,
@@ -143,7 +149,7 @@ impl<'a> Finish<'a> {
                     last_timestamp_ms: None,
                     has_expired: false,
                     missing: Some(rest.end - rest.start),
-                    deleted: None,
+                    deleted,
                     was_finished: copied.was_finished,
                 });
             }
@@ -224,7 +230,7 @@ impl<'a> Finish<'a> {
                 source: 0,
                 target: bounds.start,
             }),
-            deleted: None,
+            skipped: Skipped::default(),
         })
     }
 
@@ -270,7 +276,11 @@ impl<'a> Finish<'a> {
             _ => None,
         };
         let last = last.filter(|last| last.base_offset.0 < at.target);
-        let (mut missing, mut deleted) = (None, closing.as_ref().and_then(|it| it.deleted.clone()));
+        let mut missing = None;
+        let mut skipped = closing
+            .as_ref()
+            .map(|it| it.skipped.clone())
+            .unwrap_or_default();
         if let Some((source, topic)) = self.original(copied).await? {
             let original = &topic.partition(index);
             let from = match &closing {
@@ -281,7 +291,7 @@ impl<'a> Finish<'a> {
             missing = Some(rest.end - rest.start);
             // No run has come upon these.
             let start = source.bounds(original).await?.start;
-            deleted = with_deleted(deleted.as_ref(), from.max(at.source)..start);
+            skipped.add_deleted(from.max(skipped.owed_from(at))..start);
         }
         Ok(Ending {
             topic: copied.name.to_owned(),
@@ -290,7 +300,7 @@ impl<'a> Finish<'a> {
             target_offset: at.target,
             last_timestamp_ms: last.map(|last| last.max_timestamp_ms),
             missing,
-            deleted,
+            deleted: skipped.deleted,
             has_expired: (1..=start).contains(&at.target),
             was_finished: copied.was_finished,
         })

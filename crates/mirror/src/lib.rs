@@ -44,6 +44,7 @@ mod options;
 mod partition;
 mod repack;
 mod retry;
+mod skipped;
 mod status;
 mod topic;
 mod way_back;

@@ -3,23 +3,24 @@
 mod checks;
 mod freshness;
 mod resuming;
+mod skipping;
 mod translating;
 
 use std::cell::{Cell, RefCell};
-use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use highwater_proto::batch::set_producer;
 
 use self::freshness::Freshness;
-use crate::checkpoint::{Checkpoint, with_deleted};
+use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
 use crate::configs::batch_limit;
 use crate::context::Context;
 use crate::offset_map::{Anchor, OffsetMap};
 use crate::repack::{Batch, repack};
 use crate::retry::Backoff;
+use crate::skipped::Skipped;
 use crate::topic::{Route, conflict, foreign_records};
 use crate::way_back::Origin;
 use crate::{Bounds, Error, ErrorKind, Partition, Result};
@@ -39,6 +40,8 @@ pub(crate) struct PartitionCopy<'a> {
     has_origins: bool,
     /// That of the topic, when this run began.
     round: u32,
+    /// Whether the topic's copy is older than this partition's.
+    has_topic_begun: bool,
     /// False in a dry run that would have created these partitions in the target.
     has_target: bool,
     has_checkpoints: bool,
@@ -61,7 +64,7 @@ pub(crate) struct PartitionCopy<'a> {
 struct Position {
     /// The source offset to read next, and the target offset to write next.
     next: Anchor,
-    /// `None` before the first record.
+    /// `None` only in a dry run.
     checkpoint: Option<Rc<Checkpoint>>,
     next_checkpoint_offset: u64,
     /// Whether a batch of an earlier attempt may still arrive at `next.target`.
@@ -77,7 +80,7 @@ struct Position {
     /// Set on the way back.
     origin: Option<Rc<Origin>>,
     /// For the next checkpoint.
-    deleted: Option<RangeInclusive<u64>>,
+    skipped: Skipped,
 }
 
 impl Position {
@@ -107,6 +110,7 @@ impl<'a> PartitionCopy<'a> {
                 .map(|origins| origins.partition(index)),
             has_origins: route.origins.is_some(),
             round: route.round.number,
+            has_topic_begun: route.has_begun,
             has_target: index < route.target.partitions,
             has_checkpoints: index < route.checkpoints.partitions,
             max_message_bytes: route.max_message_bytes.into(),
@@ -201,7 +205,10 @@ impl<'a> PartitionCopy<'a> {
                 idle = Backoff::default();
             }
         }
-        // Only a note depends on it.
+        // Only notes depend on these.
+        if !options.dry_run {
+            drop(self.store_passed(&mut position).await);
+        }
         drop(self.note_expired_copies(&position).await);
         Ok(())
     }
@@ -242,8 +249,7 @@ impl<'a> PartitionCopy<'a> {
             .await
         {
             Err(error) if error.kind == ErrorKind::OffsetOutOfRange => {
-                position.next.source = self.skip_deleted(next.source, error).await?;
-                self.store_deleted(&mut position, next.source).await?;
+                self.skip_deleted(&mut position, error).await?;
                 self.publish(&position, asked_at);
                 return Ok(position);
             }
@@ -263,6 +269,7 @@ impl<'a> PartitionCopy<'a> {
             self.check_unchanged(&position).await?;
         } else if position.reached_at.elapsed() >= self.context.options.interval {
             self.check_target_reaches(next.target).await?;
+            self.store_passed(&mut position).await?;
             position.reached_at = Instant::now();
         }
         let mut checked_at = Instant::now();
@@ -298,35 +305,8 @@ impl<'a> PartitionCopy<'a> {
         }
     }
 
-    /// Where to continue after the source refused `offset` as out of range.
-    async fn skip_deleted(&self, offset: u64, refusal: Error) -> Result<u64> {
-        let start = self.check_source_reaches(offset).await?.start;
-        if offset >= start {
-            return Err(Error::transient(refusal.message));
-        }
-        self.context.note(format!(
-            "{}: the source deleted offsets {offset} to {} before they were copied",
-            self.source,
-            start - 1
-        ));
-        Ok(start)
-    }
-
-    /// Stores that the source offsets `from` there up to the position are deleted: no record may
-    /// follow. The map stays, since another run or a late batch may still bring those records.
-    async fn store_deleted(&self, position: &mut Position, from: u64) -> Result<()> {
-        position.deleted = with_deleted(position.deleted.as_ref(), from..position.next.source);
-        let last = position.checkpoint.clone();
-        if let Some(last) = last.filter(|last| last.deleted != position.deleted) {
-            self.check_unchanged(position).await?;
-            self.write_checkpoint(position, &last.map, false).await?;
-        }
-        Ok(())
-    }
-
     async fn append(&self, position: &mut Position, batch: &Batch) -> Result<()> {
-        let last = position.checkpoint.clone();
-        let mut checkpoint = match last.filter(|last| last.deleted == position.deleted) {
+        let mut checkpoint = match position.checkpoint.clone() {
             Some(last) if last.map.agrees_with(&batch.map, batch.end.target) => last,
             _ => self.write_checkpoint(position, &batch.map, false).await?,
         };
@@ -344,6 +324,9 @@ impl<'a> PartitionCopy<'a> {
         // The broker may have acknowledged an earlier attempt's batch in place of this one.
         if std::mem::take(&mut position.is_contested) {
             self.verify(&checkpoint, batch.end.target).await?;
+        }
+        if batch.records == 0 {
+            (position.skipped).add_gap(position.next.target..batch.end.target);
         }
         position.next = batch.end;
         Ok(())
@@ -364,6 +347,7 @@ impl<'a> PartitionCopy<'a> {
                 map.first().target,
             ),
         };
+        (position.skipped.passed).take_if(|it| it.source <= map.first().source);
         let checkpoint = Rc::new(Checkpoint {
             keeps_offsets: position.keeps_offsets,
             is_final: false,
@@ -374,7 +358,7 @@ impl<'a> PartitionCopy<'a> {
             producer,
             producer_start,
             map: map.clone(),
-            deleted: position.deleted.clone(),
+            skipped: position.skipped.clone(),
         });
         self.log().append(&checkpoint).await?;
         position.checkpoint = Some(Rc::clone(&checkpoint));

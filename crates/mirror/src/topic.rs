@@ -36,6 +36,8 @@ pub(crate) struct Route {
     pub(crate) origins: Option<Topic>,
     pub(crate) max_message_bytes: usize,
     pub(crate) round: Round,
+    /// Whether an earlier run has begun the copy, in either direction.
+    pub(crate) has_begun: bool,
 }
 
 /// Whether a topic belongs to the brokers or to a mirror, and so means nothing in another cluster.
@@ -104,6 +106,7 @@ pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Rou
         source: source.clone(),
         target,
         checkpoints,
+        has_begun: own.is_some() || round.number > 0,
         round,
         origins,
         max_message_bytes,

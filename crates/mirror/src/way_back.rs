@@ -10,6 +10,7 @@ use crate::checkpoint_log::CheckpointLog;
 use crate::context::Context;
 use crate::likeness::Likeness;
 use crate::offset_map::{Anchor, OffsetMap};
+use crate::skipped::Skipped;
 use crate::topic::conflict;
 use crate::{Error, ErrorKind, Partition, Producer, Result, Topic};
 
@@ -121,7 +122,7 @@ impl Fork {
                 source: start,
                 target: end,
             }),
-            deleted: None,
+            skipped: Skipped::default(),
         })
     }
 }

@@ -20,13 +20,16 @@ mod schema;
 mod storage;
 mod streams;
 
-// These two files of `highwater-mirror` name each other from the root of their crate.
+// These files of `highwater-mirror` name each other from the root of their crate.
 #[allow(dead_code, unreachable_pub, reason = "only what is read is fuzzed")]
 #[path = "../../../crates/mirror/src/checkpoint.rs"]
 mod checkpoint;
 #[allow(dead_code, reason = "only what is read is fuzzed")]
 #[path = "../../../crates/mirror/src/offset_map.rs"]
 mod offset_map;
+#[allow(dead_code, reason = "only what is read is fuzzed")]
+#[path = "../../../crates/mirror/src/skipped.rs"]
+mod skipped;
 
 // The reader of dead letters names this file of `highwater-commands` from the root of its crate.
 #[allow(dead_code, reason = "only what is read is fuzzed")]

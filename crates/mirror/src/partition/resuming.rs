@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use super::{PartitionCopy, Position};
 use crate::checkpoint::Checkpoint;
-use crate::offset_map::{Anchor, OffsetMap};
+use crate::offset_map::Anchor;
 use crate::topic::{foreign_records, open_transaction};
 use crate::way_back::{Fork, Origin, finished, lost_copies};
 use crate::{Bounds, Error, Result};
@@ -64,24 +64,16 @@ impl PartitionCopy<'_> {
             source_epoch: None,
             reached_at: asked_at,
             keeps_offsets,
-            deleted: checkpoint.as_ref().and_then(|it| it.deleted.clone()),
+            skipped: checkpoint
+                .as_ref()
+                .map(|it| it.skipped.clone())
+                .unwrap_or_default(),
             checkpoint: checkpoint.map(Rc::new),
             next_checkpoint_offset,
             origin: origin.map(Rc::new),
         };
         if position.checkpoint.is_none() && !self.context.options.dry_run {
-            // With nothing to copy, only a checkpoint names the source and where it began.
-            let is_due = match keeps_offsets {
-                true => source.stable_end == target.end && source.start == target.end,
-                false => {
-                    let rest = self.context.source.rest(&self.source, 0).await?;
-                    rest.start >= source.stable_end
-                }
-            };
-            if is_due {
-                let map = OffsetMap::new(position.next);
-                self.write_checkpoint(&mut position, &map, false).await?;
-            }
+            self.begin(&mut position).await?;
         }
         self.resumptions.update(|count| count + 1);
         self.publish(&position, asked_at);

@@ -4,13 +4,14 @@
 
 mod changes;
 mod configs;
+mod deleted;
 mod memory;
 mod way_back;
 
 use std::cell::RefCell;
 use std::time::Duration;
 
-use highwater_mirror::{Commit, ErrorKind, Event, Finish, Groups, Mirror, Options};
+use highwater_mirror::{Commit, ErrorKind, Event, Groups, Mirror, Options};
 use highwater_proto::TopicPartition;
 use memory::{Fate, Fault, Memory};
 
@@ -19,6 +20,8 @@ const CHECKPOINTS: &str = "_mirror.orders";
 /// The source's offsets. Each record has its offset as its value.
 const OFFSETS: [u64; 16] = [5, 6, 8, 9, 10, 11, 14, 15, 16, 17, 20, 22, 23, 24, 25, 29];
 const END: u64 = 31;
+/// The appends before the first batch: the first checkpoint, and that of the batch.
+const FIRST_BATCH: u32 = 2;
 
 #[derive(Default)]
 struct Pair {
@@ -134,7 +137,7 @@ async fn no_unanswered_append_loses_or_repeats_a_record() {
                 println!("{fate:?}, {kind:?}, {batches_per_fetch} per fetch, append {after}");
                 let pair = Pair::new();
                 if !pair.interrupt(after, fate, kind).await {
-                    assert_eq!(after, 10, "six batches and four checkpoints");
+                    assert_eq!(after, 12, "six batches and six checkpoints");
                     break;
                 }
                 pair.source.batches_per_fetch.set(batches_per_fetch);
@@ -157,7 +160,8 @@ async fn runs_at_the_same_time_copy_each_record_once() {
 async fn compaction_between_two_runs_shifts_nothing() {
     for (fate, has_six) in [(Fate::Stored, true), (Fate::Lost, false)] {
         let pair = Pair::new();
-        pair.interrupt(1, fate, ErrorKind::Permanent).await;
+        pair.interrupt(FIRST_BATCH, fate, ErrorKind::Permanent)
+            .await;
         pair.source.log(TOPIC).batches.remove(&6);
         assert_eq!(pair.run().await, "");
         let mut expected = OFFSETS.to_vec();
@@ -169,87 +173,17 @@ async fn compaction_between_two_runs_shifts_nothing() {
 #[tokio::test]
 async fn a_late_batch_from_before_a_compaction_is_detected() {
     let pair = Pair::new();
-    pair.interrupt(1, Fate::Overtakes, ErrorKind::Permanent)
+    pair.interrupt(FIRST_BATCH, Fate::Overtakes, ErrorKind::Permanent)
         .await;
     pair.source.log(TOPIC).batches.remove(&6);
     assert!(pair.run().await.contains("differs from its copy"));
 }
 
 #[tokio::test]
-async fn records_deleted_before_they_were_copied_are_reported() {
-    let pair = Pair::new();
-    pair.interrupt(1, Fate::Stored, ErrorKind::Permanent).await;
-    pair.source.log(TOPIC).start = 24;
-    assert!(pair.run().await.contains("deleted offsets 9 to 23"));
-    pair.assert_holds(&[5, 6, 8, 24, 25, 29]);
-}
-
-#[tokio::test]
-async fn a_finish_tells_what_earlier_runs_have_found_deleted() {
-    for keep_offsets in [false, true] {
-        let pair = Pair::new();
-        let options = Options {
-            keep_offsets,
-            interval: Duration::from_millis(1),
-            ..options()
-        };
-        copy(&pair.source, &pair.target, options.clone()).await;
-        // Two runs each pass over two offsets, and a third over none.
-        for (start, next) in [(33, 33), (36, 36), (36, 38)] {
-            pair.source.log(TOPIC).put(next, next);
-            pair.source.log(TOPIC).start = start;
-            pair.source.log(TOPIC).end = next + 1;
-            pair.run().await;
-        }
-        let finish = Finish::new(Some(&pair.source), &pair.target, &options, &|_| ());
-        let ending = finish.topic(TOPIC).await.unwrap().remove(0);
-        let first = if keep_offsets { END } else { 30 };
-        assert_eq!(
-            (ending.missing, ending.deleted),
-            (Some(0), Some(first..=35))
-        );
-    }
-}
-
-#[tokio::test]
-async fn a_finish_tells_what_was_deleted_behind_the_last_copy() {
-    let (pair, options) = (Pair::copied().await, options());
-    pair.source.log(TOPIC).end = END + 2;
-    pair.source.log(TOPIC).start = END + 2;
-    let finish = Finish::new(Some(&pair.source), &pair.target, &options, &|_| ());
-    let ending = finish.topic(TOPIC).await.unwrap().remove(0);
-    assert_eq!(
-        (ending.missing, ending.deleted),
-        (Some(0), Some(30..=END + 1))
-    );
-}
-
-#[tokio::test]
-async fn what_had_expired_before_the_copy_began_is_no_loss() {
-    let (pair, options) = (Pair::new(), options());
-    pair.source.log(TOPIC).start = END;
-    pair.run().await;
-    let finish = Finish::new(Some(&pair.source), &pair.target, &options, &|_| ());
-    assert_eq!(finish.topic(TOPIC).await.unwrap()[0].deleted, None);
-}
-
-#[tokio::test]
-async fn a_failover_tells_what_a_run_has_found_deleted_at_the_end() {
-    let (pair, options) = (Pair::copied().await, options());
-    pair.source.log(TOPIC).end = END + 2;
-    pair.source.log(TOPIC).start = END + 2;
-    assert!(pair.run().await.contains("deleted offsets 30 to 32"));
-    let finish = Finish::new(None, &pair.target, &options, &|_| ());
-    let ending = finish.topic(TOPIC).await.unwrap().remove(0);
-    assert_eq!(ending.deleted, Some(30..=END + 1));
-    // A batch that arrives late is still mapped to its own offsets.
-    assert_eq!(ending.source_offset, 30);
-}
-
-#[tokio::test]
 async fn an_expired_producer_id_is_replaced() {
     let pair = Pair::new();
-    pair.interrupt(1, Fate::Stored, ErrorKind::Permanent).await;
+    pair.interrupt(FIRST_BATCH, Fate::Stored, ErrorKind::Permanent)
+        .await;
     pair.target.log(TOPIC).producers.clear();
     assert_eq!(pair.run().await, "");
     pair.assert_holds(&OFFSETS);
@@ -271,7 +205,7 @@ async fn checkpoints_of_expired_records_are_deleted() {
     pair.target.log(TOPIC).start = 10;
     commit(&pair.source, "late", 21);
     assert!(pair.run().await.contains("deleted its offsets below 10"));
-    assert_eq!(pair.target.log(CHECKPOINTS).start, 2);
+    assert_eq!(pair.target.log(CHECKPOINTS).start, 3);
     assert_eq!(pair.committed("late"), 11);
 }
 

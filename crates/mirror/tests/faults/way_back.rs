@@ -83,7 +83,7 @@ async fn a_finish_at_any_append_is_resumed_without_a_loss() {
         ..options()
     };
     for fate in [Fate::Lost, Fate::Stored, Fate::Trails] {
-        for after in 0..10 {
+        for after in 0..12 {
             let pair = Pair::new();
             pair.interrupt(after, fate, ErrorKind::Permanent).await;
             finish(None, &pair.target).await;

@@ -40,9 +40,13 @@ pub(super) async fn run(
     context.answer(|| table(&endings), || json(&endings))?;
     for ending in &endings {
         if let Some((first, last)) = ending.deleted.clone().map(RangeInclusive::into_inner) {
+            let early = match first {
+                0 => ", perhaps before the copy began",
+                _ => "",
+            };
             context.note(&format!(
                 "partition {} of \"{}\": some or all of the offsets {first} to {last} were deleted \
-                 in the source before they were copied. Any committed records there are \
+                 in the source before they were copied{early}. Any committed records there are \
                  lost, and MISSING does not count them",
                 ending.partition, ending.topic
             ));
