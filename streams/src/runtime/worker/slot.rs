@@ -1,5 +1,7 @@
 //! The life of a task on its worker: standby, locating, restoring, running.
 
+mod probes;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -14,20 +16,13 @@ use super::pacing::Pacing;
 use crate::Time;
 use crate::error::Result;
 use crate::host::Host;
+use crate::runtime::partition_of;
 use crate::runtime::session::Session;
 use crate::runtime::stores::Stores;
-use crate::runtime::{Until, partition_of};
 use crate::state::{Landmark, Store};
-use crate::task::{Commit, Input, Opening, Progress, Quarantine, Task, TaskId, Worked};
-use crate::time::{Now, TopicTime};
+use crate::task::{Commit, Opening, Progress, Quarantine, Task, TaskId, Worked};
+use crate::time::Now;
 
-/// How often leaders are asked for their ends where a step depends on the watermark, where only
-/// other apps do, and otherwise.
-const TIME_PROBE_INTERVAL: Duration = Duration::from_millis(250);
-const PUBLISHED_PROBE_INTERVAL: Duration = Duration::from_secs(1);
-const LAG_PROBE_INTERVAL: Duration = Duration::from_secs(2);
-/// The client retries by itself, so an answer that took this long indicates an outage.
-const SLOW_PROBE: Duration = Duration::from_secs(1);
 /// How long state is followed without being asked for. The group ends a standby some time before it
 /// hands over the task.
 const LINGER: Duration = Duration::from_secs(30);
@@ -60,6 +55,9 @@ pub(super) struct Slot {
     /// The last known high watermarks of the inputs, from which the lag is computed.
     input_ends: Vec<u64>,
     probe: Option<Lookup<Ends>>,
+    /// Asks for the ends of the inputs during a restore. A leader that is away must not delay the
+    /// answers about the state log.
+    input_probe: Option<Lookup<Ends>>,
     next_probe: Duration,
     host: Arc<Host>,
     pacing: Pacing,
@@ -94,6 +92,7 @@ impl Slot {
             ends: Vec::new(),
             input_ends: Vec::new(),
             probe: None,
+            input_probe: None,
             next_probe: Duration::ZERO,
             host: Arc::clone(host),
             pacing: Pacing::START,
@@ -203,7 +202,7 @@ impl Slot {
         ) {
             (self.ends, self.probe, self.next_probe) = (Vec::new(), None, Duration::ZERO);
         }
-        self.phase = phase;
+        (self.phase, self.input_probe) = (phase, None);
     }
 
     fn topics(&self) -> Vec<Arc<str>> {
@@ -339,70 +338,6 @@ impl Slot {
                 input.writers_reached(watermark);
             }
         }
-    }
-
-    fn probe(&mut self, now: Now) {
-        let instance = &self.session.instance;
-        // In a bounded run the clock must not move time.
-        let stage = &self.session.plan().stages[self.id.stage];
-        let moves_time = instance.until == Until::Stopped && stage.carries_time();
-        let interval = match stage.time_matters() {
-            true => TIME_PROBE_INTERVAL,
-            false => PUBLISHED_PROBE_INTERVAL,
-        };
-        if let Some(answer) = self.probe.as_mut().and_then(Lookup::answer) {
-            self.probe = None;
-            if let (Phase::Running(_), Ok(ends)) = (&self.phase, &answer) {
-                self.input_ends.clone_from(&ends.high_watermarks);
-                // A copy that is cut off cannot know that another has taken the task.
-                self.store.set_lag(Duration::ZERO);
-            } else if let Ok(ends) = &answer {
-                let end = ends.high_watermarks.first().copied().unwrap_or(0);
-                self.following.aim_at(end, ends.asked.elapsed);
-            }
-            match answer {
-                Ok(ends) if moves_time => self.confirm(ends),
-                Ok(ends) => self.ends = ends.high_watermarks,
-                Err(error) => {
-                    self.ends.clear();
-                    instance.warn("brokers", format_args!("{error}. The app waits"));
-                }
-            }
-        }
-        if self.probe.is_none() && now.elapsed >= self.next_probe {
-            let is_urgent = moves_time
-                && self
-                    .running()
-                    .is_some_and(|(task, _)| !task.inputs.iter().all(Input::is_moved));
-            self.next_probe = now.elapsed
-                + if is_urgent {
-                    interval
-                } else {
-                    LAG_PROBE_INTERVAL
-                };
-            self.probe = Some(Lookup::spawn(lookup::ends(
-                Arc::clone(&self.session),
-                self.topics(),
-                self.id.partition,
-            )));
-        }
-    }
-
-    /// Tells the inputs where their partitions end. Any first answer may follow an outage.
-    fn confirm(&mut self, ends: Ends) {
-        let was_away =
-            self.ends.is_empty() || ends.answered.elapsed > ends.asked.elapsed + SLOW_PROBE;
-        if let Phase::Running(task) = &mut self.phase {
-            let board = self.session.instance.board();
-            for (input, end) in task.inputs.iter_mut().zip(&ends.high_watermarks) {
-                if was_away {
-                    input.leader_was_away(ends.answered);
-                }
-                let topic = board.topic_times.get(&input.topic).copied();
-                input.confirm_end(*end, ends.asked, topic.unwrap_or(TopicTime::UNKNOWN));
-            }
-        }
-        self.ends = ends.high_watermarks;
     }
 
     pub(super) fn report(&self, now: Now) {

@@ -115,7 +115,7 @@ fn text(app: &Described, now_ms: i64) -> String {
     format!("{summary}\n{stages}\n{tasks}{gap}{notes}")
 }
 
-/// A task that restores its state knows only what waited when it began.
+/// A task that starts may have yet to look at its inputs.
 fn lag(task: &TaskStatus) -> String {
     match (task.restore_records_left, task.lag) {
         (Some(_), 0) => "-".to_owned(),

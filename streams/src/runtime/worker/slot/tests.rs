@@ -4,7 +4,7 @@ use highwater_kit::in_time;
 
 use super::*;
 use crate::runtime::deployment::Deployment;
-use crate::runtime::{Backend, Instance, Settings, session};
+use crate::runtime::{Backend, Instance, Settings, Until, session};
 use crate::{App, Topic};
 
 const LOG: &str = "app-count-state";
@@ -122,4 +122,24 @@ async fn a_task_that_has_run_without_a_change_keeps_its_state_as_a_standby() {
     standby.slot.stand_by(&mut standby.consumer).await.unwrap();
     standby.tick(TOO_LATE).await;
     assert!(standby.has("a"));
+}
+
+#[tokio::test]
+async fn the_lag_of_a_restoring_task_grows_with_its_input() {
+    let mut standby = Standby::new().await;
+    let session = Arc::clone(&standby.slot.session);
+    standby.slot.committed = vec![Progress::start(0, session.plan().epoch)];
+    standby.slot.phase = Phase::Restoring { end: u64::MAX };
+    let producer = session.instance.producer().build().unwrap();
+    let sent = producer.send(Record::to("in").key("k").value("1")).await;
+    sent.unwrap().await.unwrap();
+    standby.probe().await;
+    let id = standby.slot.id;
+    in_time(async {
+        while session.instance.board().tasks[&id].status.lag != 1 {
+            standby.tick(Duration::ZERO).await;
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
 }
