@@ -38,7 +38,7 @@ pub use relay::Relay;
 pub use schema_log::{MAX_SCHEMA_LOG_MESSAGE_BYTES, SchemaLog, no_schema_leader};
 pub use transaction_commands::{COMPLETION_WAIT, NumberHook, SentCommand, ask_about_transaction};
 pub use transaction_completion::settle_later;
-pub use transaction_remnants::{Staged, Traces, ended_in, remnants_in, transactions_in};
+pub use transaction_remnants::{Staged, Traces, remnants_of, replay, transactions_in};
 pub use transaction_steps::TransactionSteps;
 pub use watermarks::{
     MAX_QUESTIONS, Watermarks, check_sender, high_watermark, measure_lags, measure_lags_on,

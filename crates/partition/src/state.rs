@@ -20,7 +20,7 @@ use super::producer_limits::ProducerCount;
 use super::producers::{ProducerSummary, ProducerTable, StoredBatch};
 use super::queue::{self, Queues};
 use super::remote::{Object, Remote};
-use super::transactions::{Announcement, OpenTransaction, TransactionTable};
+use super::transactions::{Announcement, TransactionTable};
 
 /// Form of the events and of the snapshot that this program writes and understands.
 pub(super) const VERSION: u32 = 1;
@@ -89,45 +89,6 @@ impl State {
     ) -> Result<Vec<ProducerSummary>, BadSnapshot> {
         let state = Self::decode(snapshot)?;
         Ok(state.producers.summaries(now, state.transactions.view()))
-    }
-
-    /// The transactions that are open after a snapshot and the frames that follow it, each with the
-    /// lowest number that it can have. Frames count up to the first that does not fit.
-    ///
-    /// # Errors
-    /// [`BadSnapshot`] when no known version wrote the snapshot.
-    pub fn open_after(
-        snapshot: &[u8],
-        frames: impl Iterator<Item = Frame>,
-    ) -> Result<Vec<(OpenTransaction, u64)>, BadSnapshot> {
-        let table = Self::after(snapshot, frames)?.transactions;
-        let numbered =
-            |open: &OpenTransaction| (*open, table.status(open.producer.id).fence.number);
-        Ok(table.view().open.iter().map(numbered).collect())
-    }
-
-    /// For each of these producers, the number below which its transactions have ended by then.
-    ///
-    /// # Errors
-    /// As [`open_after`](Self::open_after).
-    pub fn ended_after(
-        snapshot: &[u8],
-        frames: impl Iterator<Item = Frame>,
-        producers: &[ProducerId],
-    ) -> Result<Vec<u64>, BadSnapshot> {
-        let table = Self::after(snapshot, frames)?.transactions;
-        Ok(Vec::from_iter(
-            producers.iter().map(|id| table.status(*id).fence.number),
-        ))
-    }
-
-    fn after(
-        snapshot: &[u8],
-        mut frames: impl Iterator<Item = Frame>,
-    ) -> Result<Self, BadSnapshot> {
-        let mut state = Self::decode(snapshot)?;
-        drop(frames.try_for_each(|frame| state.apply_frame(&frame)));
-        Ok(state)
     }
 
     /// Applies an entry as the log stores it. The error says why it is invalid.

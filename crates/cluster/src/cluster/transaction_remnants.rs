@@ -11,7 +11,7 @@ use highwater_coordinator::transaction::{
     self, Answer, Command, Owner, PublishedTransactions, Remnant, Traced, Transaction,
 };
 use highwater_machines::{HostedCoordinator, HostedPartition, transactions_after};
-use highwater_partition::{self as partition, OpenTransaction, State};
+use highwater_partition::{self as partition, OpenTransaction, ReplayedTransactions};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::transaction::Marker;
 use highwater_proto::{ApiError, ProducerId, Reason, TopicIdPartition};
@@ -106,7 +106,7 @@ impl TransactionSteps {
         let (mut remnants, mut open) = (Vec::new(), Vec::new());
         for here in hosted.iter().filter(|it| it.shared.role().is_serving()) {
             if !here.shared.transactions().open.is_empty() {
-                for (one, remnant) in remnants_in(here, false).await.unwrap_or_default() {
+                for (one, remnant) in remnants_in(here).await.unwrap_or_default() {
                     remnants.push(remnant);
                     open.push((here, one));
                 }
@@ -139,7 +139,7 @@ impl TransactionSteps {
         &self,
         here: &HostedPartition,
     ) -> Option<(Vec<OpenTransaction>, Traces)> {
-        let (lost, others) = self.lost_commits(remnants_in(here, false).await?).await;
+        let (lost, others) = self.lost_commits(remnants_in(here).await?).await;
         for (orphan, owner, marker) in lost {
             let commit = partition::Command::CommitOrphan(orphan, marker);
             let committing = here.execute(commit, COMMAND_BYTES, Instant::now() + STEP_LIMIT);
@@ -196,32 +196,34 @@ impl TransactionSteps {
     }
 }
 
-/// The transactions that are open in a replica of a partition; `None` if it does not run.
-/// `with_tail` includes the entries that it has not applied, as a recovery does.
-pub async fn remnants_in(
-    here: &HostedPartition,
-    with_tail: bool,
-) -> Option<Vec<(OpenTransaction, Remnant)>> {
+/// The transactions of a replica of a partition; `None` if it does not run. `with_tail` includes
+/// the entries that it has not applied, as a recovery does.
+pub async fn replay(here: &HostedPartition, with_tail: bool) -> Option<ReplayedTransactions> {
     let (snapshot, reads) = snapshot_and_tail(here, with_tail).await?;
-    let open = tokio::task::spawn_blocking(move || State::open_after(&snapshot, reads.flatten()));
-    let remnants = open.await.ok()?.ok()?.into_iter().map(|(open, number)| {
+    let replaying = move || ReplayedTransactions::new(&snapshot, reads.flatten());
+    tokio::task::spawn_blocking(replaying).await.ok()?.ok()
+}
+
+/// Those of a partition's transactions that are open.
+pub fn remnants_of(
+    partition: TopicIdPartition,
+    replayed: &ReplayedTransactions,
+) -> Vec<(OpenTransaction, Remnant)> {
+    let remnants = replayed.open().into_iter().map(|open| {
         let remnant = Remnant {
             producer: open.producer,
-            partition: Some(here.id()),
-            number,
+            partition: Some(partition),
+            number: replayed.ended_below(open.producer.id),
             is_announced: open.number.is_some(),
         };
         (open, remnant)
     });
-    Some(remnants.collect())
+    remnants.collect()
 }
 
-/// For each producer, the number below which its transactions have their marker in a replica of a
-/// partition, applied or not.
-pub async fn ended_in(here: &HostedPartition, producers: Vec<ProducerId>) -> Option<Vec<u64>> {
-    let (snapshot, reads) = snapshot_and_tail(here, true).await?;
-    let find = move || State::ended_after(&snapshot, reads.flatten(), &producers);
-    tokio::task::spawn_blocking(find).await.ok()?.ok()
+/// The same for what a replica has applied; `None` if it does not run.
+async fn remnants_in(here: &HostedPartition) -> Option<Vec<(OpenTransaction, Remnant)>> {
+    Some(remnants_of(here.id(), &replay(here, false).await?))
 }
 
 /// The transactions that a recovery would find in a replica of a coordinator. That commits the

@@ -156,7 +156,6 @@ impl TransactionSteps {
                 },
                 Answer::Transactions(all) => Taken {
                     unfinished: (all.iter())
-                        .filter(|(_, one)| one.phase.is_unfinished())
                         .map(|(owner, one)| transaction::wire::encode_unfinished(owner, one))
                         .collect(),
                     ..Taken::default()

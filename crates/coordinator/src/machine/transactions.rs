@@ -41,9 +41,10 @@ impl CoordinatorMachine {
             Command::Trace(remnants) => Ok((self.trace(&remnants), Vec::new())),
             Command::Describe(owner) => self
                 .transaction(&owner)
-                .map(|_| self.describe(&owner..=&owner))
+                .map(|_| self.describe(&owner..=&owner, |_| true))
                 .ok_or(transaction::Error::UnknownOwner.into()),
-            Command::List => Ok(self.describe(..)),
+            Command::List => Ok(self.describe(.., |_| true)),
+            Command::ListUnfinished => Ok(self.describe(.., |it| it.phase.is_unfinished())),
             Command::Expire {
                 retention_ms,
                 trusted,
@@ -93,9 +94,14 @@ impl CoordinatorMachine {
         )
     }
 
-    fn describe(&self, owners: impl RangeBounds<Owner> + Clone) -> Verdict {
+    fn describe(
+        &self,
+        owners: impl RangeBounds<Owner> + Clone,
+        is_wanted: fn(&Transaction) -> bool,
+    ) -> Verdict {
         let found = self
             .transactions(owners)
+            .filter(|(_, one)| is_wanted(one))
             .map(|(owner, one)| (owner.clone(), Arc::clone(one)));
         (Answer::Transactions(found.collect()), Vec::new())
     }

@@ -34,6 +34,8 @@ pub enum Command {
     Describe(Owner),
     /// Describe all transactions.
     List,
+    /// Describe those that are unfinished.
+    ListUnfinished,
     /// Forget owners that have had no transaction for a long time.
     Expire {
         /// How long a transactional id is kept.

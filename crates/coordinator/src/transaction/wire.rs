@@ -176,7 +176,7 @@ pub fn decode_step(step: Step, losses: impl FnOnce() -> Arc<Losses>) -> Result<C
             let remnants = step.remnants.into_iter().map(decode_remnant);
             Command::Trace(remnants.collect::<Result<_, String>>()?)
         }
-        Step::ListUnfinished(_) => Command::List,
+        Step::ListUnfinished(_) => Command::ListUnfinished,
         Step::EndInPartition(_) | Step::Probe(_) => {
             return Err("the step is no command of a coordinator".to_owned());
         }

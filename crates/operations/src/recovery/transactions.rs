@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cluster::{Traces, ended_in, remnants_in, transactions_in};
+use highwater_cluster::{Traces, remnants_of, replay, transactions_in};
 use highwater_controller::{Feature, RecoverPartition};
 use highwater_coordinator::coordinator_of;
 use highwater_coordinator::transaction::{
@@ -12,6 +12,7 @@ use highwater_coordinator::transaction::{
 };
 use highwater_machines::{HostedCoordinator, HostedPartition};
 use highwater_net::access::{Caller, Permission, Resource};
+use highwater_partition::ReplayedTransactions;
 use highwater_proto::transaction::{Outcome, Producer};
 use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
 use highwater_storage::Offset;
@@ -57,8 +58,8 @@ impl Recovery {
         let mut kept = Vec::new();
         let is_here = |it: &&mut LeaderlessPartition| it.replica.is_some() || it.replaced.is_some();
         for partition in partitions.iter_mut().filter(is_here) {
-            let remnants = self.read_replica(caller, partition).await;
-            kept.push((partition, remnants));
+            let (remnants, replayed) = self.read_replica(caller, partition).await;
+            kept.push((partition, remnants, replayed));
         }
         if kept.is_empty() {
             return;
@@ -68,7 +69,7 @@ impl Recovery {
             tokio::join!(self.steps.trace(&all), self.steps.unfinished());
         let unowned = failures.is_empty().then_some(Fate::Forgotten);
         let (image, mut found) = (self.partitions.cluster.image(), found.into_iter());
-        for (partition, remnants) in kept {
+        for (partition, remnants, replayed) in kept {
             for (&(remnant, first_offset), traced) in remnants.iter().zip(&mut found) {
                 partition.transactions.push(InterruptedTransaction {
                     fate: traced.as_ref().map(fate).or(unowned),
@@ -83,12 +84,20 @@ impl Recovery {
             };
             let coordinators = image.coordinators().filter(|it| it.id == id.topic);
             let coordinators = coordinators.map(|it| it.partitions.len());
+            // Such a one is whole here, and waits only for other partitions.
+            let has_marker = |one: &Transaction| {
+                let ended_below = replayed
+                    .as_ref()
+                    .map(|it| it.ended_below(one.last_writer().id));
+                one.phase.is_ending() && ended_below > Some(one.number)
+            };
             let missing = listed.iter().filter(|(_, one)| {
                 has_part_in(one, id, coordinators)
                     && fate_as_listed(one) != Fate::Decided(Outcome::Abort)
                     && !remnants.iter().any(|it| one.is_going_to_end(&it.0))
+                    && !has_marker(one)
             });
-            for (owner, one) in self.without_marker(id, missing.collect()).await {
+            for (owner, one) in missing {
                 let missing = without_records(caller, owner.clone(), one, fate_as_listed(one));
                 partition.transactions.push(missing);
             }
@@ -96,38 +105,25 @@ impl Recovery {
         }
     }
 
-    /// Leaves out the transactions that the local replica has whole, and that wait only for others.
-    async fn without_marker<'a>(
-        &self,
-        partition: TopicIdPartition,
-        mut all: Vec<&'a (Owner, Transaction)>,
-    ) -> Vec<&'a (Owner, Transaction)> {
-        let here = self.transactional(partition.topic, partition.index);
-        if let Some(here) = here.filter(|_| all.iter().any(|(_, one)| one.phase.is_ending())) {
-            let producers = all.iter().map(|(_, one)| one.last_writer().id).collect();
-            let mut ended = ended_in(&here, producers).await.into_iter().flatten();
-            all.retain(|(_, one)| ended.next().is_none_or(|below| below <= one.number));
-        }
-        all
-    }
-
     /// Adds the transactions that the local replica coordinates, and returns what others have left
-    /// in it, with the offset of their first record.
+    /// in it, with the offset of their first record. The second part is `None` for a coordinator.
     async fn read_replica(
         &self,
         caller: &Caller,
         partition: &mut LeaderlessPartition,
-    ) -> Vec<(Remnant, Option<Offset>)> {
+    ) -> (Vec<(Remnant, Option<Offset>)>, Option<ReplayedTransactions>) {
         if let Some(here) = self.transactional(partition.topic_id, partition.index) {
-            let open = remnants_in(&here, true).await.into_iter().flatten();
-            return Vec::from_iter(open.map(|(open, remnant)| (remnant, Some(open.first_offset))));
+            let replayed = replay(&here, true).await;
+            let open = replayed.iter().flat_map(|it| remnants_of(here.id(), it));
+            let open = open.map(|(open, remnant)| (remnant, Some(open.first_offset)));
+            return (open.collect(), replayed);
         }
         let hosted = self.partitions.hosted.load();
         let coordinator = hosted.coordinator(partition.index);
         let Some(coordinator) =
             coordinator.filter(|it| it.partition.topic.id == partition.topic_id)
         else {
-            return Vec::new();
+            return (Vec::new(), None);
         };
         let with_tail = transactions_in(coordinator).await;
         let found = with_tail.as_ref().unwrap_or(&coordinator.view.transactions);
@@ -138,7 +134,7 @@ impl Recovery {
         });
         partition.transactions = own.collect();
         let staged = staged_by_others(found, &partition.transactions).into_iter();
-        staged.map(|remnant| (remnant, None)).collect()
+        (staged.map(|remnant| (remnant, None)).collect(), None)
     }
 
     /// Whether transactions may be open in the replica to keep. A stopped one cannot tell, nor can
@@ -150,8 +146,8 @@ impl Recovery {
         if here.reader.id().0 != recover.survivor.0 {
             return true;
         }
-        let open = remnants_in(&here, true).await;
-        open.is_some_and(|open| !open.is_empty())
+        let replayed = replay(&here, true).await;
+        replayed.is_some_and(|it| !it.open().is_empty())
     }
 
     /// Commits the orphans of a recovered partition at once: their coordinators forget the outcome
@@ -311,6 +307,22 @@ mod tests {
         assert_eq!(fate(&traced), Fate::Decided(Outcome::Abort));
         traced.is_given_up = true;
         assert_eq!(fate(&traced), Fate::Forgotten);
+    }
+
+    #[test]
+    fn a_listed_transaction_has_the_fate_of_its_phase() {
+        for (phase, fate) in [
+            (Phase::Ongoing, Fate::Open),
+            (Phase::Staging, Fate::Committing),
+            (
+                Phase::Prepare(Outcome::Commit),
+                Fate::Decided(Outcome::Commit),
+            ),
+        ] {
+            let mut transaction = Transaction::default();
+            transaction.phase = phase;
+            assert_eq!(fate_as_listed(&transaction), fate);
+        }
     }
 
     #[test]
