@@ -163,6 +163,8 @@ pub struct PartitionName<'a> {
 pub struct HostedTopic {
     pub id: TopicId,
     pub name: String,
+    /// Whether it is the topic of the coordinators.
+    pub is_internal: bool,
 }
 
 /// All partitions on this broker. The node replaces the map when replicas start or stop; readers

@@ -22,6 +22,7 @@ impl Reconciler {
             let name = Arc::new(HostedTopic {
                 id: topic.id,
                 name: topic.name.clone(),
+                is_internal: topic.is_internal(),
             });
             let count = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
             if !topic.is_internal() {

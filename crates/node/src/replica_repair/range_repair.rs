@@ -107,7 +107,6 @@ impl RangeRepairs {
 
     fn tell(&self, damaged: &[&Arc<HostedPartition>], known: &BTreeMap<LogId, Progress>) {
         let repair_command = self.replicas.health.repair_command();
-        let hosted = self.replicas.hosted.load();
         let (mut findings, mut count) = (BTreeMap::new(), 0);
         for here in damaged {
             let ranges = here.reader.damaged_ranges();
@@ -115,7 +114,7 @@ impl RangeRepairs {
             if let Some((range, progress)) = ranges.first().zip(known.get(&here.reader.id())) {
                 let found = RangeFinding {
                     topic: &here.topic.name,
-                    is_internal: hosted.get(here.topic.id, here.index).is_none(),
+                    is_internal: here.topic.is_internal,
                     partition: here.index,
                     log: here.reader.id(),
                     range,
