@@ -18,6 +18,8 @@ pub struct ClusterDescription {
     pub controller: Option<u32>,
     /// Ids of the brokers that vote in the controller. Older brokers leave it empty.
     pub controller_voters: Vec<u32>,
+    /// Number of its topics, including those that this user may not describe.
+    pub topic_count: u32,
     /// Version of the broker that answered.
     pub version: String,
     /// Feature level of the cluster, which decides what brokers of different versions use.
@@ -187,6 +189,12 @@ impl ClusterDescription {
     pub fn can_downgrade(&self) -> bool {
         self.feature_level == FIRST_FEATURE_LEVEL
     }
+
+    /// The finding that the broker which answered takes no records, because its disk is full.
+    #[must_use]
+    pub fn full_disk(&self) -> Option<&Finding> {
+        (self.findings.iter()).find(|it| it.is(FindingReason::DiskFull))
+    }
 }
 
 impl Admin {
@@ -233,6 +241,7 @@ impl From<v1::DescribeClusterResponse> for ClusterDescription {
             ..finding.into()
         });
         Self {
+            topic_count: cluster.topic_count,
             brokers: cluster.brokers.into_iter().map(Into::into).collect(),
             controller: cluster.controller_broker_id,
             controller_voters: cluster.controller_voter_broker_ids,

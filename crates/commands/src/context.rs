@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
-use highwater_client::{Admin, Client, ClientBuilder, Error, FindingReason, Reason, Topology};
+use highwater_client::{Admin, Client, ClientBuilder, Error, Reason, Topology};
 use highwater_formats::Format;
 use highwater_terminal::{Progress, visible};
 use serde::Serialize;
@@ -155,10 +155,7 @@ impl CommandContext {
     /// Says so if the broker takes no records because its disk is full.
     pub async fn note_full_disk(&self, admin: &Admin) {
         if let Ok(Ok(cluster)) = timeout(PATIENCE, admin.cluster()).await
-            && let Some(full) = cluster
-                .findings
-                .iter()
-                .find(|found| found.is(FindingReason::DiskFull))
+            && let Some(full) = cluster.full_disk()
         {
             self.note(&format!("warning: {}", full.message));
         }

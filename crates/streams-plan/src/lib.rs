@@ -27,6 +27,11 @@ pub mod topics {
         format!("{app}-plan")
     }
 
+    /// The app that a name of [`plan`] stands for.
+    pub fn parse_plan(name: &str) -> Option<&str> {
+        name.strip_suffix("-plan")
+    }
+
     /// Late events that the program does not handle. Created when first needed.
     pub fn late(app: &str) -> String {
         format!("{app}-late")
@@ -411,8 +416,8 @@ pub struct TaskStatus {
     pub reported_at_ms: i64,
     /// The watermark in milliseconds since 1970, if there is one yet.
     pub watermark_ms: Option<i64>,
-    /// Input records that are not processed yet. During a restore it is as of its start, and 0
-    /// until that is known.
+    /// Input records that are not processed yet. It is 0 until a task that starts has looked
+    /// them up.
     pub lag: u64,
     /// While the task restores its state, the records of the state log that are left.
     pub restore_records_left: Option<u64>,

@@ -307,6 +307,22 @@ def test_the_apps_whose_state_offsets_or_results_go_back_are_named(tmp_path: Pat
         )
 
 
+def test_an_operator_hears_that_apps_may_be_hidden(tmp_path: Path) -> None:
+    (tmp_path / "password").write_text("secret")
+    with Highwater(tmp_path, 2, SETTINGS, seeds=1) as cluster:
+        cluster.cli("topic create t a-plan -r 1 -c owner=a")
+        cluster.cli("cluster move t 0 --to 2 --wait")
+        cluster.cli(f"user create ada --new-password-file {tmp_path}/password")
+        cluster.cli("grant ada describe cluster")
+        cluster.cli("grant ada describe,describe-configs topic t")
+        cluster.stop(2)
+        cluster.stop(1)
+        cluster.configure(1, {"auth.methods": "scram"})
+        cluster.start(1)
+        login = f"--user ada --password-file {tmp_path}/password"
+        told(cluster, f"cluster recover t --dry-run {login}", "whose topics you may not describe")
+
+
 def test_a_decommissioning_names_a_move_that_has_no_leader(tmp_path: Path) -> None:
     with Highwater(tmp_path, 5, SETTINGS, seeds=1) as cluster:
         cluster.cli("topic create t -r 3")
@@ -344,15 +360,34 @@ def test_a_queue_that_began_among_the_lost_records_skips_no_new_job(tmp_path: Pa
         cluster.stop(2)
         cluster.cli("produce t", "lost\nlost\n")
         work = partial(cluster.cli, "consume t --queue q -e")
+        refill = "cluster move t 0 --to 2,3,4 --wait"
         assert work() == ""
-        # Its coordinator is away until the new jobs are there.
+        # Its coordinator is away until the new jobs are there, and the recovery is over.
         cluster.stop(5)
         lose_disks(cluster, tmp_path, 3, 4)
         cluster.start(2)
         cluster.cli("cluster recover t --yes")
         cluster.cli("produce t", "a\nb\nc\n")
+        wait_for("its replicas", lambda: cluster.attempt(refill).returncode == 0)
         cluster.start(5)
         assert len(wait_for("the jobs", work).splitlines()) == 3
+
+
+def test_a_queue_that_began_within_a_kept_batch_begins_there_again(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 5, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
+        cluster.cli("topic create t -r 3")
+        cluster.cli("cluster move t 0 --to 3,4,2 --wait")
+        cluster.cli("group seek any --to start --topics t")
+        cluster.cli("cluster move __consumer_groups 0 --to 5,1,3 --wait")
+        cluster.cli("produce t", "a\nb\nc\n")
+        wait_for("the jobs on broker 2", lambda: is_stored(tmp_path / "data-2", b"\x02c\x00"))
+        cluster.stop(2)
+        cluster.cli("group seek q --queue --to 1 --topics t")
+        lose_disks(cluster, tmp_path, 3, 4)
+        cluster.start(2)
+        cluster.cli("cluster recover t --yes")
+        work = partial(cluster.cli, "consume t --queue q -e")
+        assert len(wait_for("the jobs", work).splitlines()) == 2
 
 
 def test_explain_names_the_transaction_that_readers_wait_for(tmp_path: Path) -> None:

@@ -25,7 +25,7 @@ pub(super) async fn run(context: &CommandContext) -> Result<(), Failure> {
     let client = context.connect(WHAT).await?;
     let mut apps = Vec::new();
     for topic in client.admin().topics().await.map_err(failure)? {
-        let Some(name) = topic.name.strip_suffix(&topics::plan("")) else {
+        let Some(name) = topics::parse_plan(&topic.name) else {
             continue;
         };
         let found = StoredApp::find(context, &client, name).await;

@@ -27,6 +27,7 @@ mod warnings;
 use clap::Subcommand;
 use highwater_streams_plan::topics;
 
+pub(super) use self::stored::or_no_group;
 use crate::context::CommandContext;
 use crate::failure::Failure;
 

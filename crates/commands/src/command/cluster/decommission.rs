@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use highwater_client::question::{describe_brokers, stuck};
-use highwater_client::{
-    Admin, BrokerDescription, BrokerState, FindingReason, OngoingMove, Reassignment,
-};
+use highwater_client::question::describe_brokers;
+use highwater_client::{Admin, BrokerDescription, BrokerState, OngoingMove, Reassignment};
 use highwater_terminal::{Progress, counted};
 use tokio::time::Instant;
 
 use super::moves::{Planned, note_rack_risks, planned_table, summary};
-use super::survey::elections;
+use super::survey::stuck_partitions;
 use crate::confirm::Consent;
 use crate::context::{CommandContext, tell};
 use crate::explain::explain;
@@ -96,16 +94,10 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 
 /// Warns of the broker's partitions that get no leader, whether they are being moved or not.
 async fn leaderless(admin: &Admin, broker: u32) -> Option<String> {
-    let mut elections = elections(admin).await;
-    elections.retain(|_, election| election.replicas.contains(&broker));
-    let stuck = stuck(&elections);
-    let (place, why) = stuck.first()?;
+    let stuck = stuck_partitions(admin, |_, election| election.replicas.contains(&broker)).await?;
     Some(format!(
-        "warning: keep the data directory of broker {broker}. It has replicas of {} without a \
-         leader, which cannot move, such as {}-{}: {why}",
-        counted(stuck.len() as u64, "partition"),
-        place.topic,
-        place.partition
+        "warning: keep the data directory of broker {broker}. It cannot move its replicas of \
+         {stuck}"
     ))
 }
 
@@ -118,8 +110,11 @@ async fn standstill(
 ) -> Option<String> {
     let mut troubled = BTreeMap::new();
     for report in describe_brokers(admin, brokers).await.unwrap_or_default() {
-        let mut findings = report.status.iter().flat_map(|it| &it.cluster.findings);
-        if findings.any(|it| it.is(FindingReason::DiskFull)) {
+        if report
+            .status
+            .iter()
+            .any(|it| it.cluster.full_disk().is_some())
+        {
             troubled.insert(report.broker.id, "has a full disk");
         }
     }

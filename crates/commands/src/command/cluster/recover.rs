@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use highwater_client::election::Outlook;
-use highwater_client::question::stuck;
 use highwater_client::{
     Admin, GROUPS_TOPIC, Moves, OfflinePartition, Reason, RemainingReplica, SilentBroker,
 };
@@ -24,7 +23,7 @@ use self::groups::{older_offsets, skipped_records, undone};
 use self::row::Row;
 use self::survivors::Survivors;
 use self::transactions::{interrupted, unlisted};
-use super::survey::elections;
+use super::survey::stuck_partitions;
 use crate::confirm::Consent;
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -159,22 +158,14 @@ async fn stuck_otherwise(
     topics: &[String],
     lost: &[OfflinePartition],
 ) -> Option<String> {
-    let mut elections = elections(admin).await;
     let lost: BTreeSet<_> = lost.iter().map(|it| (&*it.topic, it.partition)).collect();
-    elections.retain(|place, election| {
+    let stuck = stuck_partitions(admin, |place, election| {
         let is_meant = topics.is_empty() || topics.iter().any(|topic| **topic == *place.topic);
         // Brokers that do not reach each other list each other as lost.
         let is_listed = lost.contains(&(&*place.topic, place.partition));
         is_meant && (!is_listed || election.outlook() == Outlook::Overdue)
     });
-    let stuck = stuck(&elections);
-    let (place, why) = stuck.first()?;
-    Some(format!(
-        "a recovery is no help now for {} without a leader, such as {}-{}: {why}",
-        counted(stuck.len() as u64, "partition"),
-        place.topic,
-        place.partition
-    ))
+    Some(format!("a recovery is no help now for {}", stuck.await?))
 }
 
 /// Puts partitions back on their brokers if they lost only the replicas that a move had added.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use highwater_client::{Admin, FindingReason, PlannedMove};
+use highwater_client::{Admin, PlannedMove};
 use highwater_terminal::human_bytes;
 
 use crate::context::CommandContext;
@@ -37,7 +37,7 @@ pub(crate) async fn note_full_disks(
     let statuses = join_all(takers.map(|broker| admin.broker_status(broker))).await;
     for status in statuses.into_iter().flatten() {
         let coming = coming.get(&status.id).copied().unwrap_or(0);
-        let is_full = (status.cluster.findings.iter()).any(|it| it.is(FindingReason::DiskFull));
+        let is_full = status.cluster.full_disk().is_some();
         if is_full || fills(coming, status.log_bytes, status.free_bytes) {
             context.note(&format!(
                 "warning: broker {} gets {} of topic \"{}\" and has {} free: a full disk takes no \

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use highwater_client::election::Election;
 use highwater_client::{Admin, ClusterHealth, FindingReason, TopicPartition, question};
+use highwater_terminal::counted;
 
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -32,4 +33,21 @@ pub(super) fn note_silent(context: &CommandContext, cluster: &ClusterHealth) {
 pub(super) async fn elections(admin: &Admin) -> BTreeMap<TopicPartition, Election> {
     let topology = admin.topology(&[]).await.unwrap_or_default();
     question::elections(admin, &topology.brokers).await
+}
+
+/// Counts those of them that are meant and get none, and explains the first.
+pub(super) async fn stuck_partitions(
+    admin: &Admin,
+    is_meant: impl Fn(&TopicPartition, &Election) -> bool,
+) -> Option<String> {
+    let mut elections = elections(admin).await;
+    elections.retain(|place, election| is_meant(place, election));
+    let stuck = question::stuck(&elections);
+    let (place, why) = stuck.first()?;
+    Some(format!(
+        "{} without a leader, such as {}-{}: {why}",
+        counted(stuck.len() as u64, "partition"),
+        place.topic,
+        place.partition
+    ))
 }

@@ -9,15 +9,18 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt, stream};
-use highwater_client::{Admin, OfflinePartition, Reason};
+use highwater_client::{Admin, OfflinePartition};
 use highwater_streams_plan::topics;
 use tokio::time::timeout;
 
 use super::groups::{AT_ONCE, PATIENCE};
 use super::{is_coordinator, some_of};
+use crate::command::app::or_no_group;
 
 /// How long a coordinator that has a leader gets to answer.
 const COORDINATOR_PATIENCE: Duration = Duration::from_secs(3);
+const HIDDEN: &str =
+    "any streams app that uses these partitions and whose topics you may not describe";
 const REMEDY: &str = "\
     Their state, offsets and outputs do not go back together. Stop each before the recovery, and \
     afterwards do one of these, but no `group seek`:
@@ -33,6 +36,8 @@ pub(super) struct Apps {
     owners: BTreeMap<String, Option<String>>,
     /// Whether the topics could be listed, and each plan's owner is known.
     has_all_plans: bool,
+    /// Whether there are topics that this user may not describe.
+    has_hidden_topics: bool,
     /// The apps that no kept coordinator knows, and for which no other answers.
     unplaced: BTreeSet<String>,
 }
@@ -48,12 +53,13 @@ impl Apps {
     }
 
     async fn look_up(&mut self, admin: &Admin, lost: &[OfflinePartition]) {
-        let Ok(all) = admin.topics().await else {
+        let Ok((cluster, all)) = futures::try_join!(admin.cluster(), admin.topics()) else {
             return;
         };
+        self.has_hidden_topics = all.len() < cluster.topic_count as usize;
         let cut = lost.iter().filter(|it| !it.is_lossless);
         let cut = BTreeSet::from_iter(cut.map(|it| it.topic.as_str()));
-        let is_plan = |name: &str| name.ends_with(&topics::plan(""));
+        let is_plan = |name: &str| topics::parse_plan(name).is_some();
         let is_needed = |name: &&String| {
             let output = topics::parse_watermarks(name).map(|(_, output)| output);
             is_plan(name)
@@ -84,18 +90,15 @@ impl Apps {
             .names()
             .filter(|app| !known.contains(app))
             .map(async |app| {
-                match timeout(COORDINATOR_PATIENCE, admin.committed_offsets(app)).await {
-                    Ok(Ok(_)) => None,
-                    Ok(Err(error)) if error.reason() == Reason::GroupIdNotFound => None,
-                    _ => Some(app.to_owned()),
-                }
+                let answer = timeout(COORDINATOR_PATIENCE, admin.committed_offsets(app)).await;
+                let is_placed = answer.is_ok_and(|it| or_no_group(it).is_ok());
+                (!is_placed).then(|| app.to_owned())
             });
         join_all(asked).await.into_iter().flatten().collect()
     }
 
     fn names(&self) -> impl Iterator<Item = &str> {
-        let plan = topics::plan("");
-        let named = (self.owners.keys()).filter_map(move |it| it.strip_suffix(&plan));
+        let named = self.owners.keys().filter_map(|it| topics::parse_plan(it));
         named.filter(|name| self.is_app(name))
     }
 
@@ -141,9 +144,15 @@ impl Apps {
         let which = match hit.collect::<Option<Vec<_>>>() {
             Some(hit) => {
                 let hit = BTreeSet::from_iter(hit.into_iter().flatten());
-                hit.first()?;
                 let names = Vec::from_iter(hit.into_iter().map(str::to_owned));
-                format!("these streams apps: {}", some_of(&names, names.len(), ", "))
+                let named = format!("these streams apps: {}", some_of(&names, names.len(), ", "));
+                let hides = self.has_hidden_topics && lost.iter().any(|it| !it.is_lossless);
+                match (names.is_empty(), hides) {
+                    (true, false) => return None,
+                    (true, true) => HIDDEN.to_owned(),
+                    (false, false) => named,
+                    (false, true) => format!("{named}, and for {HIDDEN}"),
+                }
             }
             None => "any streams app that keeps its state, offsets or results there".to_owned(),
         };
