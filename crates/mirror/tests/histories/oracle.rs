@@ -91,7 +91,7 @@ impl Oracle {
     }
 
     /// After such a copy, where both sides have had the same records: no group reads one again.
-    pub(crate) fn check_groups(source: &Site, target: &Site) -> Verdict {
+    pub(crate) fn check_groups(&self, source: &Site, target: &Site) -> Verdict {
         let (originals, copies) = (source.logs(), target.logs());
         for (group, commits) in &source.data.borrow().groups {
             for (name, commit) in commits {
@@ -104,7 +104,11 @@ impl Oracle {
                 // A group that was raised to the start has read only up to where it was before.
                 let raised_from = commit.metadata.rsplit_once(" from ");
                 let read = raised_from.map_or(commit.offset, |(_, it)| it.parse().unwrap());
+                // That is only an upper bound once the checkpoints of deleted copies are trimmed.
+                let all_read = self.read.get(&(group.clone(), name.partition));
+                let mut ahead = to.records().into_iter().filter(|it| it.0 >= copy.offset);
                 if values(Some(from)) == values(Some(to))
+                    && ahead.any(|it| all_read.is_some_and(|all| all.contains(&it.1)))
                     && commit.offset >= from.start
                     && before(to, copy.offset.max(to.start)) < before(from, read)
                 {

@@ -226,7 +226,7 @@ impl<'a> World<'a> {
             }
             // Repeating a finish copies no groups.
             if !import.finish {
-                Oracle::check_groups(source, target)?;
+                stage.oracle.borrow().check_groups(source, target)?;
             }
         }
         Ok(errors)
