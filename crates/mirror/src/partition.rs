@@ -164,7 +164,8 @@ impl<'a> PartitionCopy<'a> {
     /// Copies up to the source's current end or, when following, until an error.
     pub(crate) async fn run(&self) -> Result<()> {
         let Context { retry, options, .. } = &*self.context;
-        let (mut position, source) = retry.run(async || self.resume().await).await?;
+        let resume = async || self.resume().await.map_err(look_again);
+        let (mut position, source) = retry.run(resume).await?;
         if source.stable_end < source.end && !options.follow {
             self.context.note(format!(
                 "{}: an open transaction holds back the records from offset {} on; run the \
@@ -190,9 +191,12 @@ impl<'a> PartitionCopy<'a> {
             let before = position.next;
             // After a failed attempt, only the target knows what was stored.
             let mut known = Some(position);
-            let attempt = async || match known.take() {
-                Some(position) => self.copy_next(position).await,
-                None => self.copy_next(self.resume().await?.0).await,
+            let attempt = async || {
+                let position = match known.take() {
+                    Some(position) => position,
+                    None => resume().await?.0,
+                };
+                self.copy_next(position).await.map_err(look_again)
             };
             position = retry.run(attempt).await?;
             if trims && before.target < source.start {
@@ -269,8 +273,10 @@ impl<'a> PartitionCopy<'a> {
             self.check_unchanged(&position).await?;
         } else if position.reached_at.elapsed() >= self.context.options.interval {
             self.check_target_reaches(next.target).await?;
-            self.store_passed(&mut position).await?;
             position.reached_at = Instant::now();
+        }
+        if next_source == next.source && batches.is_empty() {
+            self.store_passed(&mut position).await?;
         }
         let mut checked_at = Instant::now();
         for batch in batches {
@@ -374,7 +380,7 @@ impl<'a> PartitionCopy<'a> {
             Ok(offset) if offset == first.target => Ok(()),
             Ok(_) => Err(foreign_records()),
             Err(error) if matches!(error.kind, ErrorKind::Permanent | ErrorKind::TooLarge) => {
-                let (first, last) = (first.source, batch.end.source - 1);
+                let (first, last) = (checkpoint.skipped.owed_from(first), batch.end.source - 1);
                 let problem = format!("the target refuses offsets {first} to {last}: {error}");
                 Err(Error::new(error.kind, problem).remedy(
                     "change the topic config, broker setting or right that refuses them in the \
@@ -435,5 +441,13 @@ impl<'a> PartitionCopy<'a> {
     fn conflict(&self, problem: &str) -> Error {
         self.has_diverged.set(true);
         conflict(&self.target.topic, problem)
+    }
+}
+
+/// Retention or another run may trim a log between the look at its bounds and a read.
+fn look_again(error: Error) -> Error {
+    match error.kind {
+        ErrorKind::OffsetOutOfRange => Error::transient(error.message),
+        _ => error,
     }
 }

@@ -14,6 +14,8 @@ use crate::skipped::Skipped;
 use crate::topic::conflict;
 use crate::{Error, ErrorKind, Partition, Producer, Result, Topic};
 
+pub(crate) const LOST_ORIGINALS: &str = "the target has lost records that the source has from it";
+
 /// How often the direction of a topic's copy has changed. Partition 0 tells it: it begins each
 /// round before the others, which join it as soon as they can.
 #[derive(Clone, Copy, Default)]
@@ -64,9 +66,16 @@ impl Round {
 pub(crate) struct Fork {
     pub(crate) at: Anchor,
     pub(crate) round: u32,
+    /// Where a gap ends that was copied into the source behind the last record.
+    gap_end: Option<u64>,
 }
 
 impl Fork {
+    pub(crate) fn new(at: Anchor, round: u32) -> Self {
+        let gap_end = None;
+        Self { at, round, gap_end }
+    }
+
     /// The checkpoint at `offset` that begins the round, at the `end` of the `target`.
     pub(crate) async fn opening(
         self,
@@ -122,7 +131,13 @@ impl Fork {
                 source: start,
                 target: end,
             }),
-            skipped: Skipped::default(),
+            skipped: Skipped {
+                deleted: None,
+                passed: (self.gap_end).map(|source| Anchor {
+                    source,
+                    target: end,
+                }),
+            },
         })
     }
 }
@@ -229,6 +244,16 @@ impl Origin {
         }
     }
 
+    /// Whether a copy at `next` would pass over copies whose originals the target has lost.
+    pub(crate) fn lacks_originals(&self, next: Anchor) -> bool {
+        next.source < self.start() && next.target < self.last.map.first().source
+    }
+
+    /// Whether it names no topic, so that only its records suggest where it came from.
+    pub(crate) fn is_guessed(&self) -> bool {
+        self.last.source_topic.0.is_nil()
+    }
+
     /// Whether a batch of the source is a copy. One that crossed with the first records of the
     /// source's own producers lies among them.
     pub(crate) fn has_copied(&self, batch: &[u8]) -> bool {
@@ -276,15 +301,17 @@ impl Origin {
             return Err(conflict(&target.topic, problem));
         }
         if end < left_at || matches!(likeness.await?, Likeness::Differs(_)) {
-            let problem = "the target has lost records that the source has from it";
-            return Err(conflict(&target.topic, problem));
+            return Err(conflict(&target.topic, LOST_ORIGINALS));
         }
+        let passed = self.last.skipped.passed;
+        let passed = passed.filter(|it| self.last.keeps_offsets && it.target == self.start());
         Ok(Fork {
             at: Anchor {
                 source: self.start(),
                 target: left_at,
             },
             round: round.max(self.last.round.saturating_add(1)),
+            gap_end: passed.map(|it| it.source),
         })
     }
 

@@ -7,7 +7,7 @@ use super::{PartitionCopy, Position};
 use crate::checkpoint::Checkpoint;
 use crate::offset_map::Anchor;
 use crate::topic::{foreign_records, open_transaction};
-use crate::way_back::{Fork, Origin, finished, lost_copies};
+use crate::way_back::{Fork, LOST_ORIGINALS, Origin, finished, lost_copies};
 use crate::{Bounds, Error, Result};
 
 /// What the checkpoints say at the beginning of an attempt.
@@ -29,7 +29,7 @@ impl PartitionCopy<'_> {
             checkpoint,
             next_checkpoint_offset,
             target,
-            origin,
+            mut origin,
             was_finished,
         } = self.open().await?;
         let is_asked = self.context.options.keep_offsets;
@@ -54,11 +54,16 @@ impl PartitionCopy<'_> {
         if next_source > source.end {
             self.check_source_reaches(next_source).await?;
         }
+        let next = Anchor {
+            source: next_source,
+            target: target.end,
+        };
+        let refuted = origin.take_if(|it| it.lacks_originals(next));
+        if refuted.is_some_and(|it| !it.is_guessed()) {
+            return Err(self.conflict(LOST_ORIGINALS));
+        }
         let mut position = Position {
-            next: Anchor {
-                source: next_source,
-                target: target.end,
-            },
+            next,
             is_contested: checkpoint.is_some(),
             verified_at: asked_at,
             source_epoch: None,
@@ -193,7 +198,7 @@ impl PartitionCopy<'_> {
             // Each side has added this partition by itself.
             let is_apart = round > 0 && self.has_origins && last.is_none();
             let at = Anchor::same(0);
-            return Ok((is_apart && target.start < target.end).then_some(Fork { at, round }));
+            return Ok((is_apart && target.start < target.end).then_some(Fork::new(at, round)));
         };
         if !origin.is_after(last)? {
             let behind =
@@ -209,7 +214,7 @@ impl PartitionCopy<'_> {
                 }
                 self.verify(last, at.target).await?;
                 self.check_source_reaches(at.source).await?;
-                return Ok(Some(Fork { at, round }));
+                return Ok(Some(Fork::new(at, round)));
             }
         }
         let sides = [&self.source, &self.target];

@@ -111,3 +111,34 @@ async fn a_failover_tells_what_a_run_has_found_deleted_at_the_end() {
     // A batch that arrives late is still mapped to its own offsets.
     assert_eq!(ending.source_offset, 30);
 }
+
+#[tokio::test]
+async fn a_copied_marker_is_no_loss_on_the_way_back() {
+    let pair = Pair::new();
+    copy(&pair.source, &pair.target, keeping(true)).await;
+    pair.ending(None).await;
+    pair.target.log(TOPIC).put(END, END);
+    pair.target.log(TOPIC).start = END;
+    let said = copy(&pair.target, &pair.source, options()).await;
+    assert!(!said.contains("deleted offsets"), "{said}");
+    assert_eq!(pair.source.log(TOPIC).values().last(), Some(&END));
+}
+
+#[tokio::test]
+async fn a_trim_of_the_target_at_any_moment_ends_no_run() {
+    for turns in 0..100 {
+        let pair = Pair::new();
+        pair.expire(END);
+        pair.source.groups.take();
+        copy(&pair.source, &pair.target, keeping(true)).await;
+        // Another run has written the gap, and is about to trim it.
+        pair.target.log(TOPIC).start = 0;
+        let trim = async {
+            for _ in 0..turns {
+                tokio::task::yield_now().await;
+            }
+            pair.target.log(TOPIC).start = END;
+        };
+        assert_eq!(tokio::join!(pair.run(), trim).0, "", "after {turns} turns");
+    }
+}

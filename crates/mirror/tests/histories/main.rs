@@ -18,7 +18,7 @@ use world::{Stage, World};
 
 /// Rare histories that are run beside the first 300. A change to [`step::history`] gives them other
 /// meanings.
-const RARE_SEEDS: [u64; 7] = [774, 902, 1208, 1334, 1406, 7448, 11_849];
+const RARE_SEEDS: [u64; 10] = [774, 902, 1208, 1334, 1406, 2647, 5881, 7448, 11_347, 11_849];
 
 /// A broken promise, and how it came about.
 struct Breach {
