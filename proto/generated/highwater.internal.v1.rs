@@ -3365,6 +3365,16 @@ pub mod queue_control {
         TimestampMs(i64),
     }
 }
+/// What a partition has confirmed of a queue, for the case that its log goes back.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmedQueue {
+    /// The generation of its first opening or last reset. A log that is older gets the queue anew.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    /// The term in which its start was last confirmed. The records of later terms are new.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+}
 /// A control in a partition's log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueControlled {
@@ -3520,9 +3530,9 @@ pub struct KeptQueue {
     /// Whether the partition has confirmed it.
     #[prost(bool, tag = "5")]
     pub is_confirmed: bool,
-    /// The term in which the partition has last confirmed the control's offset; 0: it has not.
-    #[prost(uint64, tag = "6")]
-    pub confirmed_term: u64,
+    /// Absent until the partition has confirmed the queue's first opening or its last reset.
+    #[prost(message, optional, tag = "6")]
+    pub confirmed: ::core::option::Option<ConfirmedQueue>,
 }
 /// A producer id with its epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6272,10 +6282,9 @@ pub struct ControlQueueRequest {
     /// What.
     #[prost(message, optional, tag = "2")]
     pub control: ::core::option::Option<QueueControl>,
-    /// The term in which the partition has confirmed the control's offset; 0: it has not. If the log
-    /// has lost the queue, it begins no later than at the first record of a later term.
-    #[prost(uint64, tag = "3")]
-    pub confirmed_term: u64,
+    /// What the partition has confirmed, if the control opens a queue again.
+    #[prost(message, optional, tag = "3")]
+    pub confirmed: ::core::option::Option<ConfirmedQueue>,
 }
 /// The control is applied.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

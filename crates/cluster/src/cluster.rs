@@ -10,6 +10,7 @@ mod member_owners;
 mod partitions;
 mod producer_ids;
 mod queue_leaders;
+mod queue_starts;
 mod ranges;
 mod redundancy;
 mod relay;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use highwater_proto::queue::Control;
 use highwater_proto::{ApiError, TopicIdPartition};
-use highwater_storage::Term;
 use tokio::sync::watch;
+
+use crate::share::Confirmed;
 
 /// Only groups with a pending control have an entry.
 type ByGroup = BTreeMap<Arc<str>, BTreeMap<TopicIdPartition, PendingControl>>;
@@ -19,9 +20,8 @@ pub struct PendingControl {
     pub partition: TopicIdPartition,
     /// The control.
     pub control: Control,
-    /// If it opens a queue again: the term in which the partition has confirmed its offset. In a
-    /// log that has gone back, the records of later terms are new, whatever their offsets.
-    pub confirmed_term: Option<Term>,
+    /// Set if it opens a queue again.
+    pub confirmed: Option<Confirmed>,
     /// Why this broker's last attempt to deliver it has failed.
     pub failure: Option<ApiError>,
 }
@@ -174,7 +174,7 @@ mod tests {
         PendingControl {
             partition,
             control,
-            confirmed_term: None,
+            confirmed: None,
             failure: None,
         }
     }

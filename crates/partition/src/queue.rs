@@ -121,7 +121,7 @@ impl Queues {
     }
 
     /// The generation of the last control of a group; 0 if none is remembered.
-    pub(crate) fn generation(&self, group: &str) -> u64 {
+    pub fn generation(&self, group: &str) -> u64 {
         let dropped = || self.dropped.get(group).map(|it| it.generation);
         let open = self.get(group).map(|queue| queue.generation);
         open.or_else(dropped).unwrap_or(0)

@@ -118,7 +118,7 @@ fn control_seeds() -> Vec<Vec<u8>> {
             ..QueueTarget::default()
         };
         let request = ControlQueueRequest {
-            confirmed_term: 0,
+            confirmed: None,
             target: Some(target),
             control: Some((&control).into()),
         };

@@ -373,21 +373,22 @@ def test_a_queue_that_began_among_the_lost_records_skips_no_new_job(tmp_path: Pa
         assert len(wait_for("the jobs", work).splitlines()) == 3
 
 
-def test_a_queue_that_began_within_a_kept_batch_begins_there_again(tmp_path: Path) -> None:
+def test_a_lost_seek_into_a_kept_batch_is_repeated(tmp_path: Path) -> None:
     with Highwater(tmp_path, 5, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
         cluster.cli("topic create t -r 3")
         cluster.cli("cluster move t 0 --to 3,4,2 --wait")
         cluster.cli("group seek any --to start --topics t")
         cluster.cli("cluster move __consumer_groups 0 --to 5,1,3 --wait")
-        cluster.cli("produce t", "a\nb\nc\n")
-        wait_for("the jobs on broker 2", lambda: is_stored(tmp_path / "data-2", b"\x02c\x00"))
+        cluster.cli("group seek q --queue --to start --topics t")
+        cluster.cli("produce t --compression none", "a\nb\nlast\n")
+        wait_for("the jobs on broker 2", lambda: is_stored(tmp_path / "data-2", b"last"))
         cluster.stop(2)
         cluster.cli("group seek q --queue --to 1 --topics t")
         lose_disks(cluster, tmp_path, 3, 4)
         cluster.start(2)
         cluster.cli("cluster recover t --yes")
-        work = partial(cluster.cli, "consume t --queue q -e")
-        assert len(wait_for("the jobs", work).splitlines()) == 2
+        work = partial(cluster.cli, "consume t --queue q -e -f %v,")
+        assert wait_for("the jobs", work) == "b,last,"
 
 
 def test_explain_names_the_transaction_that_readers_wait_for(tmp_path: Path) -> None:

@@ -8,15 +8,13 @@ use highwater_consensus::machine::Refusal;
 use highwater_consensus::{Acks, Reply};
 use highwater_controller::wire::encode_cluster_id;
 use highwater_coordinator::PendingControl;
-use highwater_coordinator::share::Outcome;
+use highwater_coordinator::share::{Confirmed, Outcome};
 use highwater_machines::{self as replica, HostedPartition, PartitionName, unknown_topic_id};
 use highwater_net::ConnectionInfo;
-use highwater_partition::{
-    self as partition, FirstSequence, PartitionRole, PartitionShared, SearchError,
-};
+use highwater_partition::{self as partition, FirstSequence, PartitionRole, PartitionShared};
 use highwater_proto::batch;
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::queue::{Confirmation, Control, Start};
+use highwater_proto::queue::{Confirmation, Control};
 use highwater_proto::transaction::decode_partition;
 use highwater_proto::v1::{QueueObstacle, QueueState};
 use highwater_proto::{ApiError, Reason, TopicIdPartition};
@@ -28,6 +26,7 @@ use tonic::{Request, Response, Status};
 use wire::queue_leader_service_client::QueueLeaderServiceClient;
 use wire::queue_leader_service_server::QueueLeaderService;
 
+use super::queue_starts;
 use super::watermarks::check_sender;
 use super::{Partitions, high_watermark, unexpected};
 use crate::api_error;
@@ -38,11 +37,11 @@ use crate::trusted_clock::TrustedClock;
 pub const MAX_QUEUE_MESSAGE_BYTES: usize = MAX_BATCH_BYTES as usize + (1 << 20);
 /// The time that a leader gets to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+/// Memory of a control, for the mailbox.
+const CONTROL_BYTES: usize = 512;
 /// How often, and with which pause, a call looks for the leader.
 const ATTEMPTS: usize = 3;
 const SEARCH_PAUSE: Duration = Duration::from_millis(50);
-/// Memory of a control, for the mailbox.
-const CONTROL_BYTES: usize = 512;
 
 type Client = QueueLeaderServiceClient<CountedChannel>;
 
@@ -60,18 +59,19 @@ impl QueueLeaders {
     /// # Errors
     /// `UNKNOWN_TOPIC_ID`; `LIMIT_EXCEEDED` if the partition has too many queues; retriable ones.
     pub async fn control(&self, pending: &PendingControl) -> Result<Outcome, ApiError> {
-        let (target, control, term) = (pending.partition, &pending.control, pending.confirmed_term);
+        let (target, control, confirmed) = (pending.partition, &pending.control, pending.confirmed);
         let there = |mut client: Client, target| async move {
             let answer = client.control_queue(wire::ControlQueueRequest {
                 target,
                 control: Some(control.into()),
-                confirmed_term: term.map_or(0, |it| it.0),
+                confirmed: confirmed.map(Into::into),
             });
             let answer = answer.await?.into_inner();
             let (generation, start) = (answer.generation, answer.start_offset);
-            Ok((Confirmation { generation, start }, decode_term(answer.term)))
+            let term = (answer.term != 0).then_some(Term(answer.term));
+            Ok((Confirmation { generation, start }, term))
         };
-        let here = || self.control_here(target, control.clone(), term);
+        let here = || self.control_here(target, control.clone(), confirmed);
         let (confirmation, term) = self.at_leader(target, here, there).await?;
         Ok(Outcome::At(confirmation, term))
     }
@@ -172,15 +172,13 @@ impl QueueLeaders {
         &self,
         target: TopicIdPartition,
         mut control: Control,
-        confirmed_term: Option<Term>,
+        confirmed: Option<Confirmed>,
     ) -> Result<(Confirmation, Option<Term>), ApiError> {
         let here = self.led_here(target).await?;
         let PartitionRole::Serving { term } = here.shared.role() else {
             return Err(not_leader());
         };
-        if let Some(offset) = find_start(&here, term, &control, confirmed_term).await? {
-            control.action = control.action.starting(Start::Offset(offset.0));
-        }
+        control.action = queue_starts::resolve(&here, term, &control, confirmed).await?;
         let command = partition::Command::ControlQueue(control);
         let answer = here.execute(command, CONTROL_BYTES, Instant::now() + ANSWER_LIMIT);
         match answer.await.map_err(api_error::of_replica)? {
@@ -293,41 +291,6 @@ pub fn queue_state(
     Some(state)
 }
 
-/// Where the queue of a control begins, if only the log can tell.
-async fn find_start(
-    here: &HostedPartition,
-    term: Term,
-    control: &Control,
-    confirmed_term: Option<Term>,
-) -> Result<Option<Offset>, ApiError> {
-    let (log, held) = (Arc::clone(&here.log), here.log.committed());
-    let (first, end) = (held.start, held.end);
-    let is_missing = here.shared.queues().get(&control.group).is_none();
-    let finding = match (control.action.start(), confirmed_term) {
-        (Some(Start::Time(time_ms)), _) => spawn_blocking(move || {
-            let found = log.find_time(held, time_ms, MAX_QUEUE_MESSAGE_BYTES)?;
-            Ok(found.map_or(end, |(offset, _)| offset))
-        }),
-        // Only a log that has begun anew lacks the queue without being in a later term.
-        (_, Some(confirmed)) if is_missing && term <= confirmed => return Ok(Some(first)),
-        // The log has gone back, and new records may have got offsets before the queue's.
-        (Some(Start::Offset(start)), Some(confirmed)) if is_missing => {
-            let before = first..Offset(start).min(end).max(first);
-            spawn_blocking(move || {
-                log.end_of_term(before, confirmed)
-                    .map_err(SearchError::Read)
-            })
-        }
-        _ => return Ok(None),
-    };
-    let found = finding.await.map_err(|_| unexpected())?;
-    (found.map(Some)).map_err(|it| api_error::of_search(&it, here.is_damage_final()))
-}
-
-fn decode_term(term: u64) -> Option<Term> {
-    (term != 0).then_some(Term(term))
-}
-
 #[tonic::async_trait]
 impl QueueLeaderService for QueueLeaders {
     async fn control_queue(
@@ -337,8 +300,8 @@ impl QueueLeaderService for QueueLeaders {
         let target = self.checked(&request, request.get_ref().target.as_ref())?;
         let request = request.into_inner();
         let control = Control::decode(request.control).map_err(malformed)?;
-        let confirmed_term = decode_term(request.confirmed_term);
-        let (confirmation, term) = self.control_here(target, control, confirmed_term).await?;
+        let confirmed = request.confirmed.map(Into::into);
+        let (confirmation, term) = self.control_here(target, control, confirmed).await?;
         Ok(Response::new(wire::ControlQueueResponse {
             generation: confirmation.generation,
             start_offset: confirmation.start,

@@ -86,7 +86,7 @@ mod tests {
             action: Action::Open(Start::Latest),
             log: 0,
             is_confirmed: true,
-            confirmed_term: None,
+            confirmed: None,
         };
         let indexes = (0..partitions).map(PartitionIndex);
         let queues = indexes.map(|index| (TopicIdPartition { topic, index }, Some(queue)));

@@ -82,6 +82,16 @@ pub enum Outcome {
     NoRoom,
 }
 
+/// What a partition has confirmed of a queue, for the case that its log goes back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Confirmed {
+    /// The generation of the queue's first opening or last reset.
+    pub generation: u64,
+    /// The term in which its start was last confirmed. The records of later terms are new, whatever
+    /// their offsets.
+    pub term: Term,
+}
+
 /// The answer to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {

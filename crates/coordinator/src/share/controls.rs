@@ -6,7 +6,7 @@ use highwater_proto::queue::{Action, Start};
 use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
 use highwater_topic::OffsetReset;
 
-use super::command::{Outcome, Receipt};
+use super::command::{Confirmed, Outcome, Receipt};
 use super::group::{Change, Queue, QueuedTopic, ShareGroup, as_share};
 use crate::catalog::Catalog;
 use crate::error::Error;
@@ -211,10 +211,13 @@ impl<'a> ShareUpdate<'a> {
             }),
             (Outcome::At(..), Action::Drop) => None,
             // A log that lacks the queue gets it at the same offset, and not at a later end.
-            (Outcome::At(theirs, confirmed_term), action) => Some(Queue {
+            (Outcome::At(theirs, term), action) => Some(Queue {
                 action: action.starting(Start::Offset(theirs.start)),
                 is_confirmed: true,
-                confirmed_term,
+                confirmed: term.map(|term| Confirmed {
+                    generation: queue.confirmed.map_or(queue.generation, |it| it.generation),
+                    term,
+                }),
                 ..queue
             }),
             // With no queue to replace, it does what an open does, for which no join has to wait.
@@ -249,7 +252,7 @@ impl<'a> ShareUpdate<'a> {
         let queues = actions.into_iter().map(|(at, action)| {
             let mut queue = pending(generation, action, catalog.log_of(at));
             if let (Action::Open(_), Some(reopened)) = (action, self.group().queues.get(&at)) {
-                queue.confirmed_term = reopened.confirmed_term;
+                queue.confirmed = reopened.confirmed;
             }
             (at, Some(queue))
         });
@@ -274,7 +277,7 @@ fn pending(generation: u64, action: Action, log: u64) -> Queue {
         action,
         log,
         is_confirmed: false,
-        confirmed_term: None,
+        confirmed: None,
     }
 }
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use highwater_proto::queue::{Action, Control};
 use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
-use highwater_storage::Term;
 
+use super::Confirmed;
 use crate::PendingControl;
 use crate::group::{Group, Kind};
 
@@ -47,8 +47,8 @@ pub(crate) struct Queue {
     pub(crate) log: u64,
     /// Never true for a drop, whose confirmation removes the queue.
     pub(crate) is_confirmed: bool,
-    /// See [`PendingControl::confirmed_term`].
-    pub(crate) confirmed_term: Option<Term>,
+    /// Stays while the queue is opened again.
+    pub(crate) confirmed: Option<Confirmed>,
 }
 
 /// A change of a share group.
@@ -132,7 +132,7 @@ impl ShareGroup {
             PendingControl {
                 partition: *partition,
                 control,
-                confirmed_term: queue.confirmed_term,
+                confirmed: queue.confirmed,
                 failure: None,
             }
         });

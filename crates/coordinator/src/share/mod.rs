@@ -24,5 +24,5 @@ pub(crate) mod heartbeat;
 pub(crate) mod view;
 pub(crate) mod wire;
 
-pub use command::{Action, Answer, Heartbeat, Outcome, Receipt, Request, Standing};
+pub use command::{Action, Answer, Confirmed, Heartbeat, Outcome, Receipt, Request, Standing};
 pub use group::Member;

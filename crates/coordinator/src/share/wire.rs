@@ -8,6 +8,7 @@ use highwater_proto::queue::Control;
 use highwater_storage::Term;
 use wire::share_event::Change as WireChange;
 
+use super::Confirmed;
 use super::group::{Change, Member, Queue, QueuedTopic, ShareGroup};
 use crate::wire::{decode_topic, encode_topic, partition};
 
@@ -89,6 +90,20 @@ pub(crate) fn decode_group(events: Vec<wire::ShareEvent>) -> Result<ShareGroup, 
     Ok(group)
 }
 
+impl From<Confirmed> for wire::ConfirmedQueue {
+    fn from(Confirmed { generation, term }: Confirmed) -> Self {
+        let term = term.0;
+        Self { generation, term }
+    }
+}
+
+impl From<wire::ConfirmedQueue> for Confirmed {
+    fn from(wire::ConfirmedQueue { generation, term }: wire::ConfirmedQueue) -> Self {
+        let term = Term(term);
+        Self { generation, term }
+    }
+}
+
 fn encode_queue((at, queue): &(TopicIdPartition, Option<Queue>)) -> wire::KeptQueue {
     let control = queue.map(|queue| Control {
         group: Arc::default(),
@@ -102,7 +117,7 @@ fn encode_queue((at, queue): &(TopicIdPartition, Option<Queue>)) -> wire::KeptQu
         control: control.as_ref().map(wire::QueueControl::from),
         log: queue.map_or(0, |queue| queue.log),
         is_confirmed: queue.is_some_and(|queue| queue.is_confirmed),
-        confirmed_term: queue.and_then(|it| it.confirmed_term).map_or(0, |it| it.0),
+        confirmed: queue.and_then(|it| it.confirmed).map(Into::into),
     }
 }
 
@@ -117,7 +132,7 @@ fn decode_queue(kept: wire::KeptQueue) -> Result<(TopicIdPartition, Option<Queue
         action: control.action,
         log: kept.log,
         is_confirmed: kept.is_confirmed,
-        confirmed_term: Some(Term(kept.confirmed_term)).filter(|it| it.0 != 0),
+        confirmed: kept.confirmed.map(Into::into),
     };
     Ok((at, Some(queue)))
 }

@@ -208,10 +208,9 @@ impl ShareStage {
             self.coordinator.name(&[pending.partition]),
         );
         let native = if control.is_native { ", native" } else { "" };
-        let term = pending
-            .confirmed_term
-            .map(|it| format!(" of term {}", it.0));
-        let term = term.unwrap_or_default();
+        let term = pending.confirmed.map_or_else(String::new, |it| {
+            format!(" of term {} and generation {}", it.term.0, it.generation)
+        });
         format!(
             "{} in {partition}: {:?}{term}, generation {}{native}",
             control.group, control.action, control.generation

@@ -42,7 +42,8 @@ pub(super) fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
 pub(super) fn undone(lost: &[OfflinePartition]) -> Option<String> {
     lost.iter().any(is_cut).then(|| {
         "trims and the progress of queues go back with the records: if the kept replica was \
-         behind, trim again, and expect queues to deliver finished jobs again"
+         behind, trim again, and expect queues to deliver finished jobs again. A deleted queue \
+         may be back, and a new group of its name continues it: highwater group seek GROUP --queue"
             .to_owned()
     })
 }
