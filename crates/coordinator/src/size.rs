@@ -127,7 +127,7 @@ pub(super) fn of_share_part(group: &ShareGroup, change: &share::Change) -> usize
 
 /// A share group apart from its members and topics.
 fn of_queues(group: &ShareGroup) -> usize {
-    let queue = 4 * SMALL + TOPIC_ID + 3 * NUMBER;
+    let queue = 5 * SMALL + TOPIC_ID + 5 * NUMBER;
     7 * SMALL + NUMBER + group.queues.len() * queue
 }
 
