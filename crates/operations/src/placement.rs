@@ -308,6 +308,8 @@ impl Placement {
     ) -> Result<(), ApiError> {
         let role = here.shared.role();
         if !role.is_serving() {
+            // The client asks again, and an unused partition has no leader until one is needed.
+            here.elect_if_needed();
             let refusal = Refusal::NotLeader { leader: None };
             return Err(self
                 .partitions

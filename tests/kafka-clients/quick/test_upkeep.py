@@ -278,3 +278,10 @@ def test_a_hangup_reads_the_live_keys_again(tmp_path: Path) -> None:
         assert "partitions=2" in broker.output()
         shown = run(*highwater, "cluster", "config", "get", "topics.default_partitions")
         assert f"{config}:2" in shown
+
+
+def test_an_unused_partition_can_be_handed_to_its_only_replica(tmp_path: Path) -> None:
+    with Highwater(tmp_path, 3) as cluster:
+        cluster.cli("topic create t -p 3 -r 1")
+        for it in cluster.cli_json("topic describe t")[0]["partitions"]:
+            cluster.cli(f"cluster transfer-leader t {it['partition']} --to {it['leader']}")
