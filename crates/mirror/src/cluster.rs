@@ -126,7 +126,9 @@ impl dyn Cluster + '_ {
         let bounds = self.bounds(partition).await?;
         let mut from = offset.max(bounds.start).min(bounds.stable_end);
         let mut first = bounds.stable_end;
-        while let Some((header, batch)) = self.batch_from(partition, from).await? {
+        while let Some((header, batch)) =
+            (self.batch_from(partition, from).await).map_err(Error::or_look_again)?
+        {
             if let Some(record) = find_record_in(batch, from..u64::MAX)? {
                 first = record.offset.0;
                 break;

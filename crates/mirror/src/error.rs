@@ -54,6 +54,14 @@ impl Error {
         Self::new(ErrorKind::Permanent, message)
     }
 
+    /// Retention or another run may trim a log between the look at its bounds and a read.
+    pub(crate) fn or_look_again(self) -> Self {
+        match self.kind {
+            ErrorKind::OffsetOutOfRange => Self::transient(self.message),
+            _ => self,
+        }
+    }
+
     pub(crate) fn remedy(mut self, remedy: impl Into<String>) -> Self {
         self.remedy = Some(remedy.into());
         self

@@ -164,7 +164,7 @@ impl<'a> PartitionCopy<'a> {
     /// Copies up to the source's current end or, when following, until an error.
     pub(crate) async fn run(&self) -> Result<()> {
         let Context { retry, options, .. } = &*self.context;
-        let resume = async || self.resume().await.map_err(look_again);
+        let resume = async || self.resume().await.map_err(Error::or_look_again);
         let (mut position, source) = retry.run(resume).await?;
         if source.stable_end < source.end && !options.follow {
             self.context.note(format!(
@@ -196,7 +196,7 @@ impl<'a> PartitionCopy<'a> {
                     Some(position) => position,
                     None => resume().await?.0,
                 };
-                self.copy_next(position).await.map_err(look_again)
+                self.copy_next(position).await.map_err(Error::or_look_again)
             };
             position = retry.run(attempt).await?;
             if trims && before.target < source.start {
@@ -441,13 +441,5 @@ impl<'a> PartitionCopy<'a> {
     fn conflict(&self, problem: &str) -> Error {
         self.has_diverged.set(true);
         conflict(&self.target.topic, problem)
-    }
-}
-
-/// Retention or another run may trim a log between the look at its bounds and a read.
-fn look_again(error: Error) -> Error {
-    match error.kind {
-        ErrorKind::OffsetOutOfRange => Error::transient(error.message),
-        _ => error,
     }
 }

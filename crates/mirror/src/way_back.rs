@@ -300,8 +300,12 @@ impl Origin {
                            the target has lost records: it is unknown where the two have parted";
             return Err(conflict(&target.topic, problem));
         }
-        if end < left_at || matches!(likeness.await?, Likeness::Differs(_)) {
+        if end < left_at {
             return Err(conflict(&target.topic, LOST_ORIGINALS));
+        }
+        if let Likeness::Differs(_) = likeness.await? {
+            let problem = format!("{LOST_ORIGINALS}, or the source has lost checkpoints");
+            return Err(conflict(&target.topic, problem));
         }
         let passed = self.last.skipped.passed;
         let passed = passed.filter(|it| self.last.keeps_offsets && it.target == self.start());

@@ -133,12 +133,14 @@ async fn a_trim_of_the_target_at_any_moment_ends_no_run() {
         copy(&pair.source, &pair.target, keeping(true)).await;
         // Another run has written the gap, and is about to trim it.
         pair.target.log(TOPIC).start = 0;
+        pair.expire(END + 2);
         let trim = async {
             for _ in 0..turns {
                 tokio::task::yield_now().await;
             }
             pair.target.log(TOPIC).start = END;
         };
-        assert_eq!(tokio::join!(pair.run(), trim).0, "", "after {turns} turns");
+        let (said, ()) = tokio::join!(pair.run(), trim);
+        assert!(!said.contains("error"), "after {turns} turns: {said}");
     }
 }
