@@ -107,7 +107,7 @@ impl Catalog {
         topic.is_some_and(|topic| partition.index.0 < topic.partition_count())
     }
 
-    /// A number that changes whenever a partition's log may have gone back.
+    /// A number that changes whenever a partition's log, or a coordinator's, may have gone back.
     pub fn log_of(&self, partition: TopicIdPartition) -> u64 {
         let logs = self.logs.get(&partition.topic);
         let log = logs.and_then(|logs| logs.get(partition.index.0 as usize));

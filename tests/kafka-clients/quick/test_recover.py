@@ -1,7 +1,6 @@
 """What `cluster recover` keeps of replicas that are behind, or need a `repair`."""
 
 import re
-import shutil
 from contextlib import closing, nullcontext, suppress
 from functools import partial
 from pathlib import Path
@@ -22,29 +21,10 @@ from harness.damage import (
     zero_journal_from,
 )
 from harness.processes import TIMEOUT_S, Process, wait_for
+from harness.recovery import SETTINGS, lose_disks, told
 
-SETTINGS = {"cluster.balancing": "off", "cluster.controller_voters": 1}
 # A log gets its first segment only when it has 4 KiB.
 LONG = "first" * 1000
-
-
-def told(cluster: Highwater, command: str, pattern: str) -> str:
-    """Waits until `command` prints something that matches, and returns that."""
-
-    def find() -> re.Match[str] | None:
-        result = cluster.attempt(command)
-        return re.search(pattern, result.stdout + result.stderr)
-
-    return wait_for(f"{pattern} from {command}", find)[0]
-
-
-def lose_disks(cluster: Highwater, folder: Path, *brokers: int) -> None:
-    for broker in brokers:
-        cluster.kill(broker)
-        shutil.rmtree(folder / f"data-{broker}")
-    for broker in brokers:
-        told(cluster, f"cluster replace {broker}", "empty data directory")
-    cluster.start(*brokers)
 
 
 def test_a_replica_is_kept_although_its_rebuild_has_begun(tmp_path: Path) -> None:
@@ -348,47 +328,6 @@ def test_a_decommissioning_says_that_a_move_waits_for_a_full_disk(tmp_path: Path
         words = ("--brokers", cluster.grpc, "cluster", "decommission", "3", "--wait")
         with Process(tmp_path / "wait.log", binary("highwater"), *words) as waiting:
             wait_for("the cause", lambda: "Broker 2 has a full disk" in waiting.output())
-
-
-def test_a_queue_that_began_among_the_lost_records_skips_no_new_job(tmp_path: Path) -> None:
-    with Highwater(tmp_path, 5, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
-        cluster.cli("topic create t -r 3")
-        cluster.cli("cluster move t 0 --to 3,4,2 --wait")
-        cluster.cli("group alter q -c share.auto.offset.reset=latest")
-        cluster.cli("group seek any --to start --topics t")
-        cluster.cli("cluster move __consumer_groups 0 --to 5,1,3 --wait")
-        cluster.stop(2)
-        cluster.cli("produce t", "lost\nlost\n")
-        work = partial(cluster.cli, "consume t --queue q -e")
-        refill = "cluster move t 0 --to 2,3,4 --wait"
-        assert work() == ""
-        # Its coordinator is away until the new jobs are there, and the recovery is over.
-        cluster.stop(5)
-        lose_disks(cluster, tmp_path, 3, 4)
-        cluster.start(2)
-        cluster.cli("cluster recover t --yes")
-        cluster.cli("produce t", "a\nb\nc\n")
-        wait_for("its replicas", lambda: cluster.attempt(refill).returncode == 0)
-        cluster.start(5)
-        assert len(wait_for("the jobs", work).splitlines()) == 3
-
-
-def test_a_lost_seek_into_a_kept_batch_is_repeated(tmp_path: Path) -> None:
-    with Highwater(tmp_path, 5, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
-        cluster.cli("topic create t -r 3")
-        cluster.cli("cluster move t 0 --to 3,4,2 --wait")
-        cluster.cli("group seek any --to start --topics t")
-        cluster.cli("cluster move __consumer_groups 0 --to 5,1,3 --wait")
-        cluster.cli("group seek q --queue --to start --topics t")
-        cluster.cli("produce t --compression none", "a\nb\nlast\n")
-        wait_for("the jobs on broker 2", lambda: is_stored(tmp_path / "data-2", b"last"))
-        cluster.stop(2)
-        cluster.cli("group seek q --queue --to 1 --topics t")
-        lose_disks(cluster, tmp_path, 3, 4)
-        cluster.start(2)
-        cluster.cli("cluster recover t --yes")
-        work = partial(cluster.cli, "consume t --queue q -e -f %v,")
-        assert wait_for("the jobs", work) == "b,last,"
 
 
 def test_explain_names_the_transaction_that_readers_wait_for(tmp_path: Path) -> None:

@@ -83,8 +83,15 @@ fn catalog_of(image: &ClusterImage) -> Catalog {
     let owners = image
         .client_topics()
         .filter_map(|it| it.config.owner.clone());
+    // A recovered coordinator may have lost that it dropped a queue, so it opens all again.
+    let coordinators = image.coordinators().into_iter();
+    let losses = coordinators
+        .flat_map(|it| &it.partitions)
+        .filter_map(|it| it.last_loss);
+    let last_loss = losses.max().map_or(0, |group| group.0);
     let logs = image.client_topics().map(|topic| {
-        let logs = topic.partitions.iter().map(|it| log_of(image, topic, it));
+        let logs = topic.partitions.iter();
+        let logs = logs.map(|it| log_of(image, topic, it).wrapping_add(last_loss));
         (topic.id, logs.collect())
     });
     Catalog::new(image.version(), image.client_topics().map(topic))
