@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
 
+use crate::coordinator_of;
+
 /// What `highwater app dead --replay` appends to the name of an app for its own group.
 const REPLAY_SUFFIX: &str = "-dead-replay";
 
@@ -32,6 +34,8 @@ pub struct Catalog {
     owners: BTreeSet<String>,
     /// For each topic, the [log](Self::log_of) of each partition, in index order.
     logs: BTreeMap<TopicId, Vec<u64>>,
+    /// For each coordinator, the number of its last recovery that may have lost something, or 0.
+    coordinator_losses: Vec<u64>,
     /// Whether the feature level lets a group have members of two protocols.
     pub(super) allows_mixing: bool,
 }
@@ -50,6 +54,7 @@ impl Catalog {
             by_name,
             owners: BTreeSet::new(),
             logs: BTreeMap::new(),
+            coordinator_losses: Vec::new(),
             allows_mixing: false,
         }
     }
@@ -64,6 +69,15 @@ impl Catalog {
     #[must_use]
     pub fn with_logs(self, logs: BTreeMap<TopicId, Vec<u64>>) -> Self {
         Self { logs, ..self }
+    }
+
+    /// With the number of each coordinator's last loss, in index order.
+    #[must_use]
+    pub fn with_coordinator_losses(self, coordinator_losses: Vec<u64>) -> Self {
+        Self {
+            coordinator_losses,
+            ..self
+        }
     }
 
     /// With whether a group may have members of two protocols.
@@ -107,11 +121,14 @@ impl Catalog {
         topic.is_some_and(|topic| partition.index.0 < topic.partition_count())
     }
 
-    /// A number that changes whenever a partition's log, or a coordinator's, may have gone back.
-    pub fn log_of(&self, partition: TopicIdPartition) -> u64 {
+    /// A number that changes whenever a partition's log may have gone back, or that of a group's
+    /// coordinator, which may then have lost that it dropped the queue.
+    pub fn log_of(&self, group: &str, partition: TopicIdPartition) -> u64 {
         let logs = self.logs.get(&partition.topic);
         let log = logs.and_then(|logs| logs.get(partition.index.0 as usize));
-        log.copied().unwrap_or_default()
+        let coordinator = coordinator_of(group, self.coordinator_losses.len());
+        let loss = self.coordinator_losses.get(coordinator.0 as usize);
+        (log.into_iter().chain(loss)).fold(0, |sum, it| sum.wrapping_add(*it))
     }
 
     /// Whether a partition has a replica in this rack.

@@ -23,6 +23,10 @@ impl GroupUpdate {
         }
     }
 
+    pub(super) fn id(&self) -> &str {
+        &self.id
+    }
+
     pub(super) fn group(&self) -> &Group {
         &self.group
     }

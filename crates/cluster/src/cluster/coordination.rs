@@ -83,20 +83,14 @@ fn catalog_of(image: &ClusterImage) -> Catalog {
     let owners = image
         .client_topics()
         .filter_map(|it| it.config.owner.clone());
-    // A recovered coordinator may have lost that it dropped a queue, so it opens all again.
-    let coordinators = image.coordinators().into_iter();
-    let losses = coordinators
-        .flat_map(|it| &it.partitions)
-        .filter_map(|it| it.last_loss);
-    let last_loss = losses.max().map_or(0, |group| group.0);
     let logs = image.client_topics().map(|topic| {
-        let logs = topic.partitions.iter();
-        let logs = logs.map(|it| log_of(image, topic, it).wrapping_add(last_loss));
+        let logs = topic.partitions.iter().map(|it| log_of(image, topic, it));
         (topic.id, logs.collect())
     });
     Catalog::new(image.version(), image.client_topics().map(topic))
         .with_owners(owners.collect())
         .with_logs(logs.collect())
+        .with_coordinator_losses(coordinator_losses(image))
         .with_mixing(image.has_feature(highwater_controller::Feature::MixedGroups))
 }
 
@@ -117,8 +111,11 @@ fn losses_of(image: &ClusterImage) -> Losses {
             Some((TopicIdPartition { topic, index }, partition.last_loss?.0))
         })
     });
+    Losses::new(partitions.collect(), coordinator_losses(image))
+}
+
+fn coordinator_losses(image: &ClusterImage) -> Vec<u64> {
     let coordinators = image.coordinators().into_iter();
     let coordinators = coordinators.flat_map(|topic| &topic.partitions);
-    let coordinators = coordinators.map(|it| it.last_loss.map_or(0, |group| group.0));
-    Losses::new(partitions.collect(), coordinators.collect())
+    Vec::from_iter(coordinators.map(|it| it.last_loss.map_or(0, |group| group.0)))
 }

@@ -90,13 +90,14 @@ impl<'a> ShareUpdate<'a> {
         self.issue(actions, catalog);
     }
 
-    /// A log that has gone back may be from before its queue was opened.
+    /// A log that has gone back may be from before its queue was opened. A pending reset may have
+    /// been applied long ago, so it keeps its generation; the next join comes here again.
     fn on_replaced_logs(&self, catalog: &Catalog) -> Actions {
-        let queues = self.group().queues.iter();
-        let replaced = queues.filter(|(at, queue)| queue.log != catalog.log_of(**at));
-        let actions = replaced.map(|(at, queue)| match queue.action {
-            Action::Reset(start) if queue.is_confirmed => (*at, Action::Open(start)),
-            action => (*at, action),
+        let (id, queues) = (self.update.id(), self.group().queues.iter());
+        let replaced = queues.filter(|(at, queue)| queue.log != catalog.log_of(id, **at));
+        let actions = replaced.filter_map(|(at, queue)| match queue.action {
+            Action::Reset(start) => queue.is_confirmed.then_some((*at, Action::Open(start))),
+            action => Some((*at, action)),
         });
         actions.collect()
     }
@@ -250,7 +251,7 @@ impl<'a> ShareUpdate<'a> {
         }
         let generation = self.next_generation();
         let queues = actions.into_iter().map(|(at, action)| {
-            let mut queue = pending(generation, action, catalog.log_of(at));
+            let mut queue = pending(generation, action, catalog.log_of(self.update.id(), at));
             if let (Action::Open(_), Some(reopened)) = (action, self.group().queues.get(&at)) {
                 queue.confirmed = reopened.confirmed;
             }
