@@ -139,3 +139,29 @@ impl Catalog {
         racks.is_some_and(|racks| racks.contains(rack))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn a_coordinators_loss_replaces_the_logs_of_its_own_groups_only() {
+        let (topic, index) = (TopicId(Uuid::from_u128(1)), PartitionIndex(0));
+        let groups = ["a", "billing", "zz", "b", "c"];
+        let logs = |losses: [u64; 2]| {
+            let catalog = Catalog::default()
+                .with_logs(BTreeMap::from([(topic, vec![7])]))
+                .with_coordinator_losses(losses.to_vec());
+            groups.map(|group| catalog.log_of(group, TopicIdPartition { topic, index }))
+        };
+        let is_in_second = groups.map(|group| coordinator_of(group, 2).0 == 1);
+        assert!(is_in_second.contains(&true) && is_in_second.contains(&false));
+
+        assert_eq!(logs([0, 0]), [7; 5]);
+        assert_eq!(logs([0, 9]).map(|log| log != 7), is_in_second);
+        assert_eq!(logs([9, 0]).map(|log| log == 7), is_in_second);
+        assert_ne!(logs([0, 12]), logs([0, 9]));
+    }
+}

@@ -41,7 +41,7 @@ impl CoordinatorMachine {
                 grows = true;
             }
             Action::Drop(topics) => answer = Answer::Queues(share.drop_queues(topics)?),
-            Action::Report(receipts) => share.report(receipts),
+            Action::Report(receipts) => share.report(receipts, catalog, self.has_room()),
             Action::ListQueues => {
                 answer = Answer::Queues(share.group().queues.keys().copied().collect());
             }

@@ -59,12 +59,17 @@ impl CoordinatorMachine {
         self.propose(self.with_aborts(events, now.0), Response::Done)
     }
 
+    /// Whether queues may be added that no request has asked for.
+    pub(super) fn has_room(&self) -> bool {
+        self.bytes() < self.limits.max_bytes
+    }
+
     /// Updates a limited number of groups to match the current topics.
     pub(super) fn refresh(&self, catalog: &Catalog, now: Timestamp) -> Decision<Response> {
         let mut events = Vec::new();
         let mut changed = 0;
         let mut resolver = subscription::Resolver::new(catalog);
-        let has_room = self.bytes() < self.limits.max_bytes;
+        let has_room = self.has_room();
         for (id, group) in self.groups() {
             if group.catalog_version >= catalog.version() {
                 continue;

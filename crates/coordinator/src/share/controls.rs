@@ -91,15 +91,20 @@ impl<'a> ShareUpdate<'a> {
     }
 
     /// A log that has gone back may be from before its queue was opened. A pending reset may have
-    /// been applied long ago, so it keeps its generation; the next join comes here again.
+    /// been applied long ago, so it keeps its generation until it is answered.
     fn on_replaced_logs(&self, catalog: &Catalog) -> Actions {
-        let (id, queues) = (self.update.id(), self.group().queues.iter());
-        let replaced = queues.filter(|(at, queue)| queue.log != catalog.log_of(id, **at));
+        let queues = self.group().queues.iter();
+        let replaced = queues.filter(|(at, queue)| self.is_replaced(**at, queue, catalog));
         let actions = replaced.filter_map(|(at, queue)| match queue.action {
             Action::Reset(start) => queue.is_confirmed.then_some((*at, Action::Open(start))),
             action => Some((*at, action)),
         });
         actions.collect()
+    }
+
+    /// Whether the partition's log or the coordinator's may have gone back after a queue's control.
+    fn is_replaced(&self, at: TopicIdPartition, queue: &Queue, catalog: &Catalog) -> bool {
+        queue.log != catalog.log_of(self.update.id(), at)
     }
 
     /// The partitions that were added to topics whose queues the group keeps.
@@ -182,15 +187,17 @@ impl<'a> ShareUpdate<'a> {
     }
 
     /// Takes the answers to controls that are still pending, and ignores all others.
-    pub(crate) fn report(&mut self, receipts: &[Receipt]) {
-        let mut changed = BTreeMap::new();
+    pub(crate) fn report(&mut self, receipts: &[Receipt], catalog: &Catalog, has_room: bool) {
+        let (mut changed, mut has_replaced) = (BTreeMap::new(), false);
         for receipt in receipts {
             let queue = self.group().queues.get(&receipt.partition).copied();
             let is_awaited = |it: &Queue| !it.is_confirmed && it.generation == receipt.generation;
             if let Some(before) = queue.filter(is_awaited) {
-                let after = self.answered(before, receipt.outcome);
+                let is_replaced = self.is_replaced(receipt.partition, &before, catalog);
+                let after = self.answered(before, receipt.outcome, is_replaced);
                 if after != Some(before) {
                     changed.insert(receipt.partition, after);
+                    has_replaced |= is_replaced;
                 }
             }
         }
@@ -201,15 +208,26 @@ impl<'a> ShareUpdate<'a> {
                 self.record(Change::TopicRemoved(topic));
             }
         }
+        // The answer may be from the log before.
+        if has_replaced && catalog.version() >= self.catalog_version {
+            self.follow(catalog, has_room);
+        }
     }
 
     /// What an outcome makes of a queue; `None`: it is gone.
-    fn answered(&self, queue: Queue, outcome: Outcome) -> Option<Queue> {
+    fn answered(&self, queue: Queue, outcome: Outcome, is_replaced: bool) -> Option<Queue> {
         match (outcome, queue.action) {
-            (Outcome::At(theirs, _), _) if theirs.generation > queue.generation => Some(Queue {
-                generation: (self.next_generation()).max(theirs.generation.saturating_add(1)),
-                ..queue
-            }),
+            (Outcome::At(theirs, _), action) if theirs.generation > queue.generation => {
+                Some(Queue {
+                    generation: (self.next_generation()).max(theirs.generation.saturating_add(1)),
+                    action: match action {
+                        // The coordinator has lost the controls that followed, so this one is past.
+                        Action::Reset(start) if is_replaced => Action::Open(start),
+                        _ => action,
+                    },
+                    ..queue
+                })
+            }
             (Outcome::At(..), Action::Drop) => None,
             // A log that lacks the queue gets it at the same offset, and not at a later end.
             (Outcome::At(theirs, term), action) => Some(Queue {
