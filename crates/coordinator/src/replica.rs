@@ -454,7 +454,7 @@ impl Machine for CoordinatorReplica {
     }
 
     fn events_after_recovery(&self) -> Vec<Bytes> {
-        self.machine.retire_producers()
+        self.machine.entries_after_loss()
     }
 
     fn check(&self) -> Result<(), String> {

@@ -35,7 +35,7 @@ const SHORT_PAUSE: Duration = Duration::from_millis(25);
 const LONG_PAUSE: Duration = Duration::from_secs(2);
 /// The pause after a partition had no room. It gets some only when another group drops its queue.
 const NO_ROOM_PAUSE: Duration = Duration::from_secs(10);
-/// Answers that are reported together, which keeps a log entry below 100 KiB.
+/// Answers that are reported together, and take less than 100 KiB of a log entry.
 const RECEIPTS_AT_ONCE: usize = 1_024;
 /// How long a coordinator may take to commit them.
 const REPORT_LIMIT: Duration = Duration::from_secs(10);

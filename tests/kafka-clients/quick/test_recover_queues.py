@@ -1,11 +1,12 @@
 """What becomes of queues when their partition or their coordinator is recovered."""
 
+import json
 from functools import partial
 from pathlib import Path
 
 from harness.brokers import Highwater
 from harness.damage import is_stored
-from harness.processes import wait_for
+from harness.processes import INSTALLED, attempt, require, wait_for
 from harness.recovery import SETTINGS, lose_disks
 
 
@@ -64,5 +65,36 @@ def test_a_queue_whose_deletion_the_coordinator_has_lost_is_opened_again(tmp_pat
         cluster.start(2)
         cluster.cli("cluster recover --yes")
         cluster.cli("produce t", "a\n")
+        work = partial(cluster.attempt, "consume t --queue q -e -f %v")
+        wait_for("the job", lambda: work().stdout == "a")
+
+
+def test_a_recovered_coordinator_gives_up_a_seek_that_it_knows_as_begun(tmp_path: Path) -> None:
+    require("go")
+    with Highwater(tmp_path, 5, {**SETTINGS, "groups.coordinators": 1}, seeds=1) as cluster:
+        cluster.cli("topic create t -r 1")
+        cluster.cli("cluster move t 0 --to 5 --wait")
+        cluster.cli("topic create other -r 1")
+        cluster.cli("cluster move other 0 --to 1 --wait")
+        cluster.cli("produce t", "a\n")
+        cluster.cli("group seek q --queue --to start --topics t")
+        cluster.cli("cluster move __consumer_groups 0 --to 3,4,2 --wait")
+        cluster.stop(5)
+        # The command would first ask the partition for its offsets.
+        request = {"group_id": "q", "queues": [{"partition": {"topic": "t"}, "offset": 1}]}
+        call = [INSTALLED / "grpcurl", "-plaintext", "-max-time", 3, "-d", json.dumps(request)]
+
+        def is_accepted(broker: int) -> bool:
+            reset = [cluster.address("client", broker), "highwater.v1.QueuesService/Reset"]
+            return "is accepted" in attempt(*call, *reset).stderr
+
+        wait_for("the seek", lambda: any(map(is_accepted, (3, 4, 2))))
+        cluster.cli("group seek marker --to start --topics other")
+        wait_for("the seek on broker 2", lambda: is_stored(tmp_path / "data-2", b"marker"))
+        cluster.stop(2)
+        lose_disks(cluster, tmp_path, 3, 4)
+        cluster.start(2)
+        cluster.cli("cluster recover __consumer_groups --yes")
+        cluster.start(5)
         work = partial(cluster.attempt, "consume t --queue q -e -f %v")
         wait_for("the job", lambda: work().stdout == "a")

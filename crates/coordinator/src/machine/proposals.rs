@@ -118,8 +118,15 @@ impl CoordinatorMachine {
         self.proposals = proposals;
     }
 
+    /// What must follow the applied entries in a log that may have lost its end.
+    pub(crate) fn entries_after_loss(&self) -> Vec<Bytes> {
+        let mut entries = self.retire_producers();
+        entries.extend(self.give_up_resets());
+        entries
+    }
+
     /// The state after `entries`, for a log that may have lost those that followed them: open
-    /// transactions are aborted, and their producers fenced.
+    /// transactions are aborted, their producers fenced, and pending resets of queues given up.
     ///
     /// # Errors
     /// [`InvalidEntry`] if an entry cannot be applied.
@@ -130,7 +137,7 @@ impl CoordinatorMachine {
         for entry in entries {
             self.apply(&entry)?;
         }
-        for data in self.retire_producers() {
+        for data in self.entries_after_loss() {
             self.apply(&CommittedEntry {
                 index: RaftIndex(0),
                 term: Term(0),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use highwater_consensus::machine::Timestamp;
 
 use super::{CoordinatorMachine, Decided};
@@ -19,6 +20,17 @@ impl CoordinatorMachine {
     pub(crate) fn applied_controls(&self, id: &Arc<str>) -> Vec<PendingControl> {
         let group = self.applied.get(id).and_then(|it| as_share(&it.group));
         group.map_or_else(Vec::new, |group| group.controls(id))
+    }
+
+    /// The entries that [give up](ShareUpdate::give_up_resets) the pending resets, one for each
+    /// group that has some.
+    pub(super) fn give_up_resets(&self) -> impl Iterator<Item = Bytes> {
+        let groups = self.groups().filter(|(_, group)| as_share(group).is_some());
+        groups.filter_map(|(id, group)| {
+            let mut update = GroupUpdate::new(id, Some(group));
+            ShareUpdate::new(&mut update, 0).give_up_resets();
+            (update.has_events()).then(|| crate::wire::encode(&update.into_events()))
+        })
     }
 
     pub(super) fn share_request(&self, request: &Request, now: Timestamp) -> Decided {

@@ -80,7 +80,7 @@ impl CoordinatorMachine {
     }
 
     /// The entries that [retire](Transaction::retire) every owner's producer id, one for each.
-    pub(crate) fn retire_producers(&self) -> Vec<Bytes> {
+    pub(super) fn retire_producers(&self) -> Vec<Bytes> {
         let retire = |(owner, transaction): (_, &Arc<Transaction>)| {
             let mut retired = Transaction::clone(transaction);
             retired.retire();

@@ -78,15 +78,13 @@ impl<'a> ShareUpdate<'a> {
             self.record(Change::TopicRemoved(deleted));
         }
         let mut actions = self.on_replaced_logs(catalog);
-        if has_room {
-            // All their records came after the group had asked for the topic.
-            let mut new = self.added(catalog);
-            new.extend(self.unopened(catalog));
-            actions.extend(
-                new.into_iter()
-                    .map(|at| (at, Action::Open(Start::EARLIEST))),
-            );
+        if !has_room {
+            // The topics stay as they were seen, so that their new partitions remain new.
+            return self.set_pending(actions, catalog);
         }
+        // All their records came after the group had asked for the topic.
+        let new = (self.added(catalog).into_iter()).chain(self.unopened(catalog));
+        actions.extend(new.map(|at| (at, Action::Open(Start::EARLIEST))));
         self.issue(actions, catalog);
     }
 
@@ -158,6 +156,21 @@ impl<'a> ShareUpdate<'a> {
         Ok(())
     }
 
+    /// Lets the pending resets only open their queues. In a log that has lost its end they may be
+    /// long past, and would then skip new records or repeat finished ones.
+    pub(crate) fn give_up_resets(&mut self) {
+        let group = self.group();
+        let opened = group.pending.iter().filter_map(|at| {
+            let queue = group.queues[at];
+            let Action::Reset(start) = queue.action else {
+                return None;
+            };
+            let action = Action::Open(start);
+            Some((*at, Some(Queue { action, ..queue })))
+        });
+        self.set_queues(opened.collect());
+    }
+
     /// Drops the queues in these topics, and returns their partitions.
     pub(crate) fn drop_queues(
         &mut self,
@@ -193,11 +206,10 @@ impl<'a> ShareUpdate<'a> {
             let queue = self.group().queues.get(&receipt.partition).copied();
             let is_awaited = |it: &Queue| !it.is_confirmed && it.generation == receipt.generation;
             if let Some(before) = queue.filter(is_awaited) {
-                let is_replaced = self.is_replaced(receipt.partition, &before, catalog);
-                let after = self.answered(before, receipt.outcome, is_replaced);
+                let after = self.answered(before, receipt.outcome);
                 if after != Some(before) {
                     changed.insert(receipt.partition, after);
-                    has_replaced |= is_replaced;
+                    has_replaced |= self.is_replaced(receipt.partition, &before, catalog);
                 }
             }
         }
@@ -215,19 +227,12 @@ impl<'a> ShareUpdate<'a> {
     }
 
     /// What an outcome makes of a queue; `None`: it is gone.
-    fn answered(&self, queue: Queue, outcome: Outcome, is_replaced: bool) -> Option<Queue> {
+    fn answered(&self, queue: Queue, outcome: Outcome) -> Option<Queue> {
         match (outcome, queue.action) {
-            (Outcome::At(theirs, _), action) if theirs.generation > queue.generation => {
-                Some(Queue {
-                    generation: (self.next_generation()).max(theirs.generation.saturating_add(1)),
-                    action: match action {
-                        // The coordinator has lost the controls that followed, so this one is past.
-                        Action::Reset(start) if is_replaced => Action::Open(start),
-                        _ => action,
-                    },
-                    ..queue
-                })
-            }
+            (Outcome::At(theirs, _), _) if theirs.generation > queue.generation => Some(Queue {
+                generation: (self.next_generation()).max(theirs.generation.saturating_add(1)),
+                ..queue
+            }),
             (Outcome::At(..), Action::Drop) => None,
             // A log that lacks the queue gets it at the same offset, and not at a later end.
             (Outcome::At(theirs, term), action) => Some(Queue {
@@ -267,6 +272,10 @@ impl<'a> ShareUpdate<'a> {
                 self.record(Change::TopicSet(id, seen));
             }
         }
+        self.set_pending(actions, catalog);
+    }
+
+    fn set_pending(&mut self, actions: Actions, catalog: &Catalog) {
         let generation = self.next_generation();
         let queues = actions.into_iter().map(|(at, action)| {
             let mut queue = pending(generation, action, catalog.log_of(self.update.id(), at));

@@ -15,8 +15,8 @@ use super::stage::Coordinator;
 use crate::share::{Action, Answer, Heartbeat, Member, Outcome, Receipt, Request, Standing};
 use crate::transaction::{self, OffsetsToStage};
 use crate::{
-    Command, Commit, CommitItem, Epoch, HeartbeatKind, KafkaCommit, PendingControl, Response,
-    classic,
+    Command, Commit, CommitItem, Epoch, HeartbeatKind, KafkaCommit, Limits, PendingControl,
+    Response, classic,
 };
 
 type Line<'a> = script::Command<'a>;
@@ -39,6 +39,9 @@ impl script::Stage for ShareStage {
                 Ok(controls.iter().map(|it| self.show_control(it)).collect())
             }
             "restore" => {
+                let is_full = line.arguments.contains(&"full");
+                let max_bytes = Limits::default().max_bytes;
+                self.coordinator.limits.max_bytes = if is_full { 0 } else { max_bytes };
                 self.coordinator.restore_point();
                 Ok(Vec::new())
             }

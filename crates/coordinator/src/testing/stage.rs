@@ -44,7 +44,7 @@ pub(crate) struct Coordinator {
     /// The Raft group of every partition.
     partition_log: u64,
     clients: BTreeMap<(String, String), Client>,
-    limits: Limits,
+    pub(super) limits: Limits,
 }
 
 impl Default for Coordinator {
