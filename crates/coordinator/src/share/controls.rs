@@ -162,11 +162,10 @@ impl<'a> ShareUpdate<'a> {
         let group = self.group();
         let opened = group.pending.iter().filter_map(|at| {
             let queue = group.queues[at];
-            let Action::Reset(start) = queue.action else {
-                return None;
-            };
-            let action = Action::Open(start);
-            Some((*at, Some(Queue { action, ..queue })))
+            // New records may have got offsets before the reset's.
+            let action = Action::Open(Start::EARLIEST);
+            let is_reset = matches!(queue.action, Action::Reset(_));
+            is_reset.then_some((*at, Some(Queue { action, ..queue })))
         });
         self.set_queues(opened.collect());
     }
