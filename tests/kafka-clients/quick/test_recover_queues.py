@@ -7,7 +7,7 @@ from pathlib import Path
 from harness.brokers import Highwater
 from harness.damage import is_stored
 from harness.processes import INSTALLED, attempt, require, wait_for
-from harness.recovery import SETTINGS, lose_disks
+from harness.recovery import SETTINGS, lose_disks, told
 
 
 def test_a_queue_that_began_among_the_lost_records_skips_no_new_job(tmp_path: Path) -> None:
@@ -86,7 +86,7 @@ def test_a_recovered_coordinator_gives_up_a_seek_that_it_knows_as_begun(tmp_path
 
         def is_accepted(broker: int) -> bool:
             reset = [cluster.address("client", broker), "highwater.v1.QueuesService/Reset"]
-            return "is accepted" in attempt(*call, *reset).stderr
+            return "seek again" in attempt(*call, *reset).stderr
 
         wait_for("the seek", lambda: any(map(is_accepted, (3, 4, 2))))
         cluster.cli("group seek marker --to start --topics other")
@@ -94,7 +94,7 @@ def test_a_recovered_coordinator_gives_up_a_seek_that_it_knows_as_begun(tmp_path
         cluster.stop(2)
         lose_disks(cluster, tmp_path, 3, 4)
         cluster.start(2)
-        cluster.cli("cluster recover __consumer_groups --yes")
+        told(cluster, "cluster recover __consumer_groups --yes", "before you add partitions")
         cluster.start(5)
         work = partial(cluster.attempt, "consume t --queue q -e -f %v")
         wait_for("the job", lambda: work().stdout == "a")

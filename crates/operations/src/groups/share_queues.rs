@@ -160,8 +160,7 @@ impl Groups {
         };
         audited(audits, self.ask_share_group(&place, &group, reset)).await?;
         let is_awaited = |it: &PendingControl| starts.contains_key(&it.partition);
-        self.await_change(caller, &place, &group, is_awaited)
-            .await?;
+        (self.await_change(caller, &place, &group, is_awaited).await).map_err(advise_seek)?;
         Ok(results)
     }
 
@@ -268,6 +267,15 @@ impl Groups {
             Err(ApiError::new(Reason::RequestTimedOut, message))
         })
     }
+}
+
+/// A reset that goes on may meet a log in which its offset is another record's, or be given up.
+fn advise_seek(mut error: ApiError) -> ApiError {
+    if error.reason == Reason::RequestTimedOut {
+        error.message += ". If you recover the partition or the group's coordinator, seek again \
+                          afterwards: a recovery reuses the offsets of lost records";
+    }
+    error
 }
 
 /// Fails a native request for its first refused item: its response has no place for that.

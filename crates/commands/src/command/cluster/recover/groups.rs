@@ -21,7 +21,9 @@ pub(super) fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
     let count: usize = lossy().map(|lost| lost.group_count as usize).sum();
     let mut groups = Vec::from_iter(lossy().flat_map(|lost| lost.groups.clone()));
     groups.sort_unstable();
-    let gone = "Groups that the kept replicas do not know yet are lost, and start like new ones";
+    let gone = "Groups that the kept replicas do not know yet are lost, and start like new \
+                ones. So does a share group in a topic that they do not know it to read: with \
+                share.auto.offset.reset=latest, start its workers before you add partitions";
     Some(match count {
         _ if lossy().any(is_unread) => {
             format!("any consumer group may lose its latest commits and read records again. {gone}")
