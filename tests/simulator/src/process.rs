@@ -71,6 +71,8 @@ pub(super) struct Process {
     pub(super) wants_ticks: bool,
     /// Whether a turn is planned.
     pub(super) is_turn_planned: bool,
+    /// Whether the retry of a failed sync is planned.
+    pub(super) is_retry_planned: bool,
     /// Whether a step of a checkpoint is planned.
     pub(super) is_checkpoint_planned: bool,
     /// What it knows of the time, in runs with retention.
@@ -164,6 +166,7 @@ impl Process {
             checkpoints: Checkpoints::default(),
             wants_ticks: true,
             is_turn_planned: false,
+            is_retry_planned: false,
             is_checkpoint_planned: false,
             timekeeping: None,
             began_empty: false,

@@ -84,12 +84,28 @@ impl World {
             }
             Err(error) if error.is_retriable() => {
                 self.note(format_args!("{id} cannot sync yet: {error}"));
-                let life = self.nodes[id.0].life;
-                self.schedule.after(RETRY, Event::BeginSync(id, life));
+                self.plan_retry(id);
                 Ok(())
             }
             Err(error) => self.directory_failed(id, &error.to_string()),
         }
+    }
+
+    /// As on a broker's journal thread, one retry waits however many syncs have failed.
+    fn plan_retry(&mut self, id: NodeId) {
+        let node = &mut self.nodes[id.0];
+        if let Some(process) = &mut node.process
+            && !std::mem::replace(&mut process.is_retry_planned, true)
+        {
+            self.schedule.after(RETRY, Event::RetrySync(id, node.life));
+        }
+    }
+
+    pub(super) fn retry_sync(&mut self, id: NodeId) -> Checked {
+        if let Some(process) = &mut self.nodes[id.0].process {
+            process.is_retry_planned = false;
+        }
+        self.begin_sync(id)
     }
 
     fn directory_failed(&mut self, id: NodeId, reason: &str) -> Checked {

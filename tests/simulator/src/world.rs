@@ -46,6 +46,7 @@ pub(super) enum Event {
     Tick(NodeId, u64),
     Deliver(NodeId, Origin, Box<PeerMessage>),
     BeginSync(NodeId, u64),
+    RetrySync(NodeId, u64),
     EndSync(NodeId, u64),
     Heartbeat(NodeId, u64, u64),
     Checkpoint(NodeId, u64),
@@ -197,6 +198,7 @@ impl World {
             Event::Turn(node, life)
             | Event::Tick(node, life)
             | Event::BeginSync(node, life)
+            | Event::RetrySync(node, life)
             | Event::EndSync(node, life)
             | Event::Heartbeat(node, life, _)
             | Event::Checkpoint(node, life)
@@ -355,6 +357,7 @@ impl World {
                 Ok(())
             }
             Event::BeginSync(..) => self.begin_sync(id),
+            Event::RetrySync(..) => self.retry_sync(id),
             Event::EndSync(..) => self.end_sync(id),
             Event::Heartbeat(_, _, syncs) => self.heartbeat(id, syncs),
             Event::Checkpoint(..) => self.step_checkpoint(id),

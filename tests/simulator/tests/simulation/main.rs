@@ -12,7 +12,7 @@ use std::ops::Range;
 use highwater_simulator::{self as sim, Counter, Counts, Options};
 
 /// Seeds that were red once.
-const KEPT: [u64; 5] = [532, 682, 1069, 1559, 3757];
+const KEPT: [u64; 6] = [532, 682, 1069, 1559, 3757, 12_911];
 /// The same, without transactions and compaction.
 const KEPT_PLAIN: [u64; 3] = [1307, 1491, 1637];
 /// In these a coordinator lost replicas, because the brokers that could take them were dead, or a
