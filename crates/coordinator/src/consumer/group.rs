@@ -129,7 +129,12 @@ impl ConsumerGroup {
                 held: Arc::default(),
                 target: Arc::default(),
             });
-        record.member = Arc::clone(member);
+        let previous = std::mem::replace(&mut record.member, Arc::clone(member));
+        if let Some(instance) = previous.instance.as_ref()
+            && previous.instance != member.instance
+        {
+            self.instances.remove(instance);
+        }
         if let Some(instance) = &member.instance {
             let before = self
                 .instances
